@@ -25,6 +25,8 @@ from durable_core.hooks._policies import ORDINARY, FlowPolicy
 from durable_core.hooks.wait import Found, Pause
 from durable_core.parsing import Parser
 
+_ZERO = timedelta(0)  # a wait of this length holds no cancellation up
+
 
 @dataclass(slots=True)
 class Step:
@@ -83,7 +85,10 @@ class Sleep:
     """A wait for a time, or for so long."""
 
     end: timedelta | datetime
-    needs: ClassVar[Protection] = Protection.SHIELD
+
+    @property
+    def needs(self) -> Protection:
+        return Protection.SHIELD if self.end else Protection.EXCEPT
 
     @property
     def signature(self) -> object:
@@ -108,7 +113,10 @@ class Signal:
     parse: Parser[object]
     timeout: timedelta | None
     default: object = None
-    needs: ClassVar[Protection] = Protection.FINALLY
+
+    @property
+    def needs(self) -> Protection:
+        return Protection.EXCEPT if self.timeout == _ZERO else Protection.FINALLY
 
     @property
     def signature(self) -> object:
@@ -127,7 +135,7 @@ class Read:
 
     @property
     def needs(self) -> Protection:
-        return Protection.FINALLY if self.waits else Protection.EXCEPT
+        return Protection.FINALLY if self.waits and self.timeout != _ZERO else Protection.EXCEPT
 
     @property
     def signature(self) -> object:
@@ -213,6 +221,8 @@ class Call:
         context: The caller's context variables, with which a step runs.
         future: Gets the ending, or `None` if the call is skipped.
         is_interrupted: Its task was cancelled.
+        is_given_up: An operator has lifted its protection. Only the driver sets this, for a call
+            without an ending, so a replay needs to know nothing of it.
     """
 
     key: str
@@ -223,6 +233,7 @@ class Call:
     context: Context
     future: asyncio.Future[Ending | None] | None = None
     is_interrupted: bool = False
+    is_given_up: bool = False
 
     @property
     def is_timer(self) -> bool:

@@ -150,8 +150,9 @@ class Journal:
         position = self._next_position()
         standing = self.standing
         match event:
-            case events.Cancellation():
-                self.cancellation = self.cancellation or (position, event)
+            case events.Cancellation(before=before):
+                passed = (one.position for one in reversed(self.traces) if one.call == before)
+                self.cancellation = self.cancellation or (next(passed, position), event)
             case events.Stop():
                 self.stop = position, event
             case events.Void():
@@ -221,7 +222,8 @@ class Journal:
         """Returns the earliest recorded ending of a call that is not withdrawn."""
         found = self.standing.endings.get(call.name)
         record = _value_key(call)
-        if record in self.positions:
+        is_cancelled = found is not None and type(found.ending) is events.WasCancelled
+        if record in self.positions and not is_cancelled:  # that replaces an unreadable value
             found = _earlier(found, Placed(self.positions[record], events.Returned(call.name)))
         if self.records.has_failures and isinstance(call.work, Step | Transaction):
             found = _earlier(found, self._failure_of(call))
@@ -235,6 +237,13 @@ class Journal:
         if position < self.standing.withdrawn_at.get(call.name, -1):
             return None
         return Placed(position, events.FailedWith(call.name, self.records[record]))
+
+    @property
+    def has_raised_cancelled(self) -> bool:
+        """Whether any call has ended with `Cancelled`."""
+        return any(
+            type(one.ending) is events.WasCancelled for one in self.standing.endings.values()
+        )
 
     def was_withdrawn(self, call: Call) -> bool:
         """Returns whether a call has had an ending that no longer counts."""

@@ -7,14 +7,14 @@ from typing import TypeVar, cast
 
 from durable_core import history, keys
 from durable_core._again import Again
-from durable_core._failure_report import leaves, reason_of
+from durable_core._failure_report import failed_steps_in, leaves, reason_of
 from durable_core._functions.unawaited import check_all_awaited
 from durable_core._kernel.api.hooks import TurnState
 from durable_core._kernel.api.replay import Replay
 from durable_core._kernel.calls import is_step
 from durable_core._kernel.driver.attempt import Attempt
 from durable_core._kernel.driver.driver import Driver
-from durable_core._kernel.errors import NotBuilt, NotRetried, SharedLock, cancellation_in
+from durable_core._kernel.errors import NotRetried, SharedLock, cancellation_in
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.keeping import Keeping
 from durable_core._kernel.machine.machine import Machine
@@ -28,7 +28,8 @@ from durable_core._seam import AtGates, RunCalls, StepBackoff, WorkersRetries
 from durable_core.contract import Durable, Failed, Finished, Pass, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Suspended
 from durable_core.history import _engine_events as events
-from durable_core.history._cancellation import cancel_reason, given_up
+from durable_core.history._cancellation import cancel_reason
+from durable_core.history._deadlines import is_cancelled_only_by_deadline
 from durable_core.history._results import call_at_work
 from durable_core.history._retry_requests import ways_on
 from durable_core.history._revivals import NEEDS_REVIVE
@@ -41,6 +42,7 @@ _ADDED = (
     "A deploy has added that step before recorded ones, so no handler gets its exception. Put it "
     "behind run.patched, and retry the workflow"
 )
+_IS_PROTECTED = "it was cancelled, but that call is protected: retry it, or give it up"
 _NO_CALL_LEFT = (
     "it was cancelled, and no call is left to raise Cancelled: undo its steps by hand, and end it "
     "with `durable cancel --dismiss`"
@@ -97,8 +99,6 @@ class KernelPass:
         self._begin = lambda replay: replay.call_function(function, new_run(replay))
         if keys.OUTCOME in self.records:
             return Finished(self.records[keys.OUTCOME])
-        if keys.CANCEL in self.records and given_up(self.records):
-            raise NotBuilt("the request to give up a step")
         return await self._take_turn()
 
     async def _take_turn(self) -> Finished[object] | tuple[Wait, ...]:
@@ -173,12 +173,20 @@ class KernelPass:
         return stored
 
     async def _settle_cancellation_for_restart(self, machine: Machine) -> None:
-        """A restart drops the request if `cancelled:` is recorded, and else passes it on."""
+        """A restart drops the request if `cancelled:` is recorded, and else passes it on.
+
+        The workflow ends instead if the next iteration would only repeat this one: its deadline
+        stays passed, or it has no call that could raise `Cancelled`.
+        """
         records = self.records
-        if machine.main.awareness.knows:
+        if keys.CANCEL not in records:
+            return
+        knows = machine.main.awareness.knows
+        if knows and not is_cancelled_only_by_deadline(records):
             if keys.CANCELLED not in records:
                 await records.note(keys.CANCELLED, None)
-        elif keys.CANCELLED in records:  # only a task for which nothing has waited has got it
+        elif knows or keys.CANCELLED in records or not machine.cancellation.has_had_chance:
+            log.warning("%s: returns Again, and ends as cancelled", records.workflow)
             raise Cancelled(records.workflow, "asyncio", cancel_reason(records))
 
     # The cache
@@ -244,6 +252,11 @@ class KernelPass:
         if is_cancelled and verdict.for_cancellation:
             await writer.add(events.Void(verdict.for_cancellation))
             return
+        stopping = self._driver.stopping
+        if keys.CANCEL in self.records and await stopping.replace_failure(
+            machine, error, verdict.refusal
+        ):
+            return
         if is_cancelled and not self._has_done_work():
             raise Cancelled(self.records.workflow, "asyncio", cancel_reason(self.records))
         self._verdict = verdict
@@ -255,7 +268,8 @@ class KernelPass:
         if is_refused and verdict.refusal:
             raise NotRetried(f"{reason_of(error)}. {self.advice}") from error
         if is_cancelled:
-            raise NotRetried(f"{reason_of(error)} ({_NO_CALL_LEFT})") from error
+            why = _IS_PROTECTED if verdict.for_retry and not verdict.refusal else _NO_CALL_LEFT
+            raise NotRetried(f"{reason_of(error)} ({why})") from error
         raise error
 
     def _has_done_work(self) -> bool:
@@ -298,8 +312,11 @@ class KernelPass:
         """Records what a retry may withdraw. It must not yet, since a crash is no retry."""
         stop = events.Stop(()) if self._verdict is None else self._verdict.stop
         writer = self._driver.writer
+        stopping = self._driver.stopping
         if self._verdict is not None:
-            await self._driver.stopping.cancel_dropped_children(self._driver.machine)
+            await stopping.cancel_dropped_children(self._driver.machine)
+            if keys.CANCEL in self.records and (raised := self._driver.machine.end.error):
+                await stopping.hold_ups.note_failure(failed_steps_in(raised), stop)
         if not self._is_stopped and is_stop_needed(self._journal, stop):
             self._is_stopped = True
             await writer.add(stop)

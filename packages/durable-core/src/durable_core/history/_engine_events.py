@@ -12,7 +12,7 @@ record, and a fork copies none.
 | `cancelled` | `call` | a call raises `Cancelled` |
 | `interrupted` | `call` | the workflow has cancelled a step, which has no result |
 | `unknown` | `call` | an `at_most_once` step raises `OutcomeUnknown` |
-| `cancellation` | `reason`, `waiting` | the workflow is cancelled from here on |
+| `cancellation` | `reason`, `waiting`, `before` | the workflow is cancelled from here on |
 | `void` | `calls`, `due` | the earlier endings of these calls are withdrawn |
 | `stop` | `calls`, `refusal`, `children` | the workflow has failed, and what a retry withdraws |
 | `kept` | `call` | the workflow catches that call's exception, so cleanups run |
@@ -94,10 +94,16 @@ class Unknown:
 
 @dataclass(frozen=True, slots=True)
 class Cancellation:
-    """The workflow takes notice of `cancel:`. `waiting` is its only open call, if it has one."""
+    """The workflow takes notice of `cancel:`.
+
+    Attributes:
+        waiting: Its only open call, if it has one.
+        before: The key of a step that has just ended. The workflow sees this event first.
+    """
 
     reason: str
     waiting: str | None
+    before: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,8 +220,13 @@ def _stored_form(event: Event) -> dict[str, object]:
                 "error": error.as_record(1),
                 "again_in": seconds,
             }
-        case Cancellation(reason, waiting):
-            return {"event": "cancellation", "reason": reason, "waiting": waiting}
+        case Cancellation(reason, waiting, before):
+            form: dict[str, object] = {
+                "event": "cancellation",
+                "reason": reason,
+                "waiting": waiting,
+            }
+            return form | {"before": before} if before else form
         case Void(calls, due):
             moment = None if due is None else due.isoformat()
             return {"event": "void", "calls": list(calls), "due": moment}
@@ -242,7 +253,7 @@ def _read_event(item: object) -> Event:
             again_in = timedelta(seconds=seconds) if isinstance(seconds, int | float) else None
             return Raised(call, error, again_in)
         case {"event": "cancellation", "reason": str(reason), "waiting": str() | None as waiting}:
-            return Cancellation(reason, waiting)
+            return Cancellation(reason, waiting, str(fields.get("before", "")))
         case {"event": "void", "calls": calls, "due": str() | None as due} if is_list(calls):
             return Void(tuple(map(str, calls)), datetime.fromisoformat(due) if due else None)
         case {"event": "stop", "calls": calls, "refusal": str(refusal)} if is_list(calls):

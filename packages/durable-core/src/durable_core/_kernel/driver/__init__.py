@@ -7,6 +7,7 @@ The workflow learns of a decision only from its record, so nothing here has to b
 | `driver` | takes turns with the machine, until the workflow waits or ends |
 | `causes` | picks the wait that ends next: rule 3 |
 | `stopping` | ends the calls of a cancelled task or workflow |
+| `hold_ups` | what a cancellation waits for, and the calls that are given up |
 | `steps`, `attempt`, `outcomes`, `transaction` | run the attempts of steps, and record their ends |
 | `children` | starts, retries and cancels children |
 | `waits` | records deadlines, signals, reads and other answers |

@@ -136,6 +136,8 @@ class Causes:
             yield Cause(None, keys.CANCEL)
             if (deadline := self._workflows_deadline()) is not None and deadline <= now:
                 yield Cause(None, deadline)
+            if (above := self._records.cancelled_above) is not None:
+                yield Cause(None, above)
 
     def _arrival_for(self, call: Call) -> str | None:
         match call.work:

@@ -175,6 +175,7 @@ class Driver:
                 continue
             elif self._activities or machine.loop.errands or self._lingers():
                 await self._idle()
+                await self.stopping.notice_before_ending(machine)
             elif machine.uncaught():
                 await self._start_over()
             else:
@@ -187,6 +188,9 @@ class Driver:
             return True
         self.gates.drop_stopped(self.machine)
         idle = [call for call in self.machine.calls if call not in self._activities]
+        if self.machine.cancellation.reason is not None:
+            self.stopping.hold_ups.apply_requests(self.machine.calls)
+            idle = [call for call in idle if not self.machine.cancellation.is_suspended(call)]
         if self._held is not None:
             idle = [call for call in idle if not self._is_held(call)]
         await self.steps.ask_policies(idle)
@@ -203,13 +207,7 @@ class Driver:
         )
 
     async def _end_a_call(self, idle: Sequence[Call]) -> bool:
-        """A timer that was due after the cancellation must not overtake `Cancelled`.
-
-        try:
-            await asyncio.wait_for(run.awaiting("paid", bool), 3600)
-        except TimeoutError:
-            await run.step("remind", remind)  # not for an order that was cancelled in time
-        """
+        """No timer overtakes `Cancelled`, even one that `is_suspended` leaves alone."""
         machine = self.machine
         first = idle
         if machine.calls.timers and any(map(machine.cancellation.is_exposed, idle)):
@@ -341,6 +339,8 @@ class Driver:
         for call in ready:
             self._check_length(call)
             machine.deploys.refuse_other_path(call)
+            if machine.cancellation.reason is not None:
+                self.stopping.hold_ups.note_begin(call)
             is_noted = call.name in self._journal.standing.acted
             if not is_noted and machine.failures.is_own(call.site.handling):
                 await self.writer.add(events.Acted(call.name))
@@ -373,7 +373,8 @@ class Driver:
                 waits.append(call)
             elif isinstance(work, Step) and work.options.get("cancellable"):
                 is_cancellable = keys.CANCEL not in self._records
-        self._listening.listen(waits, is_cancellable=is_cancellable)
+        may_be_given_up = keys.CANCEL in self._records and bool(self.steps.running)
+        self._listening.listen(waits, is_cancellable=is_cancellable or may_be_given_up)
 
     def _is_time_to_look(self) -> bool:
         records = self._records
@@ -383,8 +384,12 @@ class Driver:
         """For one lease at most, or a loop of short timers would hold its worker forever."""
         if self.steps.loop.time() > self._lingers_until:
             return False
-        left = (self.waits.seconds_left(call) for call in self.machine.calls if call.is_timer)
+        left = map(self._seconds_left, self.machine.calls)
         return any(seconds is not None and seconds <= _LINGER for seconds in left)
+
+    def _seconds_left(self, call: Call) -> float | None:
+        counts = call.is_timer and not self.machine.cancellation.is_suspended(call)
+        return self.waits.seconds_left(call) if counts else None
 
     async def _idle(self) -> None:
         """Waits until a step or an errand ends, a wait is due, or a poll has looked for news."""
@@ -405,7 +410,7 @@ class Driver:
     def _seconds_until_dues(self) -> Iterator[float]:
         now = self._records.claim.now()
         for call in self.machine.calls:
-            if call.is_timer and (seconds := self.waits.seconds_left(call)) is not None:
+            if (seconds := self._seconds_left(call)) is not None:
                 yield seconds
             elif (wait := self._wait_of(call)) is not None and wait.due is not None:
                 yield (wait.due - now).total_seconds()
@@ -419,6 +424,8 @@ class Driver:
             )
         await self.waits.record_timers(self.machine.calls)
         await self.writer.flush()
+        if self.machine.cancellation.reason is not None:
+            await self.stopping.hold_ups.note_pause(self.machine)
         return waits
 
     def open_waits(self) -> tuple[Wait, ...]:
@@ -427,7 +434,7 @@ class Driver:
         return tuple(wait for wait in found if wait is not None)
 
     def _wait_of(self, call: Call) -> Wait | None:
-        if call in self._activities:
+        if call in self._activities or self.machine.cancellation.is_suspended(call):
             return None
         if self._is_held(call):
             return Wait("value", call.key, None)

@@ -7,16 +7,19 @@ What runs is stopped or waited for first. Only when nothing runs any more does a
 from collections.abc import Sequence
 
 from durable_core import keys
-from durable_core._kernel.calls import Call, Child, Step, is_action
+from durable_core._failure_report import failed_steps_in
+from durable_core._kernel.calls import Call, Child, Step, is_action, is_step
 from durable_core._kernel.driver.activities import Activities
 from durable_core._kernel.driver.children import Children
+from durable_core._kernel.driver.hold_ups import HoldUps
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.machine import Machine
-from durable_core.errors import Misconfigured
+from durable_core._marks import step_of
+from durable_core.errors import Misconfigured, NotParsed
 from durable_core.history._cancellation import CancellationPoint, cancel_reason
-from durable_core.history._engine_events import WasCancelled, WasInterrupted
+from durable_core.history._engine_events import Cancellation, Void, WasCancelled, WasInterrupted
 
 DROPPED = "the workflow that started it no longer waits for it"
 
@@ -38,6 +41,22 @@ class Stopping:
         self._steps = steps
         self._children = children
         self._has_noted_point = keys.CANCELLED in journal.records
+        self.hold_ups = HoldUps(journal, writer)
+
+    async def notice_before_ending(self, machine: Machine) -> None:
+        """Looks for a cancellation after a long step, before the workflow sees its ending.
+
+        await run.step("pack", pack)  # takes an hour, and the order is cancelled meanwhile
+        await asyncio.shield(run.step("ship", ship))  # so this shield opens too late
+        """
+        records = self._journal.records
+        if self._journal.cancellation is not None or not (records.is_stale or records.is_overdue):
+            return
+        if all(is_step(call.work) or call.is_timer for call in machine.calls):  # else it listens
+            await self._writer.look()
+            ended = machine.order.next_call
+            if ended is not None and keys.CANCEL in records:
+                await self._writer.add(Cancellation(cancel_reason(records), None, ended.key))
 
     async def stop_next(self, machine: Machine, idle: Sequence[Call]) -> bool:
         """Stops what has to stop. Returns whether the machine may have news."""
@@ -46,7 +65,10 @@ class Stopping:
             is_stopped = call.is_interrupted or machine.cancellation.is_exposed(call)
             if is_stopped and await self._stop_idle(machine, call):
                 return True
-        if machine.cancellation.reason is None or self._activities:
+        if machine.cancellation.reason is None:
+            return False
+        await self.hold_ups.note_spared_children(machine, idle)
+        if self._activities:
             return False
         if any(self._holds_cancellation_up(machine, call) for call in idle):
             return False
@@ -62,9 +84,10 @@ class Stopping:
             call = machine.calls.get(key)
             if call is None or not isinstance(call.work, Step):
                 continue
+            may_stop = call.is_given_up or call.work.options.get("cancellable")
             if call.is_interrupted:
                 attempt.stop("workflow", may_spare=True)
-            elif call.work.options.get("cancellable") and machine.cancellation.is_exposed(call):
+            elif may_stop and machine.cancellation.is_exposed(call):
                 attempt.stop("cancel", may_spare=True)
 
     async def _stop_idle(self, machine: Machine, call: Call) -> bool:
@@ -86,14 +109,11 @@ class Stopping:
         if isinstance(work, Child) and self._children.has_begun(call, work):
             if machine.cancellation.is_exposed(call):
                 return self._children.end_of(call) is None
-            return not is_told
+            return not is_told and not call.branch.is_heartbeat
         if self._steps.is_doubtful(call):
             return True
-        return is_action(work) and not is_told and self._is_spared(machine, call)
-
-    def _is_spared(self, machine: Machine, call: Call) -> bool:
-        cancellation = machine.cancellation
-        return cancellation.is_shielded(call.branch) and not cancellation.is_exposed(call)
+        is_spared = is_action(work) and not machine.cancellation.is_exposed(call)
+        return is_spared and not is_told and not call.branch.is_heartbeat
 
     async def cancel(self, machine: Machine, call: Call) -> None:
         """Has a call raise `Cancelled`. Readers of the history learn of the first such call."""
@@ -103,10 +123,35 @@ class Stopping:
                 await self._writer.load_written()
             machine.deploys.refuse_to_hide(call, "a cancellation there")
         await self._writer.add(WasCancelled(call.name))
+        self.hold_ups.note_landing(machine, call)
+        self._note_point(call.key)
+
+    def _note_point(self, key: str) -> None:
         if not self._has_noted_point:
             self._has_noted_point = True
-            point = CancellationPoint(call.key, journal.records.claim.now())
+            point = CancellationPoint(key, self._journal.records.claim.now())
             self._writer.note_later(keys.CANCELLED, point.as_record())
+
+    async def replace_failure(self, machine: Machine, error: BaseException, refusal: str) -> bool:
+        """Has the call that has failed a cancelled workflow raise `Cancelled`, in another replay.
+
+        That holds for a step that is given up, and for a value of the wrong type unless a step has
+        followed it. Returns whether there is such a call.
+        """
+        records = self._journal.records
+        if names := self.hold_ups.given_up_among(failed_steps_in(error)):
+            await self._writer.add(Void(names))
+            return True
+        if not isinstance(error, NotParsed) or refusal or machine.cancellation.is_told:
+            return False
+        key = step_of(error) or error.key
+        is_call = key in machine.calls.named and not self._journal.has_raised_cancelled
+        if not is_call or any(machine.deploys.work_ahead()):
+            return False
+        event = Cancellation(cancel_reason(records), None)
+        await self._writer.add(event, Void((key,)), WasCancelled(key))
+        self._note_point(key)
+        return True
 
     def _has_run(self, call: Call) -> bool:
         return isinstance(call.work, Child) and self._children.has_begun(call, call.work)

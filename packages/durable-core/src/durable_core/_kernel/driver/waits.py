@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
+from itertools import takewhile
 from typing import NamedTuple
 
 from durable_core import keys
@@ -17,7 +18,9 @@ from durable_core._records.requests import Refusals
 from durable_core.backend import _sizes
 from durable_core.errors import NotParsed
 from durable_core.history import _by_hand
+from durable_core.history._calls import start_of
 from durable_core.history._engine_events import Deadline
+from durable_core.history.messages import NO_START
 
 _SHORTEST = timedelta(milliseconds=1)  # or a loop of timers would keep steps from beginning
 
@@ -146,12 +149,23 @@ class Waits:
     def unread(self, work: Read) -> list[str]:
         """Returns the messages that a read would look at."""
         positions = self._journal.positions
-        return [entry for entry in self._records.entries(work.after) if entry in positions]
+        return [entry for entry in self._of_this_run(work) if entry in positions]
+
+    def _of_this_run(self, work: Read) -> Iterable[str]:
+        """Until `Cancelled` is raised, a message that starts the next run stays for that run."""
+        records = self._records
+        entries = records.entries(work.after)
+        if keys.CANCEL not in records or self._journal.has_raised_cancelled:
+            return entries
+        later = records.after(keys.CANCEL)
+        return takewhile(
+            lambda key: key not in later or start_of(records, key) is NO_START, entries
+        )
 
     def first_message(self, work: Read) -> str | None:
         """Returns the first message that a read has not refused."""
         records = self._records
-        entries = (key for key in records.entries(work.after) if keys.REFUSED + key not in records)
+        entries = (key for key in self._of_this_run(work) if keys.REFUSED + key not in records)
         first = next(entries, None)
         return first if first in self._journal.positions else None
 

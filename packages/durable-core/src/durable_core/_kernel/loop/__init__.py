@@ -11,6 +11,6 @@
 | `bytecode` | the handlers of a function: the only reader of bytecode |
 
 These modules use private parts of asyncio: `_enter_task`, `_leave_task`, `_set_running_loop`, a
-future's `_loop`, `_log_traceback` and `_asyncio_future_blocking`, a lock's `_loop`, and a
-group's `_entered` and `_exiting`.
+future's `_loop`, `_log_traceback` and `_asyncio_future_blocking`, a lock's `_loop`, a
+group's `_entered` and `_exiting`, the `_children` of `gather`, and the variables of `shield`.
 """

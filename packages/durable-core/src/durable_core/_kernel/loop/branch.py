@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field
+from typing import Protocol
 
 from durable_core._kernel.errors import cancellation_in
 from durable_core._kernel.loop.sites import Protection, Site
@@ -37,9 +38,13 @@ class Awareness:
 
 @dataclass(slots=True)
 class Shield:
-    """One `asyncio.shield`. `is_awaited` is whether anything has waited for its future."""
+    """One `asyncio.shield`, or a scope of anyio. `is_awaited` is whether anything has waited."""
 
     is_awaited: bool = False
+
+
+class _CancelScope(Protocol):
+    shield: bool
 
 
 @dataclass(slots=True)
@@ -68,6 +73,7 @@ class Branch:
         parent: The branch that has created it.
         site: Where that was.
         coroutine: What it runs.
+        scopes_of_anyio: Those that it is in. They shield it, and the tasks that it creates there.
         timed_out: If a timer was the last to cancel it, the protection of that timer's site.
         is_in_throw: It was woken by an exception, and has not waited since. Python then hides
             some outer frames, and the exceptions that they are handling.
@@ -80,12 +86,14 @@ class Branch:
         self.site = site
         self.coroutine = coroutine
         self.readers = Readers()
+        self.scopes_of_anyio: dict[_CancelScope, Shield] = {}
         self.timed_out: Protection | None = None
         self.is_in_throw = False
         self.awareness = Awareness(is_told=cancellation_in(site.handling) is not None)
         if parent is not None:
             self.awareness.is_told |= parent.awareness.knows
             self.awareness.has_swallowed = parent.awareness.has_swallowed
+            self.readers.shields += parent._shielded_scopes()
 
     @property
     def error(self) -> BaseException | None:
@@ -103,9 +111,20 @@ class Branch:
 
     def is_shielded(self, *, only_if_awaited: bool) -> bool:
         """Returns whether a shield is around the task, or around one that it stems from."""
+        if self._shielded_scopes():
+            return True
         branch: Branch | None = self
         while branch is not None:
             if any(one.is_awaited or not only_if_awaited for one in branch.readers.shields):
                 return True
             branch = branch.parent
         return False
+
+    @property
+    def is_heartbeat(self) -> bool:
+        """Whether the task is in a shield that nothing has awaited, and so may never end."""
+        is_shielded = self.is_shielded(only_if_awaited=False)
+        return is_shielded and not self.is_shielded(only_if_awaited=True)
+
+    def _shielded_scopes(self) -> list[Shield]:
+        return [shield for scope, shield in self.scopes_of_anyio.items() if scope.shield]

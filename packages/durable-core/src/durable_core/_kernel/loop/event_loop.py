@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 from durable_core._functions.scope import scope
 from durable_core._functions.unawaited import is_bare_wait
 from durable_core._interpreter.callers import line_of_application
-from durable_core._kernel.loop.branch import Branch, PlainTask, Shield
+from durable_core._kernel.loop.branch import Branch, PlainTask
 from durable_core._kernel.loop.errands import Errands
 from durable_core._kernel.loop.sites import PLAIN, Protection, Site, site_of
 from durable_core._kernel.loop.tasks import (
@@ -132,7 +132,6 @@ class WorkflowLoop(_AbstractEventLoop):
         self._running: Handle | None = None
         self._loan: asyncio.Future[None] | None = None
         self._last_task = zlib.crc32(workflow.encode())  # so that workflows differ in their hashes
-        self._last_shield = Shield()
         self._outer_error: BaseException | None = None
         self._has_begun = False
         self._time = 0.0
@@ -276,8 +275,8 @@ class WorkflowLoop(_AbstractEventLoop):
 
     # For the tasks
 
-    def take_shield(self) -> Shield | None:
-        return self._last_shield if self._owner.may_shield() else None
+    def may_shield(self) -> bool:
+        return self._owner.may_shield()
 
     def before_task_runs(self) -> None:
         self.errands.watch_anyio()
@@ -345,8 +344,7 @@ class WorkflowLoop(_AbstractEventLoop):
     def create_future(self) -> asyncio.Future[object]:
         caller = caller_at(1)
         if caller.f_code is SHIELD_CODE:
-            self._last_shield = Shield()
-            return ShieldFuture(self._last_shield, self.as_asyncio)
+            return ShieldFuture(caller, self.branches, self)
         module = caller.f_globals.get("__name__")
         if module == "asyncio.taskgroups" and caller.f_locals["self"]._aborting:
             return PatientFuture(loop=self.as_asyncio)  # anyio cancels until its tasks have ended

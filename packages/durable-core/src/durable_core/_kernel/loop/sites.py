@@ -44,19 +44,22 @@ class Site(NamedTuple):
         protection: The best protection among the blocks around it.
         handling: The exception that is being handled there.
         handlers: What exceptions have entered, innermost first. `None` stands for an `except`.
+        line: That of the block which protects it, for operators. Without protection, that of a
+            context manager's generator after its `yield`, if any.
     """
 
     protection: Protection = Protection.NONE
     handling: BaseException | None = None
     handlers: tuple[Cleanup | None, ...] = ()
+    line: str = ""
 
     def within(self, outer: "Site") -> "Site":
         """Returns this site as a part of a task that was created at another."""
         if outer is PLAIN:
             return self
         handling = outer.handling if self.handling is None else self.handling
-        protection = max(self.protection, outer.protection)
-        return Site(protection, handling, self.handlers + outer.handlers)
+        best = self if (self.protection, self.line) >= (outer.protection, outer.line) else outer
+        return Site(best.protection, handling, self.handlers + outer.handlers, best.line)
 
 
 PLAIN = Site()
@@ -64,13 +67,20 @@ PLAIN = Site()
 
 def site_of(frame: FrameType | None, outermost: CodeType, handling: BaseException | None) -> Site:
     """Returns the site of a frame, from its callers below `outermost`."""
-    protection = _protection_of(frame, outermost)
-    if handling is None:
-        return Site(protection) if protection else PLAIN
-    return Site(protection, handling, tuple(_handlers_of(frame, outermost)))
+    protection, decisive = _protection_of(frame, outermost)
+    if handling is None and decisive is None:
+        return PLAIN
+    handlers = () if handling is None else tuple(_handlers_of(frame, outermost))
+    return Site(protection, handling, handlers, "" if decisive is None else _line_of(decisive))
 
 
-def _protection_of(frame: FrameType | None, outermost: CodeType) -> Protection:
+def _line_of(frame: FrameType) -> str:
+    return f"{frame.f_code.co_name} ({frame.f_code.co_filename}:{frame.f_lineno})"
+
+
+def _protection_of(
+    frame: FrameType | None, outermost: CodeType
+) -> tuple[Protection, FrameType | None]:
     """The blocks of a registered framework do not count. Those of `contextlib` are its caller's.
 
         @asynccontextmanager
@@ -78,22 +88,25 @@ def _protection_of(frame: FrameType | None, outermost: CodeType) -> Protection:
             yield
             await run.step("capture", capture)  # runs in an `__aexit__`, but is no cleanup
 
-    So only its own blocks protect a generator.
+    So only its own blocks protect a generator. Also returns the frame for `Site.line`.
     """
     protection = Protection.NONE
     found = Protection.NONE
-    is_around_generator = False
+    decisive = generator = None
     while frame is not None and (code := frame.f_code) is not outermost:
         if frame.f_globals.get("__name__") != "contextlib":
             found = max(found, _protection_in(frame))
             if found > protection and not is_of_framework(frame):
                 protection = found
+                decisive = frame
             found = Protection.NONE
-            is_around_generator = bool(code.co_flags & _GENERATORS)
-        elif not is_around_generator:
+            generator = frame if code.co_flags & _GENERATORS else None
+        elif generator is None:
             found = max(found, _protection_in(frame))
+        elif decisive is None and code.co_name in _EXITS and not is_of_framework(generator):
+            decisive = generator
         frame = frame.f_back
-    return protection
+    return protection, decisive
 
 
 def _protection_in(frame: FrameType) -> Protection:

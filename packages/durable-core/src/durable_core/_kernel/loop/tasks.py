@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator, Iterator, Mapping
 from contextvars import Context
 from types import FrameType
 from typing import Protocol, Self, cast
@@ -20,6 +20,7 @@ from durable_core.contract import T
 
 SHIELD_CODE = asyncio.shield.__code__
 _GROUP_CODE = asyncio.TaskGroup.create_task.__code__
+_OF_SCOPE = frozenset(["CancelScope.__enter__", "CancelScope.__exit__"])
 _ONLOOKERS = ("durable_core._kernel.", "asyncio.taskgroups")
 
 caller_at: Callable[[int], FrameType] = sys._getframe  # pyright: ignore[reportPrivateUsage]
@@ -34,8 +35,8 @@ class Home(Protocol):
         """Returns the branch of the running task."""
         ...
 
-    def take_shield(self) -> Shield | None:
-        """Returns the shield that is being opened, unless it comes too late to protect."""
+    def may_shield(self) -> bool:
+        """Returns whether a shield that opens now protects."""
         ...
 
     def before_task_runs(self) -> None:
@@ -46,17 +47,36 @@ class Home(Protocol):
 
 
 class ShieldFuture(asyncio.Future[object]):
-    """The future that `asyncio.shield` returns."""
+    """The future that `asyncio.shield` returns. It protects the tasks behind its inner future."""
 
-    def __init__(self, shield: Shield, loop: asyncio.AbstractEventLoop) -> None:
-        super().__init__(loop=loop)
-        self._shield = shield
+    def __init__(
+        self, caller: FrameType, branches: Mapping[asyncio.Task[object], Branch], home: Home
+    ) -> None:
+        """`caller` is the frame of `asyncio.shield`."""
+        super().__init__(loop=cast("asyncio.AbstractEventLoop", home))  # which it is, at run time
+        self.inner: object = caller.f_locals["inner"]
+        self._shield = Shield()
+        if not is_of_framework(caller.f_back or caller) and home.may_shield():
+            for task in _tasks_behind(self.inner):
+                if (branch := branches.get(task)) is not None:
+                    branch.readers.shields.append(self._shield)
 
     def add_done_callback(
         self, fn: Callable[[Self], object], /, *, context: Context | None = None
     ) -> None:
         self._shield.is_awaited |= caller_at(1).f_code is not SHIELD_CODE
         super().add_done_callback(fn, context=context)
+
+
+def _tasks_behind(future: object) -> Iterator[asyncio.Task[object]]:
+    """Yields a task, or those of a `gather` or of another shield."""
+    if isinstance(future, asyncio.Task):
+        yield cast("asyncio.Task[object]", future)  # whatever it returns
+    elif isinstance(future, ShieldFuture):
+        yield from _tasks_behind(future.inner)
+    else:
+        for child in getattr(future, "_children", ()):
+            yield from _tasks_behind(child)
 
 
 class PatientFuture(asyncio.Future[T]):
@@ -94,7 +114,20 @@ class WorkflowTask(asyncio.Task[object]):
         super().__init__(_Watched(coroutine, branch, home), loop=loop, name=name, context=context)
 
     def __hash__(self) -> int:
+        if (caller := caller_at(1)).f_code.co_qualname in _OF_SCOPE:
+            self._note_scope(caller)
         return self._number
+
+    def _note_scope(self, caller: FrameType) -> None:
+        """A `CancelScope` of anyio puts its task into a set as it is entered, and takes it out."""
+        scope = caller.f_locals["self"]
+        if caller.f_code.co_name == "__exit__":
+            self.branch.scopes_of_anyio.pop(scope, Shield()).is_awaited = False
+            return
+        while caller.f_back is not None and _package_of(caller) in ("anyio", "contextlib"):
+            caller = caller.f_back
+        if not is_of_framework(caller) and self._home.may_shield():
+            self.branch.scopes_of_anyio.setdefault(scope, Shield(is_awaited=True))
 
     def __await__(self) -> Generator[object, None, object]:
         if self.done():
@@ -108,9 +141,6 @@ class WorkflowTask(asyncio.Task[object]):
         readers = self.branch.readers
         readers.is_awaited = True
         readers.is_in_group |= caller is _GROUP_CODE
-        is_shield = caller is SHIELD_CODE and not is_of_framework(caller_at(2))
-        if is_shield and (shield := self._home.take_shield()) is not None:
-            readers.shields.append(shield)
         super().add_done_callback(fn, context=context)
 
     def remove_done_callback(self, fn: Callable[[Self], object], /) -> int:
@@ -139,7 +169,7 @@ class WorkflowTask(asyncio.Task[object]):
     def _note_reader(self, caller: FrameType, error: BaseException) -> None:
         """Notes who gets the exception as a value, or the future that it is passed on to."""
         function = caller.f_code.co_qualname
-        is_asyncio = str(caller.f_globals.get("__name__")).startswith("asyncio.")
+        is_asyncio = _package_of(caller) == "asyncio"
         reader = None if is_asyncio else self._home.current_branch()
         if is_asyncio and function.startswith(("gather.", "shield.")):
             self.branch.readers.heir = caller.f_locals.get("outer")
@@ -182,6 +212,10 @@ class WaitTask(WorkflowTask):
     def cancel(self, msg: object = None) -> bool:
         self._is_dropped = True
         return super().cancel(msg)
+
+
+def _package_of(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]
 
 
 class _Watched(Coroutine[object, object, object]):

@@ -16,15 +16,23 @@ children have ended. The cleanup above runs whole, wherever the event comes.
 | an earlier shield | yes | yes | no |
 | `finally`, `__aexit__` | yes | yes | yes |
 
+An operator can give a protected call up, and protection ends after `_MOST_SPARED` calls, so that
+an endless loop in a handler or a shield can be cancelled.
+
 To catch `Cancelled` handles it, and the task goes on. To get it as a value does not.
 """
+
+from collections.abc import Collection
 
 from durable_core._kernel.calls import Call, Child, is_step
 from durable_core._kernel.errors import CancellationSwallowed, cancellation_in
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.loop.sites import Protection, Site
 from durable_core._kernel.machine.open_calls import OpenCalls
+from durable_core._kernel.machine.timers import timers_around
 from durable_core.errors import Cancelled
+
+_MOST_SPARED = 1000  # calls after the event, by tasks that have not got `Cancelled`
 
 
 class Cancellation:
@@ -33,11 +41,15 @@ class Cancellation:
     Attributes:
         reason: That of the cancellation, from the position of its event on.
         is_unheard: The function has returned, while `Cancelled` had ended a task behind its back.
+        has_had_chance: The workflow has made a call that a cancellation would not leave alone.
     """
 
     def __init__(self, workflow: str, calls: OpenCalls, main: Branch) -> None:
         self.reason: str | None = None
         self.is_unheard = False
+        self.has_had_chance = False
+        self._spared = 0
+        self._beyond_limit: set[Call] = set()
         self._workflow = workflow
         self._calls = calls
         self._main = main
@@ -54,20 +66,37 @@ class Cancellation:
         protection = call.site.protection
         if call.branch.awareness.is_told and (protection or not has_returned):
             return True
-        if self.is_shielded(call.branch):
+        if call in self._beyond_limit:
+            return False
+        if call.branch.awareness.has_missed and protection is Protection.EXCEPT:
+            protection = Protection.NONE  # after `asyncio.wait`, it takes `Cancelled` for a result
+        may_be_forgotten = has_returned and not (self.reason is not None and is_step(call.work))
+        if call.branch.is_shielded(only_if_awaited=may_be_forgotten):
             protection = Protection.FINALLY if protection else Protection.SHIELD
         return protection >= call.work.needs
 
-    def is_shielded(self, branch: Branch) -> bool:
-        """After the function's end, a shield that nothing awaits is a forgotten heartbeat."""
-        return branch.is_shielded(only_if_awaited=self._main.task.done())
+    def is_suspended(self, timer: Call) -> bool:
+        """Returns whether a timer must not fire, because its task has yet to get `Cancelled`.
+
+            try:
+                await asyncio.wait_for(run.awaiting("paid", bool), 3600)
+            except TimeoutError:
+                await run.step("remind", remind)  # not while a cancellation waits for a child
+
+        A timeout around a step or a cleanup still fires, since that may be what ends the wait.
+        """
+        if self.reason is None or not timer.is_timer or self.is_told or self._main.task.done():
+            return False
+        inside = (call for call in self._calls if timer in timers_around(call))
+        is_limit = any(is_step(call.work) or call.site.protection for call in inside)
+        return not is_limit and not self.is_protected(timer)
 
     def is_exposed(self, call: Call) -> bool:
         """Returns whether a call has to end with `Cancelled`. A timer never does."""
         if self.reason is None or call.is_timer:
             return False
         is_left = call.is_interrupted and isinstance(call.work, Child)
-        return is_left or not self.is_protected(call)
+        return is_left or call.is_given_up or not self.is_protected(call)
 
     def is_owed(self, call: Call) -> bool:
         """Returns whether the workflow cannot end before a call has."""
@@ -85,6 +114,11 @@ class Cancellation:
         awareness = call.branch.awareness
         if awareness.knows or cancellation_in(call.site.handling) is not None:
             awareness.is_told = True
+        elif self.reason is not None:
+            self._spared += 1
+            if self._spared > _MOST_SPARED and call.work.needs:
+                self._beyond_limit.add(call)
+        self.has_had_chance = self.has_had_chance or not self.is_protected(call)
 
     def error_for(self, call: Call) -> Cancelled:
         """Returns what a cancelled call raises."""
@@ -111,7 +145,8 @@ class Cancellation:
         self._has_ended_awaited_task |= has_raised
         if not (awareness.knows or awareness.has_missed):
             return
-        if any(call.branch is parent or self.is_shielded(call.branch) for call in self._calls):
+        busy = (call.branch for call in self._calls)
+        if any(one is parent or one.is_shielded(only_if_awaited=True) for one in busy):
             return  # the parent is busy with something else, and hears of it there
         if has_raised and branch.readers.is_in_group:
             parent.awareness.is_told = True
@@ -131,9 +166,19 @@ class Cancellation:
         """
         if self.reason is None or self.is_told or self._main.awareness.pending is not None:
             return False
-        return all(call.is_timer and not self.is_protected(call) for call in self._calls)
+        calls = (call for call in self._calls if not call.branch.is_heartbeat)
+        return all(call.is_timer and not self.is_protected(call) for call in calls)
 
-    def raise_in_function(self) -> None:
-        """Raises `Cancelled` at whatever the function awaits."""
-        self._main.awareness.pending = Cancelled(self._workflow, "asyncio", self.reason or "")
-        self._main.task.cancel()
+    def raise_in_function(self, branches: Collection[Branch]) -> None:
+        """Raises `Cancelled` in the innermost tasks that the function waits for, or else in it."""
+        awaited: dict[Branch, None] = {self._main: None}
+        for branch in branches:  # a task is younger than its parent
+            is_reached = branch.awareness.is_told or branch.awareness.pending is not None
+            is_exposed = not is_reached and not branch.is_shielded(only_if_awaited=False)
+            if is_exposed and branch.readers.is_awaited and branch.parent in awaited:
+                awaited[branch] = None
+        parents = {branch.parent for branch in awaited}
+        for branch in awaited:
+            if branch not in parents:
+                branch.awareness.pending = Cancelled(self._workflow, "asyncio", self.reason or "")
+                branch.task.cancel()

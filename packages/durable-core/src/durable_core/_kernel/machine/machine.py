@@ -305,7 +305,7 @@ class Machine:
         if self.main.task.done():
             return self.end.next_cancellation()
         if self.cancellation.finds_function_idle() and not self.loop.errands:
-            return self.cancellation.raise_in_function
+            return partial(self.cancellation.raise_in_function, self.loop.branches.values())
         return None
 
     def _admit(self, call: Call, *, is_late: bool) -> None:

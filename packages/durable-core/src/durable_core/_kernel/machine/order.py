@@ -111,6 +111,12 @@ class Order:
         return min(inf if first is None else first.position, recorded[0] if recorded else inf)
 
     @property
+    def next_call(self) -> Call | None:
+        """The open call with the earliest ending."""
+        first = self._first_ready()
+        return None if first is None or first.ending is None else first.call
+
+    @property
     def _upcoming_cancellation(self) -> tuple[int, events.Cancellation] | None:
         return self._journal.cancellation if self._cancellation.reason is None else None
 
