@@ -42,6 +42,17 @@ def is_order_of_calls(key: str, value: object) -> bool:
     return key.startswith(keys.ORDER) and engine_in(value) is None
 
 
+def boundary_of(records: History) -> int | None:
+    """Returns how many records the mark counts, or `None` without a mark."""
+    if not has_later_engines_mark(records):
+        return None
+    match records[order_key(count_numbered(records, keys.ORDER))]:
+        case {"order": [{"after": int(after)}]}:
+            return after
+        case _:
+            return 0
+
+
 def next_mark(records: History, engine: int, after: int) -> tuple[str, dict[str, object]]:
     """Returns the key and the value of the mark for a history that has none."""
     key = order_key(count_numbered(records, keys.ORDER) + 1)

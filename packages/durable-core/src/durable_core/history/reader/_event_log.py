@@ -82,10 +82,14 @@ class EventLog:
 
     def is_caught(self, logged: LoggedEnding) -> bool:
         """Returns whether an ending is an exception that no plain retry withdraws, or has."""
-        self._catch_up()
         if not isinstance(logged.ending, events.Raised) or logged.withdrawal is not None:
             return False
-        return logged.ending.call not in self._left_to_retry
+        return not self.is_left_to_retry(logged)
+
+    def is_left_to_retry(self, logged: LoggedEnding) -> bool:
+        """Returns whether the workflow has failed, and a plain retry would withdraw an ending."""
+        self._catch_up()
+        return logged.ending.call in self._left_to_retry
 
     def position(self, key: str) -> int:
         """Returns where a record stands in the history."""
