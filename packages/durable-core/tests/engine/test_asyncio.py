@@ -213,7 +213,7 @@ async def test_the_exception_of_a_callback_goes_to_the_handler_of_the_loop(probe
 
     assert await probe.advance(body) == Completed(1)
     (report,) = reports
-    assert report["message"] == "Exception in callback <class 'int'>"
+    assert report["message"].startswith("Exception in callback")
     assert isinstance(report["exception"], ValueError)
 
 

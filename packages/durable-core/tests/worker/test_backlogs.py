@@ -6,6 +6,7 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
+from application import application
 from counting import counting_calls
 from polling import until
 
@@ -90,12 +91,13 @@ async def backlog_of(count, **options):
 
 def reading(seen, count, during=None):
     """Returns a loop that reads so many messages. `during` has what happens after some of them."""
+    outside = application()
 
     async def body(run):
         (message,) = await run.receive("next", int, after=None, limit=1)
         seen.append(message.value)
         if happen := (during or {}).pop(message.value, None):
-            await happen()
+            await outside(happen())
         return None if len(seen) == count else Again(0)
 
     return body

@@ -6,6 +6,7 @@ from datetime import timedelta
 from unittest import mock
 
 import pytest
+from application import application
 from shop import HOUR, Shop
 
 from durable_core import (
@@ -40,6 +41,7 @@ async def refuse(run):
 @pytest.mark.parametrize("late", [[], ["late"]])
 async def test_a_parent_that_messages_start_reads_a_message_before_it_ends(shop, late):
     """RUN-SEND-UNREAD, RUN-RECEIVE-NONE: or else it records that there was none."""
+    outside = application()
     unsent = list(late)
 
     async def parent(run):
@@ -48,7 +50,7 @@ async def test_a_parent_that_messages_start_reads_a_message_before_it_ends(shop,
             await run.child("child", "refuse/1", returns=int)
         others = await run.pending("others", str, after=first.key)
         if unsent:
-            await send(shop.store, "parent/1", unsent.pop())
+            await outside(send(shop.store, "parent/1", unsent.pop()))
         return [one.value for one in others]
 
     await send(shop.store, "parent/1", "first", start=None)

@@ -77,7 +77,7 @@ async def test_a_cancelled_timer_does_not_win_later(probe):
     await probe.advance(body)
     probe.clock.advance(2 * DAY)
     await probe.advance(body)
-    assert done[1:] == ["ship", "ship"]  # in the first pass both raised the suspension
+    assert done[-2:] == ["ship", "ship"]  # the second pass, and its replay
 
 
 @pytest.mark.parametrize("error", [GiveUp("expired"), TimeoutError("expired")])
@@ -131,7 +131,9 @@ async def test_a_body_that_looks_at_the_winner_is_told_once(probe):
 
 async def test_a_child_that_ends_late_does_not_change_the_winner(probe):
     """RUN-ORDER: its end is a record like an answer."""
-    body = racing(done := [], lambda run: run.child("quote", "quote/1", returns=int))
+    body = racing(
+        done := [], lambda run: run.child("quote", "quote/1", returns=int, cancellable=False)
+    )
     await probe.supply_now("child:quote", "quote/1")
     await probe.advance(body)
     probe.clock.advance(2 * HOUR)

@@ -7,6 +7,8 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from application import application
+from polling import until
 
 from durable_conformance.memory import MemoryEffect
 from durable_core import Blocked, Completed
@@ -25,7 +27,7 @@ async def test_closed_a_body_that_returned_is_waited_for(probe: Probe) -> None:
         return "done"
 
     task = asyncio.create_task(probe.advance(body))
-    await notify.began.wait()
+    await until(notify.began.is_set)
     for _ in range(20):
         await asyncio.sleep(0)
     assert not task.done()
@@ -123,10 +125,11 @@ async def test_closed_a_lost_claim_found_by_a_call_that_outlived_its_body_is_fen
     probe: Probe,
 ) -> None:
     """RUN-CLOSED: the body hid nothing, so it is no mistake of the code."""
+    outside = application()
 
     async def body(run: Run) -> str:
+        await outside(probe.inner.discard("w"))
         probe.leave(run.step("notify", Effect("sent"), returns=str))
-        await probe.inner.discard("w")
         return "done"
 
     with pytest.raises(Fenced):
@@ -198,6 +201,7 @@ async def test_closed_in_every_other_ending_what_is_at_work_is_cancelled_and_wai
     probe: Probe, how: str
 ) -> None:
     """RUN-CLOSED: no effect outlives a pass that failed, was cancelled or lost its claim."""
+    outside = application()
     effect = Held("done")
     stopped = asyncio.Event()
 
@@ -216,14 +220,14 @@ async def test_closed_in_every_other_ending_what_is_at_work_is_cancelled_and_wai
             case "failure":
                 raise ValueError("no")
             case "cancellation":
-                await asyncio.get_running_loop().create_future()
+                await asyncio.Event().wait()
             case _:
-                await probe.inner.discard("w")
+                await outside(probe.inner.discard("w"))
                 await run.step("y", Effect("done"), returns=str)
         return "unreached"
 
     task = asyncio.create_task(probe.advance(body))
-    await effect.began.wait()
+    await until(effect.began.is_set)
     if how == "cancellation":
         task.cancel()
     with pytest.raises((ValueError, asyncio.CancelledError, Fenced)):
@@ -245,7 +249,7 @@ async def test_closed_a_failing_pass_waits_for_records_of_effects_that_have_retu
         raise ValueError("no")
 
     task = asyncio.create_task(probe.advance(body))
-    await gate.reached.wait()
+    await until(gate.reached.is_set)
     for _ in range(20):
         await asyncio.sleep(0)
     assert not task.done()
