@@ -108,6 +108,7 @@ class Records(Generic[E_contra]):
     cut_off: tuple[Interrupted, ...] = ()  # attempts for a worker to note, when the turn ends
     backlog: Backlog | None = None  # the front of the loaded records, if the worker knows it
     handover: Handover | None = None  # the worker sets it for an entity's request
+    cancelled_above: datetime | None = None  # when a parent was cancelled; the worker sets it
     read_upto: str = ""  # the last message read in this pass; `Waits` or a line's worker sets it
     last_entry: str = ""  # a signal or a message
     _unchecked_entries = 0  # messages and signals since the unread ones were counted
