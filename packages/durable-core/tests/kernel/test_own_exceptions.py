@@ -8,7 +8,19 @@ from datetime import timedelta
 import pytest
 from services import HOUR, ID
 
-from durable_core import Cancelled, Failed, Finished, Retry, Worker, resume, signal, start, status
+from durable_core import (
+    Cancelled,
+    Completed,
+    Failed,
+    Finished,
+    Retry,
+    Sleeping,
+    Worker,
+    resume,
+    signal,
+    start,
+    status,
+)
 
 # The backoff
 
@@ -151,6 +163,25 @@ async def test_under_resume_finally_runs_at_once(w):
     assert w.tried == ["use", "release"]
 
 
+@pytest.mark.parametrize("has_next_step", [False, True])
+async def test_under_resume_the_next_pass_tries_a_background_step_again(w, has_next_step, caplog):
+    async def main(run):
+        mail = asyncio.create_task(w.step(run, "mail"))
+        if has_next_step:
+            await w.step(run, "pack")
+            await w.step(run, "ship")
+        await run.awaiting("signed", bool)
+        return await mail
+
+    w.down["mail"] = 1
+    store = w.store.checkpointer
+    holder = await store.claim(ID, HOUR, HOUR)
+    assert isinstance(await resume(store, holder, main), Sleeping)
+    assert (w.tried.count("mail"), len(caplog.messages)) == (1, 1)
+    await store.supply(ID, "signed", True)
+    assert await resume(store, holder, main) == Completed("mail")
+
+
 # Who catches it
 
 
@@ -172,7 +203,7 @@ async def test_an_exception_that_nobody_has_read_is_retried(w, form):
     assert await w.work() == Finished(None)
 
 
-async def test_a_task_that_nobody_awaits_has_its_attempts_and_fails_nothing(w):
+async def test_a_task_that_nobody_awaits_has_its_attempts_and_fails_nothing(w, caplog):
     async def main(run):
         asyncio.create_task(w.step(run, "mail"))  # noqa: RUF006
         await run.sleep("delivery", 5 * HOUR)
@@ -180,6 +211,20 @@ async def test_a_task_that_nobody_awaits_has_its_attempts_and_fails_nothing(w):
     await w.start(main, mail=9)
     assert await w.work(6) == Finished(None)
     assert w.tried == ["mail"] * 3
+    assert len(caplog.messages) == 3
+    assert "step 'mail' in a background task failed" in caplog.messages[-1]
+
+
+async def test_a_bug_in_a_task_that_nobody_awaits_is_logged(w, caplog):
+    async def remind():
+        raise KeyError("address")
+
+    async def main(run):
+        asyncio.create_task(remind())  # noqa: RUF006
+        await w.step(run, "ship")
+
+    assert await w.start(main) == Finished(None)
+    assert "a background task failed: KeyError" in caplog.text
 
 
 async def test_what_wait_has_returned_is_not_retried(w):
@@ -251,15 +296,8 @@ async def test_a_cleanup_that_waits_for_a_task_has_not_caught_it(w):
     assert w.tried == ["use", "use", "release"]
 
 
-@pytest.mark.parametrize("form", ["outside", "inside", "with"])
+@pytest.mark.parametrize("form", ["outside", "inside"])
 async def test_a_handler_gets_the_first_exception(w, form):
-    @asynccontextmanager
-    async def optional(run):
-        try:
-            yield
-        except ConnectionError:
-            await w.step(run, "fallback")
-
     async def guarded(run):
         try:
             await w.using(run)
@@ -267,10 +305,7 @@ async def test_a_handler_gets_the_first_exception(w, form):
             await w.step(run, "fallback")
 
     async def main(run):
-        if form == "with":
-            async with optional(run):
-                await w.using(run)
-        elif form == "outside":
+        if form == "outside":
             await guarded(run)
         else:
             try:
@@ -283,6 +318,42 @@ async def test_a_handler_gets_the_first_exception(w, form):
     assert w.tried == ["use", "release", "fallback"]
     assert await w.work(1) == Finished(None)
     assert len(w.tried) == 3
+
+
+@pytest.mark.parametrize("has_fallback", [False, True])
+@pytest.mark.parametrize("failures", [1, 9])
+async def test_a_context_manager_around_a_cleanup_gets_the_last_exception(
+    w, has_fallback, failures
+):
+    @asynccontextmanager
+    async def optional(run):
+        try:
+            yield
+        except ConnectionError:
+            if has_fallback:
+                await w.step(run, "fallback")
+
+    async def main(run):
+        async with optional(run):
+            await w.using(run)
+
+    await w.start(main, use=failures)
+    assert await w.work(3) == Finished(None)
+    after_the_last = ["release", *["fallback"] * has_fallback]
+    assert w.done == (["use", "release"] if failures == 1 else after_the_last)
+
+
+async def test_a_generator_that_catches_the_exception_of_its_own_step_gets_the_first(w):
+    async def answers(run):
+        try:
+            yield await w.using(run)
+        except ConnectionError:
+            yield await w.step(run, "fallback")
+
+    async def main(run):
+        return [answer async for answer in answers(run)]
+
+    assert await w.start(main, use=1) == Finished(["fallback"])
 
 
 async def test_a_removed_handler_does_not_withdraw_what_it_has_answered(w):

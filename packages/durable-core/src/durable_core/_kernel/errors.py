@@ -1,10 +1,12 @@
 """The engine's own errors, and the questions that it asks about an exception."""
 
-from durable_core._failure_report import is_exception_group, leaves
+from durable_core._failure_report import is_exception_group, leaves, reason_of
+from durable_core._marks import mark_step
 from durable_core.errors import (
     SAME_EVERY_PASS,
     Cancelled,
     DurableError,
+    GiveUp,
     Misconfigured,
     Nondeterministic,
     Swallowed,
@@ -58,6 +60,18 @@ class CancellationSwallowed(Swallowed):
             f"workflow {self.workflow!r} has got Cancelled as a value, and goes on to "
             f"{self.keys[0]!r}. Raise it, clean up in `except Cancelled`, and retry the workflow"
         )
+
+
+def added_step_failed(key: str, error: BaseException, hidden: str) -> GiveUp:
+    """Returns the error of a workflow whose added step has raised at its last attempt."""
+    failure = GiveUp(
+        f"step {key!r} failed: {reason_of(error)}. The workflow has not handled that exception, "
+        f"because its replay has not reached {hidden!r}, which has run. Fix the step, put it "
+        "behind run.patched, or restore a call that a deploy has removed, and retry the workflow"
+    )
+    failure.__cause__ = error
+    mark_step(failure, key)
+    return failure
 
 
 def cancellation_in(error: BaseException | None) -> Cancelled | None:

@@ -249,6 +249,10 @@ class Journal:
         """Returns whether a call has had an ending that no longer counts."""
         return call.name in self.standing.withdrawn_at
 
+    def end_backoffs(self) -> None:
+        """Cuts short the worker's backoffs so far."""
+        self._woken_at = self._size
+
     def backoff_of(self, call: Call) -> Backoff | None:
         """Returns the worker's backoff for a call, unless an operator has cut it short."""
         backoff = self.standing.backoffs.get(call.name)

@@ -7,6 +7,7 @@ from typing import TypeVar, cast
 
 from durable_core import history, keys
 from durable_core._again import Again
+from durable_core._backoff import Retry
 from durable_core._failure_report import failed_steps_in, leaves, reason_of
 from durable_core._functions.unawaited import check_all_awaited
 from durable_core._kernel.api.hooks import TurnState
@@ -43,6 +44,7 @@ _ADDED = (
     "behind run.patched, and retry the workflow"
 )
 _IS_PROTECTED = "it was cancelled, but that call is protected: retry it, or give it up"
+_FOR_UNREAD = Retry()  # under `resume`, for a step that raises in a background task
 _NO_CALL_LEFT = (
     "it was cancelled, and no call is left to raise Cancelled: undo its steps by hand, and end it "
     "with `durable cancel --dismiss`"
@@ -81,14 +83,18 @@ class KernelPass:
         self._is_stopped = False
 
     def _again_in(self, failures: int, error: BaseException) -> timedelta | None:
-        return None if self._retries is None else self._retries.again_in(failures, error)
+        policy = _FOR_UNREAD if self._retries is None else self._retries
+        return policy.again_in(failures, error)
 
     def _new_machine(self, news: asyncio.Event) -> Machine:
         def begin(machine: Machine) -> Coroutine[object, object, object]:
             self._replay = Replay(machine, self._driver, self._state)
             return self._begin(self._replay)
 
-        return Machine(self._journal, news, begin, lambda error: self._again_in(1, error) is None)
+        def is_final(error: BaseException) -> bool:
+            return self._again_in(1, error) is None
+
+        return Machine(self._journal, news, begin, is_final, has_worker=self._retries is not None)
 
     # The pass
 
@@ -108,8 +114,10 @@ class KernelPass:
             while (waits := await self._driver.run(is_kept=was_kept)) is None:
                 was_kept = False
                 if (error := self._driver.machine.end.error) is None:
+                    self._driver.withdrawals.log_unread(self._driver.machine)
                     return Finished(await self._result())
-                await self._fail_or_withdraw(error, is_refused=is_refused)
+                if children := await self._fail_or_withdraw(error, is_refused=is_refused):
+                    return children
             self._suspend(waits)
             await self._refuse_shared_locks()
             await self._try_to_keep()
@@ -127,6 +135,7 @@ class KernelPass:
             log.warning("%s: is being deleted; if it stays, delete it again", self.records.workflow)
         self._waits = waits
         self._state.is_suspending = True
+        self._driver.withdrawals.log_unread(self._driver.machine)
         self.backoff = self._driver.withdrawals.at_suspension(self._driver.machine.calls)
         self._end_telling()
 
@@ -236,12 +245,18 @@ class KernelPass:
     async def _apply_retry(self) -> bool:
         """Returns whether this pass is for a retry that is refused."""
         if self._retries is None:
+            self._journal.end_backoffs()  # the caller of `resume` decides when to try again
             return False
         is_redelivered = self._retries.is_redelivered
         return await apply_retry(self._journal, self._driver.writer, is_redelivered=is_redelivered)
 
-    async def _fail_or_withdraw(self, error: BaseException, *, is_refused: bool) -> None:
-        """Raises the workflow's error, unless a cancellation takes its place in another replay."""
+    async def _fail_or_withdraw(
+        self, error: BaseException, *, is_refused: bool
+    ) -> tuple[Wait, ...]:
+        """Raises the workflow's error, unless a cancellation takes its place in another replay.
+
+        Returns the children that a cancelled workflow waits for first, since its parent may refund.
+        """
         machine = self._driver.machine
         writer = self._driver.writer
         _raise_interruption(error, self.records.workflow)
@@ -251,14 +266,17 @@ class KernelPass:
         is_cancelled = keys.CANCEL in self.records and not machine.cancellation.is_told
         if is_cancelled and verdict.for_cancellation:
             await writer.add(events.Void(verdict.for_cancellation))
-            return
+            return ()
         stopping = self._driver.stopping
         if keys.CANCEL in self.records and await stopping.replace_failure(
             machine, error, verdict.refusal
         ):
-            return
+            return ()
         if is_cancelled and not self._has_done_work():
             raise Cancelled(self.records.workflow, "asyncio", cancel_reason(self.records))
+        if is_cancelled and (running := await stopping.cancel_dropped_children(machine)):
+            await writer.flush()
+            return running
         self._verdict = verdict
         self._end_telling()
         if self._retries is None:

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from durable_core import history, keys
 from durable_core._failure_report import why_no_retry_helps
-from durable_core._kernel.calls import Call, Child
+from durable_core._kernel.calls import Call
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.failures import Answer
 from durable_core._kernel.machine.machine import Machine
@@ -50,7 +50,7 @@ def judge(machine: Machine, error: BaseException) -> Verdict:
     seen = [failure.call for failure in failures.unanswered.values()]
     calls = {call.name: call for call in (*seen, *failures.unseen())}
     open_to_retry = _open_to_retry(journal, calls.values())
-    children = [call for call in machine.calls if _is_awaited_child(journal, call)]
+    children = [call for call in machine.calls if keys.CHILD + call.key in journal.records]
     names_of_children = tuple(call.name for call in children)
     if answers := failures.answers_to(error):
         forced = (*_reopened_by_force(journal, answers), *open_to_retry)
@@ -96,11 +96,6 @@ def _has_run(answers: Sequence[Answer]) -> str:
     more = len(actions) - _MOST_NAMED
     names = ", ".join(actions[:_MOST_NAMED]) + (f" and {more} more" if more > 0 else "")
     return f"it has run {names} since its failure"
-
-
-def _is_awaited_child(journal: Journal, call: Call) -> bool:
-    has_begun = isinstance(call.work, Child) and keys.CHILD + call.key in journal.records
-    return has_begun and not call.is_interrupted
 
 
 def _has_failed(journal: Journal, child: Call) -> bool:

@@ -345,6 +345,7 @@ class Driver:
             if not is_noted and machine.failures.is_own(call.site.handling):
                 await self.writer.add(events.Acted(call.name))
         self.stopping.refuse_beside_left_child(machine, ready[0])
+        self.stopping.warn_if_overtaking(machine, ready[0])
         await self.writer.prepare()
         self._activities.raise_error()
         for call in ready:

@@ -16,12 +16,20 @@ from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.machine import Machine
+from durable_core._log import log
 from durable_core._marks import step_of
+from durable_core.contract import Wait
 from durable_core.errors import Misconfigured, NotParsed
 from durable_core.history._cancellation import CancellationPoint, cancel_reason
+from durable_core.history._children import child_end_key
 from durable_core.history._engine_events import Cancellation, Void, WasCancelled, WasInterrupted
+from durable_core.history._retry_requests import DISMISSED
 
 DROPPED = "the workflow that started it no longer waits for it"
+_OVERTAKES = (
+    "%s: step %r begins after gather has raised %s, while step %r of that gather still runs. If it "
+    "compensates for that step, wait for it first, as with gather(..., return_exceptions=True)"
+)
 
 
 class Stopping:
@@ -40,6 +48,7 @@ class Stopping:
         self._activities = activities
         self._steps = steps
         self._children = children
+        self._has_warned = False
         self._has_noted_point = keys.CANCELLED in journal.records
         self.hold_ups = HoldUps(journal, writer)
 
@@ -156,21 +165,46 @@ class Stopping:
     def _has_run(self, call: Call) -> bool:
         return isinstance(call.work, Child) and self._children.has_begun(call, call.work)
 
-    async def cancel_dropped_children(self, machine: Machine) -> None:
-        """Cancels the children that a failed workflow will not wait for, even if it is retried.
+    async def cancel_dropped_children(self, machine: Machine) -> tuple[Wait, ...]:
+        """Cancels the children that a failed workflow has no use for, even if it is retried.
 
-        Those are the cancellable ones whose tasks it has cancelled, and after `cancel` all others
-        that nothing protects.
+        Those are the cancellable ones whose tasks it has cancelled, and after `cancel` all that
+        nothing protects. Returns which of the latter have yet to end, unless it is dismissed.
         """
         records = self._journal.records
+        running: list[Wait] = []
         for call in list(machine.calls):
             work = call.work
             if not isinstance(work, Child) or not self._has_run(call):
                 continue
             if keys.CANCEL in records and not machine.cancellation.is_protected(call):
                 await self._children.cancel(call, work, cancel_reason(records))
+                has_reported = child_end_key(records, call.key) in records
+                if not has_reported and self._children.end_of(call) is None:
+                    running.append(self._children.wait_of(call))
             elif call.is_interrupted and work.cancellable:
                 await self._stop_idle(machine, call)
+        return () if DISMISSED in records else tuple(running)
+
+    def warn_if_overtaking(self, machine: Machine, action: Call) -> None:
+        """Logs, once in a pass, a compensation that may end before the step that it is for.
+
+        try:
+            await asyncio.gather(run.step("book", book), run.child("pay", pay, 1))  # pay fails
+        except StepFailed:
+            await run.step("undo", undo)  # `gather` has not stopped "book"
+        """
+        handled = action.site.handling
+        if self._has_warned or not isinstance(handled, Exception):
+            return
+        for call in machine.calls:
+            is_left = call.branch.parent is action.branch and call.branch.readers.is_gathered
+            is_earlier = call.site.handling is not handled and not call.is_interrupted
+            if is_left and is_earlier and is_step(call.work):
+                self._has_warned = True
+                names = self._journal.workflow, action.key, type(handled).__name__, call.key
+                log.warning(_OVERTAKES, *names)
+                return
 
     def refuse_beside_left_child(self, machine: Machine, action: Call) -> None:
         """Refuses to go on while a child runs for which nothing waits, unless the code has said so.

@@ -4,8 +4,12 @@ from collections.abc import Iterable
 from datetime import timedelta
 
 from durable_core._kernel.calls import Call
+from durable_core._kernel.errors import stems_from
 from durable_core._kernel.journal import Journal
+from durable_core._kernel.machine.machine import Machine
+from durable_core._log import log
 from durable_core._seam import StepBackoff
+from durable_core.errors import StepFailed
 from durable_core.history._engine_events import key_of
 
 
@@ -31,16 +35,38 @@ class Withdrawals:
 
     def log(self) -> None:
         """Logs the exceptions that are left."""
-        records = self._journal.records
         for name, error in self._unlogged.items():
-            backoff = self._journal.standing.backoffs.get(name)
-            if backoff is not None and records.hooks.on_failure is not None:
+            if (backoff := self._journal.standing.backoffs.get(name)) is not None:
                 key = key_of(name)
-                again_in = max(backoff.due - records.claim.now(), timedelta(0))
-                label = f"attempt {backoff.failures} of step {key!r}"
-                records.hooks.on_failure(key, label, error, again_in)
+                again_in = max(backoff.due - self._journal.records.claim.now(), timedelta(0))
+                self._report(key, f"attempt {backoff.failures} of step {key!r}", error, again_in)
         self._unlogged = {}
         self._left_function = None
+
+    def log_unread(self, machine: Machine) -> None:
+        """Logs what has ended a task for good, while nothing awaits that task.
+
+            asyncio.create_task(run.step("mail", mail))  # fails at its last attempt
+
+        That is once for a step's exception, and in each pass for a bug in the task. A step with a
+        policy has logged its attempts itself.
+        """
+        originals = self._journal.originals
+        for error in machine.failures.unread():
+            if not isinstance(error, Exception) or isinstance(error, StepFailed):
+                continue
+            if name := next((one for one in originals if stems_from(error, originals[one])), ""):
+                del originals[name]
+                key = key_of(name)
+                self._report(key, f"step {key!r} in a background task", error, None)
+            elif machine.failures.is_own(error):
+                self._report("", "a background task", error, None)
+
+    def _report(self, key: str, label: str, error: Exception, again_in: timedelta | None) -> None:
+        if (on_failure := self._journal.records.hooks.on_failure) is not None:
+            on_failure(key, label, error, again_in)
+        else:
+            log.warning("%s: %s failed", self._journal.workflow, label, exc_info=error)
 
     def at_suspension(self, calls: Iterable[Call]) -> StepBackoff | None:
         """Returns a call that waits for the worker's retry, and logs the others' exceptions."""

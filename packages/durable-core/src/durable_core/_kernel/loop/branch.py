@@ -54,6 +54,7 @@ class Readers:
     Attributes:
         is_awaited: Something has waited for it.
         is_in_group: A `TaskGroup` raises its exception in its parent.
+        is_gathered: A `gather` waits for it.
         is_retrieved: Something has asked for its exception, or `asyncio.wait` has returned it.
         heir: The future of `gather` or `shield` to which its exception was passed on.
         shields: The shields around it that protect it.
@@ -61,6 +62,7 @@ class Readers:
 
     is_awaited: bool = False
     is_in_group: bool = False
+    is_gathered: bool = False
     is_retrieved: bool = False
     heir: asyncio.Future[object] | None = None
     shields: list[Shield] = field(default_factory=list[Shield])

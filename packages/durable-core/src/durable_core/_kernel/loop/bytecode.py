@@ -122,6 +122,12 @@ def _may_catch_all(instructions: Sequence[dis.Instruction], handler: int) -> boo
     return True
 
 
+def is_at_yield(code: CodeType, offset: int) -> bool:
+    """Returns whether an instruction is of a `yield`. An `await` has the same one, after `SEND`."""
+    names = [one.opname for one in dis.get_instructions(code) if one.offset <= offset]
+    return names[-1] == "YIELD_VALUE" and names[-2] != "SEND"
+
+
 def _running_handlers(code: CodeType) -> Iterator[tuple[Handler, ...]]:
     """Yields the handlers around each code unit."""
     bytecode = dis.Bytecode(code)

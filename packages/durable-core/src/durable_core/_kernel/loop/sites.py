@@ -7,7 +7,7 @@ from types import CodeType, CoroutineType, FrameType
 from typing import NamedTuple
 
 from durable_core._frameworks import is_of_framework
-from durable_core._kernel.loop.bytecode import Block, blocks_of
+from durable_core._kernel.loop.bytecode import Block, blocks_of, is_at_yield
 
 _EXITS = ("__aexit__", "__exit__")
 _GENERATORS = CO_GENERATOR | CO_ASYNC_GENERATOR
@@ -133,3 +133,9 @@ def waits_in_cleanup(coroutine: object) -> bool:
             innermost = handlers[0].block
         coroutine = coroutine.cr_await
     return innermost not in (None, Block.EXCEPT)
+
+
+def is_caught_at_yield(error: BaseException | None) -> bool:
+    """Returns whether an exception has got no further than the generator of a context manager."""
+    last = None if error is None else error.__traceback__
+    return last is not None and is_at_yield(last.tb_frame.f_code, last.tb_lasti)

@@ -19,6 +19,7 @@ from durable_core._kernel.loop.sites import Protection
 from durable_core.contract import T
 
 SHIELD_CODE = asyncio.shield.__code__
+_GATHER_CODE = asyncio.gather.__code__  # noqa: TID251
 _GROUP_CODE = asyncio.TaskGroup.create_task.__code__
 _OF_SCOPE = frozenset(["CancelScope.__enter__", "CancelScope.__exit__"])
 _ONLOOKERS = ("durable_core._kernel.", "asyncio.taskgroups")
@@ -141,6 +142,7 @@ class WorkflowTask(asyncio.Task[object]):
         readers = self.branch.readers
         readers.is_awaited = True
         readers.is_in_group |= caller is _GROUP_CODE
+        readers.is_gathered |= caller is _GATHER_CODE
         super().add_done_callback(fn, context=context)
 
     def remove_done_callback(self, fn: Callable[[Self], object], /) -> int:

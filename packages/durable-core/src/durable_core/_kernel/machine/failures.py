@@ -20,7 +20,10 @@ off inside its call.
 
 **A cleanup runs once, because it is skipped until that is known.** The call of "release" raises the
 passing exception, without a record. If something then catches that, the driver records `kept`, and
-a replay makes the call.
+a replay makes the call. But the `except` of an `asynccontextmanager` around such a cleanup only
+gets the last attempt's exception.
+
+Under `resume` cleanups run at once, and only an unread exception is withdrawn in this way.
 """
 
 import asyncio
@@ -32,7 +35,7 @@ from durable_core._kernel.calls import Call, Child, Timer
 from durable_core._kernel.errors import stems_from
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.branch import Branch
-from durable_core._kernel.loop.sites import Cleanup, waits_in_cleanup
+from durable_core._kernel.loop.sites import Cleanup, is_caught_at_yield, waits_in_cleanup
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.timers import timers_around
 from durable_core.errors import DurableError
@@ -65,12 +68,13 @@ class Failures:
         has_stopped_child: A cancellable child was interrupted since the first of `unanswered`.
     """
 
-    def __init__(self, journal: Journal, calls: OpenCalls) -> None:
+    def __init__(self, journal: Journal, calls: OpenCalls, *, has_worker: bool) -> None:
         self.unanswered: dict[str, Failure] = {}
         self.outwaited: set[str] = set()
         self.has_stopped_child = False
         self._journal = journal
         self._calls = calls
+        self._has_worker = has_worker
         self._withheld: dict[str, Failure] = {}
         self._recorded: list[BaseException] = []  # all that calls have raised
         self._answers: list[Answer] = []
@@ -176,13 +180,18 @@ class Failures:
             return []
         if error is not None:
             unseen = [call.name for call in self.unseen() if self.again_in(call.name) is not None]
-            return [] if is_final(error) else list(dict.fromkeys(names + unseen))
-        if self._is_held_up:
+            is_retried = self._has_worker and not is_final(error)
+            return list(dict.fromkeys(names + unseen)) if is_retried else []
+        raised = (self.unanswered[name].error for name in names)
+        if self._is_held_up or (self.has_skipped and any(map(is_caught_at_yield, raised))):
             return names
-        self._failed_tasks = [branch for branch in self._failed_tasks if branch.is_unread]
-        errors = (branch.error for branch in self._failed_tasks)
-        unread = [one for one in errors if one is not None and not is_final(one)]
+        unread = [one for one in self.unread() if not is_final(one)]
         return [name for name in names if self._is_behind(name, unread)]
+
+    def unread(self) -> list[BaseException]:
+        """Returns the exceptions that have ended tasks, and that no code has come by."""
+        self._failed_tasks = [branch for branch in self._failed_tasks if branch.is_unread]
+        return [error for branch in self._failed_tasks if (error := branch.error) is not None]
 
     def _is_behind(self, name: str, errors: Iterable[BaseException]) -> bool:
         raised = self.unanswered[name].error
@@ -213,7 +222,8 @@ class Failures:
 
     def next_to_skip(self) -> Call | None:
         """Returns a call that holds a withdrawable exception up."""
-        if not self.unanswered or len(self._skipped) >= _MOST_SKIPS or not self.withdrawable():
+        may_skip = self._has_worker and len(self._skipped) < _MOST_SKIPS
+        if not self.unanswered or not may_skip or not self.withdrawable():
             return None
         calls = [call for call in self._calls if call.is_interrupted or call.is_patient]
         calls += (call for call in self._calls.new if call in self._calls and self._cleans_up(call))

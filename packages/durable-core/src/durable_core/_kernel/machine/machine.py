@@ -17,7 +17,7 @@ from functools import partial
 from typing import assert_never
 
 from durable_core._kernel.calls import Call, Child, Patch, Timer, Work, is_action, is_step, is_wait
-from durable_core._kernel.errors import is_permanent
+from durable_core._kernel.errors import added_step_failed, is_permanent
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.loop.event_loop import TimerHandle, WorkflowLoop
@@ -57,6 +57,8 @@ class Machine:
         news: asyncio.Event,
         function: Callable[["Machine"], Coroutine[object, object, object]],
         is_final: Callable[[BaseException], bool],
+        *,
+        has_worker: bool,
     ) -> None:
         """`is_final` says whether the worker would give up at an error."""
         workflow = journal.workflow
@@ -67,7 +69,7 @@ class Machine:
         self.cancellation = Cancellation(workflow, self.calls, self.main)
         self.deploys = Deploys(journal, self.calls)
         self.order = Order(journal, self.calls, self.deploys, self.cancellation)
-        self.failures = Failures(journal, self.calls)
+        self.failures = Failures(journal, self.calls, has_worker=has_worker)
         self.end = End(workflow, self.loop, self.calls, self.cancellation, self.main)
         self.hold: Hold | None = None
         self.is_void = False
@@ -252,9 +254,9 @@ class Machine:
 
     async def _take(self, delivery: Delivery) -> None:
         call, ending, is_added = delivery
-        if is_added and isinstance(ending, events.Raised):  # it is retried, and never caught
-            self.end.fail(self._error_of(call, ending))
-            self.is_void = bool(self.uncaught())
+        is_raised = is_added and isinstance(ending, events.Raised)
+        if is_raised and (hidden := next(self.deploys.work_ahead(), None)) is not None:
+            self._fail_unseen(call, self._error_of(call, ending), hidden.call)
             return
         if is_added and not isinstance(ending, events.Returned):
             self.deploys.refuse_to_hide(call, "a failure there")
@@ -263,6 +265,12 @@ class Machine:
         if self.loop.lock_waits:
             self.deploys.note_lock_wait()
         await self._react(partial(self._deliver, call, ending))
+
+    def _fail_unseen(self, added: Call, error: BaseException, hidden: str) -> None:
+        """An added step is retried and never caught, since its handler may undo recorded steps."""
+        is_retried = bool(self.failures.uncaught(error, self._is_hopeless))
+        self.end.fail(error if is_retried else added_step_failed(added.key, error, hidden))
+        self.is_void = is_retried
 
     def _deliver(self, call: Call, ending: events.Ending | None) -> None:
         self.calls.remove(call)
