@@ -234,8 +234,8 @@ async def test_a_step_that_ran_beside_a_failure_is_refused_after_the_retry():
 
     async def pay_slowly() -> None:
         await bench.pay("of the step")
-        if bench.ending:
-            await asyncio.Event().wait()
+        while bench.ending and "again:1:check" not in await bench.store.checkpointer.load(REQUEST):  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
 
     @entity(name="account")
     async def old(run: Run, cents: int, payouts: list[int]) -> None:

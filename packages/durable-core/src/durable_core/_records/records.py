@@ -155,6 +155,7 @@ class Records(Generic[E_contra]):
         self._refreshed_at = claim.monotonic()
         self._stale_after = claim.alive.total_seconds() / 20
         self.deadline: datetime | None = None  # of the whole workflow; the worker sets it
+        self.cancelled_above: datetime | None = None  # when an ancestor was cancelled; likewise
         self.is_new: bool = False  # whether this pass recorded something
         self._child_ends: dict[str, str] = {}  # by the names of the calls
         self._former_names: FormerNames | None = None

@@ -5,9 +5,11 @@ from contextlib import AbstractContextManager
 from types import FrameType
 from typing import TypeVar, cast
 
+from durable_core._again import Again
 from durable_core._kernel.api.caller import Caller
 from durable_core._kernel.api.relay import Relay
 from durable_core._kernel.api.steps import StepCalls
+from durable_core._kernel.api.waits import WaitCalls
 from durable_core._kernel.calls import Watch
 from durable_core._operations.carrying import context_within
 from durable_core.contract import T
@@ -95,9 +97,12 @@ class TurnState:
 
 
 class Turns:
-    """Implements `FlowTurns`. Rule 7 cancels a read that is left open."""
+    """Implements `FlowTurns`."""
 
-    def __init__(self, caller: Caller, steps: StepCalls, state: TurnState) -> None:
+    def __init__(
+        self, caller: Caller, steps: StepCalls, waits: WaitCalls, state: TurnState
+    ) -> None:
+        self._waits = waits
         self._steps = steps
         self._has_relay = False
         self._caller = caller
@@ -140,17 +145,21 @@ class Turns:
     def on_stray_signal(self, warn: Callable[[str, str], None], /) -> None:
         self._caller.records.hooks.on_unasked_signal = warn
 
-    def leave_to_next_iteration(self, _read: str, /) -> bool:
-        return False
+    def leave_to_next_iteration(self, read: str, /) -> bool:
+        main = self._machine.main
+        has_returned = main.task.done() and not main.task.cancelled() and main.error is None
+        if is_late := has_returned and isinstance(main.task.result(), Again):
+            self._waits.leave_unread(read)
+        return is_late
 
     def never_cache(self) -> None:
         self._state.is_never_cached = True
 
     def note_handled(self) -> None:
-        pass
+        self._waits.listeners.note_handled()
 
     def name_in_log(self, _hidden: str, _name: str, /) -> None:
-        pass
+        """Does nothing: the log names no look at the clock."""
 
 
 class RequestTurn:

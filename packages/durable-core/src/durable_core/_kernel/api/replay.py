@@ -83,7 +83,8 @@ class Replay:
     @cached_property
     def hooks(self) -> Hooks:
         gates = ReplayGates(self._machine, self._driver)
-        return Hooks(self._caller, self.steps, gates, Turns(self._caller, self.steps, self._state))
+        turns = Turns(self._caller, self.steps, self.waits, self._state)
+        return Hooks(self._caller, self.steps, gates, turns)
 
     @property
     def called(self) -> Collection[str]:

@@ -14,7 +14,7 @@ signal. Any other task may have acted on it. So it counts as read, and the log s
 from typing import NamedTuple
 
 from durable_core._interpreter.callers import line_of_application
-from durable_core._kernel.calls import is_step
+from durable_core._kernel.calls import Call, is_step
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.loop.tasks import WaitTask
 from durable_core._kernel.machine.machine import Machine
@@ -75,3 +75,57 @@ class SideWaits:
                     "Unless the workflow does so already, test for it after the last step too",
                 )
         return names
+
+
+class _Messages(NamedTuple):
+    """What one read has returned, up to `last`, and the timeouts around that read."""
+
+    read: str
+    last: str
+    timers: list[Call]
+
+
+class Listeners:
+    """Notices a task that is stopped between two reads, whose messages `Again` then deletes.
+
+    for message in await run.receive(...):
+        await run.step(message.key, mail)  # the task is cancelled at the first of two
+    """
+
+    def __init__(self, machine: Machine) -> None:
+        self._machine = machine
+        self._handling: dict[Branch | None, _Messages] = {}
+        self._stopped: list[_Messages] = []
+
+    def note_messages(self, read: str, after: str, last: str) -> None:
+        """Notes that the running task gets the messages between two positions."""
+        self._stopped = [one for one in self._stopped if not after < one.last <= last]
+        branch = self._machine.loop.current_branch()
+        calls = self._machine.calls if self._machine.calls.timers else ()
+        timers = [call for call in calls if call.is_timer and call.branch is branch]
+        self._handling[branch] = _Messages(read, last, timers)
+
+    def note_handled(self) -> None:
+        """Notes that the running task is done with its last read."""
+        self._note_end(self._machine.loop.current_branch())
+
+    def _note_end(self, branch: Branch | None) -> None:
+        messages = self._handling.pop(branch, None)
+        if messages is not None and branch is not None:
+            has_timed_out = any(map(self._machine.journal.ending_of, messages.timers))
+            if has_timed_out or branch.task.cancelled():
+                self._stopped.append(messages)
+
+    def log_stopped(self) -> None:
+        """Warns of such a task, as the function returns `Again`."""
+        for branch in list(self._handling):
+            self._note_end(branch)
+        if self._stopped:
+            sizes.warn_once(
+                self._machine.journal.workflow,
+                "stopped listener",
+                f"Again deletes the messages of {self._stopped[0].read!r}, whose task was stopped "
+                "or timed out before its next read",
+                "Any that it had yet to handle are lost: use an Inbox, or stop listening with the "
+                "timeout= of run.receive",
+            )

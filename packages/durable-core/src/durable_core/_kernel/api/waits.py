@@ -8,7 +8,7 @@ from durable_core import keys
 from durable_core._functions.scope import scope
 from durable_core._functions.timeouts import check_timeout
 from durable_core._kernel.api.caller import Caller
-from durable_core._kernel.api.side_waits import SideWaits
+from durable_core._kernel.api.side_waits import Listeners, SideWaits
 from durable_core._kernel.calls import Clock, Patch, Read, Signal, Sleep
 from durable_core._marks import mark_step
 from durable_core._records.early_answers import EarlyAnswers
@@ -45,6 +45,7 @@ class WaitCalls:
     def __init__(self, caller: Caller, refusals: Refusals) -> None:
         self.early = EarlyAnswers(caller.records)
         self.read_answers = ReadAnswers(caller.records, self.early.asked)
+        self.listeners = Listeners(caller.machine)
         self._caller = caller
         self._records = caller.records
         self._workflow = caller.workflow
@@ -66,9 +67,14 @@ class WaitCalls:
         """Leaves to the next iteration what only a task has got at which nothing has looked."""
         for name in self._side.unseen():
             self.early.read.discard(name)
-            if name in self._reads:
-                after, _ = self._reads[name]
-                self._reads[name] = after, after
+            self.leave_unread(name)
+        self.listeners.log_stopped()
+
+    def leave_unread(self, name: str) -> None:
+        """Counts the messages of a read as unread, unless another read has returned them."""
+        if name in self._reads:
+            after, _ = self._reads[name]
+            self._reads[name] = after, after
 
     # Time and versions
 
@@ -222,6 +228,7 @@ class WaitCalls:
         self._caller.begin(key)
         records = self._records
         record = keys.READ + key
+        self.listeners.note_handled()
         await self._caller.call(key, Read(parse, after, limit, timeout, wait), record)
         last = parsed(self._workflow, record, optional(str), records.get(record))
         self._reads[key] = after or "", last or after or ""
@@ -229,6 +236,7 @@ class WaitCalls:
         if last is None:
             return ()
         self._side.note_return(key)
+        self.listeners.note_messages(key, after or "", last)
         entries = self._refusals.without_refused(records.entries(after, upto=last), record)
         try:
             return tuple(

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from durable_core import keys
-from durable_core._kernel.calls import Call, Child, is_step
+from durable_core._kernel.calls import Call, Child, Step, is_step
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.sites import Protection
@@ -41,10 +41,8 @@ _AFTER_YIELD = (
     "%s: Cancelled landed at %r, after the `yield` in %s. If that code has to run in spite of a "
     "cancellation, put it into `finally` around the `yield`"
 )
-_IN_EXCEPT = (
-    "%s: is cancelled, and still runs %r in %s, because that is an `except` block. If it undoes "
-    "nothing, give it cancellable=True, or give it up"
-)
+_IN_EXCEPT = "%s: is cancelled, and still runs %r in %s, because that is an `except` block"
+_IF_FALLBACK = ". If it undoes nothing, give it cancellable=True, or give it up"
 _LEFT_SHIELD = (
     "%s: ends as cancelled, and leaves a shielded branch unfinished at %r. In `except Cancelled`, "
     "await that branch"
@@ -112,7 +110,7 @@ class HoldUps:
         await self._report(HoldUp(tuple(failed), cause), (), logging.WARNING, is_repeated=True)
 
     async def _report(
-        self, hold_up: HoldUp, calls: Iterable[Call], level: int, *, is_repeated: bool = False
+        self, hold_up: HoldUp, calls: Collection[Call], level: int, *, is_repeated: bool = False
     ) -> None:
         records = self._records
         last = last_hold_up(records)
@@ -129,11 +127,19 @@ class HoldUps:
             log.warning(
                 "%s: give_up=%r has changed nothing so far: %s", records.workflow, name, why
             )
-        if hold_up.steps and (is_repeated or missed or not set(hold_up.steps) <= set(last.steps)):
-            ways_on = ". ".join(hold_up.ways_on(records.workflow))
-            log.log(
-                level, "%s: its cancellation %s. %s", records.workflow, hold_up.summary, ways_on
-            )
+        if is_repeated or missed or not set(hold_up.steps) <= set(last.steps):
+            self._log(hold_up, _names_of(filter(_awaits_reply, calls)), level)
+
+    def _log(self, hold_up: HoldUp, asking: Collection[str], level: int) -> None:
+        """Offers to give up no `run.ask`, since that would skip the undo that follows it."""
+        workflow = self._records.workflow
+        if asks := [step for step in hold_up.steps if step in asking]:
+            names = ", ".join(map(repr, asks))
+            log.info("%s: its cancellation waits for the reply to %s", workflow, names)
+        if others := tuple(step for step in hold_up.steps if step not in asking):
+            hold_up = replace(hold_up, steps=others)
+            ways_on = ". ".join(hold_up.ways_on(workflow))
+            log.log(level, "%s: its cancellation %s. %s", workflow, hold_up.summary, ways_on)
 
     def _was_raised_at(self, name: str) -> bool:
         endings = self._journal.standing.endings.values()
@@ -169,7 +175,8 @@ class HoldUps:
             self._handlers = {records[key] for key in records if key.startswith(IN_EXCEPT)}
         if (line := keys.storable(site.line)) not in self._handlers:
             self._handlers.add(line)
-            self._warn(IN_EXCEPT, _IN_EXCEPT, _name_of(call), line)
+            advice = "" if _awaits_reply(call) else _IF_FALLBACK
+            self._warn(IN_EXCEPT, _IN_EXCEPT + advice, _name_of(call), line)
 
     def _warn(self, prefix: str, message: str, name: str, line: str) -> None:
         if prefix + name not in self._records and prefix + name not in self._markers:
@@ -185,6 +192,10 @@ def _name_of(call: Call) -> str:
 
 def _names_of(calls: Iterable[Call]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(map(_name_of, calls)))
+
+
+def _awaits_reply(call: Call) -> bool:
+    return isinstance(call.work, Step) and call.work.policy.awaits_reply
 
 
 def _is_shielded(call: Call) -> bool:
