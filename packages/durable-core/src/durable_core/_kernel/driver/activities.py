@@ -38,7 +38,6 @@ class Activities:
         self._owners[call.key] = owner
 
     async def _run(self, key: str, work: Callable[[], Coroutine[object, object, object]]) -> None:
-        """It has to be entered before it is cancelled, so nothing cancels it from outside."""
         try:
             await work()
         except asyncio.CancelledError:
@@ -73,3 +72,8 @@ class Activities:
         """Waits until all tasks have ended."""
         if self._tasks:
             await asyncio.wait(self._tasks.values())
+        for key in [key for key, task in self._tasks.items() if task.done()]:
+            del (
+                self._tasks[key],
+                self._owners[key],
+            )  # `asyncio.run` has cancelled it before it began

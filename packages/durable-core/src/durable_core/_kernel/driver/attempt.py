@@ -3,6 +3,7 @@
 import asyncio
 import math
 import time
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from datetime import timedelta
@@ -287,6 +288,8 @@ class Attempt:
             records.events.emit_raised(self._call.key, raised, snoozes=snoozes)
         if snoozes:
             return
+        if isinstance(raised, asyncio.CancelledError) and not self.is_to_stop:
+            await sleep(0)  # `asyncio.run` cancels all tasks, and the pass may be the next
         if not self.is_to_stop:
             raised = self._outcomes.out_of_group(raised)
         raised = await self.policy.failure_for(records, raised)

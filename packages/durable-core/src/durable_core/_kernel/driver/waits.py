@@ -12,6 +12,7 @@ from durable_core._kernel.driver.watches import Watches
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.deploys import Deploys
+from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.timers import timers_around
 from durable_core._records.early_answers import EarlyAnswers
 from durable_core._records.requests import Refusals
@@ -92,17 +93,14 @@ class Waits:
         countdown = self._countdowns.get(self._timer_id(timer))
         return None if countdown is None else countdown.loop_time - self._loop.time()
 
-    async def record_timers(self, calls: Iterable[Call]) -> None:
+    async def record_timers(self, calls: OpenCalls) -> None:
         """Records the deadlines of timers for the next pass, with a call that each is around."""
-        around: dict[Call, str] = {}
-        for call in calls:
-            if call.is_timer:
-                around.setdefault(call, "")
-            else:
-                around.update((one, call.name) for one in timers_around(call) if one in around)
+        around = {call: "" for call in calls if call.is_timer}
+        for call in (one for one in calls if around and not one.is_timer):
+            around.update((one, call.name) for one in timers_around(call) if one in around)
         deadlines: list[Deadline] = []
         standing = self._journal.standing
-        for timer, inner in reversed(around.items()):
+        for timer, inner in sorted(around.items(), key=lambda one: -len(timers_around(one[0]))):
             assert isinstance(timer.work, Timer)
             is_known = not inner or timer.name in standing.timeouts.get(inner, ())
             due = self.deadline_of(timer)
