@@ -86,7 +86,7 @@ def test_no_layer_stands_on_the_extension_points_that_are_the_engine_itself():
         for file in files_in(source)
         if re.search(names, " ".join(imports.findall(file.read_text("utf-8"))))
     }
-    assert {user for user in users if not user.startswith("durable_flow/_saga/")} == {
+    assert {user for user in users if not user.startswith("durable_flow/_old_saga/")} == {
         # `crash_everywhere` replaces the steps of a pass
         "durable_conformance/_passes.py",
         "durable_conformance/testing/_interceptor.py",

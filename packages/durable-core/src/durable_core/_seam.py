@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from durable_core.errors import Fenced
     from durable_core.history.signals import Signal
     from durable_core.hooks._policies import StepPolicies
+    from durable_core.hooks._scopes import Scopes
     from durable_core.hooks._turn import FlowHooks
     from durable_core.hooks.gate import Guard
     from durable_core.parsing import Parser
@@ -149,6 +150,11 @@ class RunCalls(Protocol):
     @property
     def hooks(self) -> FlowHooks | None:
         """`None` for an `ActivePass`, whose hooks stand above it."""
+        ...
+
+    @property
+    def scopes(self) -> Scopes | None:
+        """`None` for an `ActivePass`."""
         ...
 
     @property

@@ -25,8 +25,10 @@ from durable_core._marks import (
     mark_caution,
     mark_fallbacks,
     mark_killed,
+    mark_out_of_group,
     mark_retry_futile,
     step_of,
+    take_step_of_group,
 )
 
 __all__ = [
@@ -48,6 +50,7 @@ __all__ = [
     "mark_caution",
     "mark_fallbacks",
     "mark_killed",
+    "mark_out_of_group",
     "mark_retry_futile",
     "message_of",
     "reason_of",
@@ -57,6 +60,7 @@ __all__ = [
     "start_checks",
     "step_factories",
     "step_of",
+    "take_step_of_group",
     "until_done",
     "values_on_stack",
 ]

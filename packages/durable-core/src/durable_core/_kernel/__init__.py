@@ -17,6 +17,7 @@ The rules, each of which stands with its program in one module:
 5. A cancellation is one recorded event: `machine.cancellation`.
 6. A failure can be withdrawn until another step or child follows: `machine.failures`.
 7. The end waits for open steps, cleanups and awaited shields: `machine.ending`.
+8. A scope stops without a record, once its running steps have ended: `machine.scopes`.
 
 Read in this order. A module imports only from those above it:
 

@@ -15,6 +15,7 @@ from typing import ClassVar, TypeAlias
 
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.loop.event_loop import TimerHandle
+from durable_core._kernel.loop.scopes import Scope
 from durable_core._kernel.loop.sites import Protection, Site
 from durable_core._kernel.loop.tasks import PatientFuture
 from durable_core._step_options import Options
@@ -169,7 +170,18 @@ class Patch:
     signature = None
 
 
-Work: TypeAlias = Step | Transaction | Child | Sleep | Timer | Signal | Read | Watch | Clock | Patch
+@dataclass(slots=True)
+class Mark:
+    """A record of a saga's progress. A cancellation that is stored by then comes first."""
+
+    value: Callable[[], object]
+    needs: ClassVar[Protection] = Protection.SHIELD
+    signature: ClassVar[None] = None
+
+
+Work: TypeAlias = (
+    Step | Transaction | Child | Sleep | Timer | Signal | Read | Watch | Clock | Patch | Mark
+)
 
 
 def is_step(work: Work) -> bool:
@@ -184,7 +196,7 @@ def is_action(work: Work) -> bool:
 
 def is_question(work: Work) -> bool:
     """Returns whether work is answered at once."""
-    return isinstance(work, Clock | Patch) or (isinstance(work, Read) and not work.waits)
+    return isinstance(work, Clock | Patch | Mark) or (isinstance(work, Read) and not work.waits)
 
 
 def is_wait(work: Work) -> bool:
@@ -221,6 +233,7 @@ class Call:
         context: The caller's context variables, with which a step runs.
         future: Gets the ending, or `None` if the call is skipped.
         is_interrupted: Its task was cancelled.
+        is_stopped: Its scope has stopped it.
         is_given_up: An operator has lifted its protection. Only the driver sets this, for a call
             without an ending, so a replay needs to know nothing of it.
     """
@@ -231,8 +244,20 @@ class Call:
     branch: Branch
     site: Site
     context: Context
+    scope: Scope | None = None
     future: asyncio.Future[Ending | None] | None = None
     is_interrupted: bool = False
+    is_stopped: bool = False
+
+    @property
+    def protection(self) -> Protection:
+        return self.site.protection if self.scope is None else self.scope.protection_at(self.site)
+
+    @property
+    def is_insisted(self) -> bool:
+        """Whether a saga has to make it, whatever else has happened: an undo, for example."""
+        return self.scope is not None and self.scope.is_insisted
+
     is_given_up: bool = False
 
     @property

@@ -6,14 +6,14 @@ it may be wrong, so the workflow sees what others write only through an ending.
 """
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from itertools import count
 from typing import NamedTuple, assert_never
 
 from durable_core import history, keys
-from durable_core._kernel.calls import Call, Clock, Patch, Read, Step, Transaction, Watch
+from durable_core._kernel.calls import Call, Clock, Mark, Patch, Read, Step, Transaction, Watch
 from durable_core._records.records import Records
 from durable_core._values.readers import moment
 from durable_core.contract import Written
@@ -88,6 +88,7 @@ class Journal:
         written: When and by whom the records were written, as of the last time that mattered.
         originals: The exceptions behind this pass's endings, by the names of the calls.
         fresh: The results that this pass has recorded, and that no parser has checked yet.
+        at_work: The calls for which the driver runs something, which may end in a record.
     """
 
     def __init__(self, records: Records) -> None:
@@ -103,6 +104,7 @@ class Journal:
         self.written: Mapping[str, Written] = {}
         self.originals: dict[str, Exception] = {}
         self.fresh: set[str] = set()
+        self.at_work: Container[Call] = ()
         self._size = 0
         self._woken_at = -1
         self._deadlines: dict[str, datetime] = {}
@@ -278,7 +280,7 @@ class Journal:
 def _value_key(call: Call) -> str | None:
     """Returns the key of the record that ends a call with a value. Most waits have none."""
     match call.work:
-        case Step() | Transaction() | Watch() | Patch():
+        case Step() | Transaction() | Watch() | Patch() | Mark():
             return call.key
         case Clock():
             return keys.CLOCK + call.key

@@ -272,6 +272,8 @@ class KernelPass:
             machine, error, verdict.refusal
         ):
             return ()
+        if is_cancelled and machine.scopes.listener and await self._leave_to_sagas(verdict):
+            return
         if is_cancelled and not self._has_done_work():
             raise Cancelled(self.records.workflow, "asyncio", cancel_reason(self.records))
         if is_cancelled and (running := await stopping.cancel_dropped_children(machine)):
@@ -289,6 +291,28 @@ class KernelPass:
             why = _IS_PROTECTED if verdict.for_retry and not verdict.refusal else _NO_CALL_LEFT
             raise NotRetried(f"{reason_of(error)} ({why})") from error
         raise error
+
+    async def _leave_to_sagas(self, verdict: Verdict) -> bool:
+        """Prepares a replay in which a cancellation undoes the blocks that a bug has left open.
+
+            async with Saga(run):
+                await asyncio.shield(run.step("ship", ship))  # has failed, and may have shipped
+
+        Such a step gets its attempts once more instead, and may complete the block.
+        """
+        machine = self._driver.machine
+        journal = self._journal
+        failed = [failure.call for failure in machine.failures.unanswered.values()]
+        protected = filter(machine.cancellation.is_protected, failed)
+        endings = [journal.ending_of(call) for call in protected if call.name in verdict.for_retry]
+        if not endings or verdict.refusal:
+            is_first = not self._state.is_cancelling_failure
+            self._state.is_cancelling_failure = True
+            return is_first
+        if any(one is None or one.position > journal.positions[keys.CANCEL] for one in endings):
+            return False
+        await self._driver.writer.add(events.Void(verdict.for_retry))
+        return True
 
     def _has_done_work(self) -> bool:
         """Returns whether a step or a child may have had an effect that a cleanup would undo."""

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from durable_core import keys
 from durable_core._kernel.errors import NotBuilt
 from durable_core.errors import NotParsed
-from durable_core.history._cancellation import BEGUN, UNDOING
 from durable_core.history._engine_events import ENGINE
 from durable_core.history._engine_mark import engine_of_mark
 from durable_core.history._retries import read_attempt, read_caught
@@ -18,8 +17,6 @@ _OF_EARLIER_ENGINE = (
     keys.SKIPPED,
     keys.TOLD,
     HAS_WAITED,
-    BEGUN,
-    UNDOING,
 )
 
 

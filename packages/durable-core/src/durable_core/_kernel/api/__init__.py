@@ -10,5 +10,6 @@ no call in an `except` or a `finally`, which would protect that call.
 | `side_waits` | what `Again` keeps of the signals that tasks have taken |
 | `hooks`, `gates` | the hooks of `durable_core.hooks` |
 | `relay` | the hook for a workflow function in a thread |
+| `scopes` | the hook for flow's sagas |
 | `caller` | what all calls have in common |
 """

@@ -92,6 +92,7 @@ class TurnState:
         self.around_worker = around_worker
         self.is_suspending = False
         self.has_ended = False
+        self.is_cancelling_failure = False  # no call can raise `Cancelled`, but sagas may undo
         self.is_never_cached = False
         self.find_obstacle: Callable[[Iterable[FrameType]], Obstacle | None] | None = None
 

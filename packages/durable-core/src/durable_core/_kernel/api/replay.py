@@ -12,10 +12,12 @@ from durable_core._kernel.api.caller import Caller
 from durable_core._kernel.api.children import BatchedPatterns, ChildCalls
 from durable_core._kernel.api.gates import ReplayGates
 from durable_core._kernel.api.hooks import Hooks, Turns, TurnState
+from durable_core._kernel.api.scopes import ScopeCalls
 from durable_core._kernel.api.steps import StepCalls
 from durable_core._kernel.api.waits import WaitCalls
 from durable_core._kernel.calls import current_batch
 from durable_core._kernel.driver.driver import Driver
+from durable_core._kernel.loop.scopes import current_scope
 from durable_core._kernel.machine.machine import Machine
 from durable_core._records.telling import Telling
 from durable_core.errors import DurableError
@@ -54,6 +56,7 @@ class Replay:
         running.set(ref(run))
         current.set(self.records.stream)
         current_batch.set(None)
+        current_scope.set(None)
         try:
             value = await call_workflow_function(function, run, workflow, self.not_awaited)
         except (SystemExit, GeneratorExit) as left:
@@ -61,7 +64,20 @@ class Replay:
                 raise  # the coroutine is thrown away, and its task does not run it
             raised = f"{type(left).__name__}({left})"
             raise DurableError(f"the function of workflow {workflow!r} raised {raised}") from left
+        except BaseException as error:
+            await self._end_sagas(error)
+            raise
+        await self._end_sagas(None)
         return result_as_declared(function, value)
+
+    async def _end_sagas(self, error: BaseException | None) -> None:
+        listener = self._machine.scopes.listener
+        if listener is not None and not self._machine.is_closed:
+            await listener.before_end(error, is_cancelled=self._state.is_cancelling_failure)
+
+    @cached_property
+    def scopes(self) -> ScopeCalls:
+        return ScopeCalls(self._caller, self.waits)
 
     @property
     def patches(self) -> WaitCalls:

@@ -24,6 +24,9 @@ from durable_core.history import _by_hand
 from durable_core.history._later_waits import wait_name
 from durable_core.parsing import Parser, as_declared, check_parser, optional, parsed
 
+TIMED_OUT = {"timed out:": True}
+"""As the default of a wait, it is stored whatever the type, and the wait raises `TimeoutError`."""
+
 _WRONG_MESSAGE = (
     "The message is kept: widen the type, and revive the workflow. To skip such messages, read "
     "with limit=1, catch NotParsed, and continue after its key"
@@ -168,6 +171,8 @@ class WaitCalls:
         stored_default = None if timeout is None else self._stored_default(name, parse, default)
         self.early.note_question(name)
         await self._caller.call(name, Signal(parse, timeout, stored_default), name)
+        if default is TIMED_OUT and self._records[name] == TIMED_OUT:
+            raise TimeoutError
         value = self._answer(name, parse)
         self.early.read.add(name)
         self.early.lines[name] = self._side.line_of_call()
@@ -180,6 +185,8 @@ class WaitCalls:
 
     def _stored_default(self, name: str, parse: Parser[object], default: object) -> object:
         """A default of the wrong type fails now, and not after days of waiting."""
+        if default is TIMED_OUT:
+            return default
         declared = as_declared(parse, default)
         if name in self._records:
             return self._records.snapshot(name, declared)

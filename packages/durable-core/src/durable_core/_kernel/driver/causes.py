@@ -82,7 +82,7 @@ class Causes:
             case calls.Sleep() | calls.Timer():
                 shown = events.TIMER_LABEL if call.is_timer else call.key
                 return None if due is None else Wait("time", shown, due)
-            case calls.Clock() | calls.Patch():
+            case calls.Clock() | calls.Patch() | calls.Mark():
                 return None
             case _:
                 assert_never(work)

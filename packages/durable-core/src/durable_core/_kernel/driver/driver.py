@@ -48,7 +48,7 @@ class Driver:
         self.durable = durable
         self.is_idle = False  # it only waits for steps, timers and news
         self._replay = replay
-        self._activities = Activities()
+        self._activities = journal.at_work = Activities()
         self.writer = Writer(journal, self, policy)
         self.gates = Gates(journal, self.writer, self._activities)
         self.steps = Steps(journal, self.writer, self._activities, self.gates)
@@ -161,6 +161,7 @@ class Driver:
             self._activities.raise_error()
             self.writer.take_news()
             await machine.catch_up()
+            self._queue_markers(is_waiting=False)
             if machine.is_void:
                 await self._start_over()
             elif machine.end.is_over:
@@ -181,6 +182,16 @@ class Driver:
             else:
                 return await self._suspend()
 
+    def _queue_markers(self, *, is_waiting: bool) -> None:
+        """A saga is not known to be complete while a failure in it may be withdrawn."""
+        machine = self.machine
+        listener = machine.scopes.listener
+        if listener is None or machine.is_void:
+            return
+        if machine.failures.outwaited.issuperset(machine.failures.unanswered):
+            for key in listener.take_markers(is_waiting=is_waiting):
+                self.writer.note_later(key, None)
+
     async def _act(self) -> bool:
         """Does the most urgent thing, and returns whether anything may have changed."""
         if self._is_time_to_look():
@@ -193,6 +204,8 @@ class Driver:
             idle = [call for call in idle if not self.machine.cancellation.is_suspended(call)]
         if self._held is not None:
             idle = [call for call in idle if not self._is_held(call)]
+        if self.machine.scopes.open:
+            idle = [call for call in idle if not self.machine.scopes.is_halted(call)]
         await self.steps.ask_policies(idle)
         return (
             await self._set_deadlines(idle)
@@ -338,6 +351,8 @@ class Driver:
         machine = self.machine
         for call in ready:
             self._check_length(call)
+            if call.is_insisted:  # the saga's own records keep a deploy from bypassing it
+                continue
             machine.deploys.refuse_other_path(call)
             if machine.cancellation.reason is not None:
                 self.stopping.hold_ups.note_begin(call)
@@ -424,6 +439,7 @@ class Driver:
                 "something outside the workflow, such as a global semaphore: do that in a step"
             )
         await self.waits.record_timers(self.machine.calls)
+        self._queue_markers(is_waiting=True)
         await self.writer.flush()
         if self.machine.cancellation.reason is not None:
             await self.stopping.hold_ups.note_pause(self.machine)
@@ -436,6 +452,8 @@ class Driver:
 
     def _wait_of(self, call: Call) -> Wait | None:
         if call in self._activities or self.machine.cancellation.is_suspended(call):
+            return None
+        if self.machine.scopes.is_halted(call):
             return None
         if self._is_held(call):
             return Wait("value", call.key, None)

@@ -15,13 +15,16 @@ from durable_core import keys
 from durable_core._kernel.calls import Call, Child, Step, is_step
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
+from durable_core._kernel.loop.scopes import is_past_finish
 from durable_core._kernel.loop.sites import Protection
 from durable_core._kernel.machine.machine import Machine
 from durable_core._log import log
 from durable_core.history._cancellation import (
     AFTER_YIELD,
+    BEGUN,
     IN_EXCEPT,
     SPARED,
+    STOPPING,
     HoldUp,
     given_up,
     last_hold_up,
@@ -87,7 +90,11 @@ class HoldUps:
     async def note_pause(self, machine: Machine) -> None:
         """Reports the protected calls for which a suspending pass waits."""
         cancellation = machine.cancellation
-        calls = [call for call in machine.calls if not call.is_timer]
+        calls = [
+            call
+            for call in machine.calls
+            if not call.is_timer and not call.key.startswith(STOPPING)
+        ]
         spared = [call for call in calls if not cancellation.is_exposed(call)]
         steps = [call for call in spared if is_step(call.work)]
         retried = [call for call in steps if self._has_failed(call)]
@@ -96,7 +103,13 @@ class HoldUps:
         awaited = retried or steps or waits
         cause = "retried" if retried else "limit" if steps else "wait"
         shielded = [call for call in awaited if not call.site.protection and _is_shielded(call)]
-        hold_up = HoldUp(_names_of(awaited), cause, shielded=_names_of(shielded))
+        hold_up = HoldUp(
+            _names_of(awaited),
+            cause,
+            shielded=_names_of(shielded),
+            at_pivot=_names_of(call for call in awaited if BEGUN + call.key in self._records),
+            past_pivot=_names_of(call for call in awaited if is_past_finish(call.scope)),
+        )
         is_usual = awaited == shielded and all(isinstance(one.work, Child) for one in awaited)
         await self._report(hold_up, calls, logging.INFO if is_usual else logging.WARNING)
 
@@ -158,7 +171,9 @@ class HoldUps:
     def note_landing(self, machine: Machine, call: Call) -> None:
         """Reports a call that raises `Cancelled` in a place that looks protected."""
         name, site = _name_of(call), call.site
-        if site.protection:
+        if call.is_insisted:  # its saga goes on
+            return
+        if site.protection and call.protection:
             self._warn(keys.CUT_SHORT, _GIVEN_UP if call.is_given_up else _LANDED, name, site.line)
         elif site.line:
             self._warn(AFTER_YIELD, _AFTER_YIELD, name, site.line)
@@ -168,7 +183,7 @@ class HoldUps:
     def note_begin(self, call: Call) -> None:
         """Reports a step in `except` that begins before `Cancelled`. It may be a fallback."""
         site = call.site
-        if site.protection is not Protection.EXCEPT or call.branch.awareness.is_told:
+        if call.protection is not Protection.EXCEPT or call.branch.awareness.is_told:
             return
         if self._handlers is None:
             records = self._records

@@ -112,11 +112,15 @@ class Outcomes:
         if isinstance(error, TooLarge) and (error.workflow, error.key) == own:
             await record_too_large(self._journal, self._writer, self._call, error)
         elif isinstance(error, failures_of(options)):
+            if await self._step.policy.is_overruled(records):
+                return
             failure = history.RecordedFailure(type(error).__name__, message_of(error))
             await self._record_failure(failure.as_record() | as_field(details), duration)
         elif options.get("at_most_once"):
             await self._writer.add(Unknown(self._call.name))
-        elif (retry := options.get("retry")) is not None and is_retryable(error):
+        elif (retry := options.get("retry")) is not None and is_retryable(
+            error, even_own=self._step.policy.is_undo
+        ):
             await self._record_attempt(retry, error, duration)
         else:
             await self._writer.add_raised(self._call, error)

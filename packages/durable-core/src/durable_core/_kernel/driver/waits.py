@@ -7,7 +7,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from durable_core import keys
-from durable_core._kernel.calls import Call, Clock, Patch, Read, Signal, Sleep, Timer
+from durable_core._kernel.calls import Call, Clock, Mark, Patch, Read, Signal, Sleep, Timer
 from durable_core._kernel.driver.watches import Watches
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
@@ -189,6 +189,10 @@ class Waits:
                 await self._writer.record(keys.CLOCK + call.key, now.isoformat())
             case Patch():
                 await self._writer.record(call.key, not await self._is_past_patch(deploys))
+            case Mark() as work:
+                await self._writer.look()
+                if not is_stopped():
+                    await self._writer.record(call.key, work.value())
             case Read() as work:
                 if self._writer.has_unrecorded_reads:  # or a loop of reads would record nothing
                     await self._writer.flush()

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from dataclasses import dataclass, field
 from typing import Protocol
 
 from durable_core._kernel.errors import cancellation_in
+from durable_core._kernel.loop.scopes import current_scope
 from durable_core._kernel.loop.sites import Protection, Site
+
+_LONGEST_PATH = 120
 
 PlainTask = asyncio.Task[object]  # whose methods leave no note in a branch
 
@@ -76,6 +80,9 @@ class Branch:
         site: Where that was.
         coroutine: What it runs.
         scopes_of_anyio: Those that it is in. They shield it, and the tasks that it creates there.
+        path: Its place in the tree of tasks, which each replay repeats: `/watch#2/poll#1`.
+        scope: That of the code which has created it.
+        group_error: If a `TaskGroup` was the last to cancel it, the exception behind that.
         timed_out: If a timer was the last to cancel it, the protection of that timer's site.
         is_in_throw: It was woken by an exception, and has not waited since. Python then hides
             some outer frames, and the exceptions that they are handling.
@@ -87,6 +94,10 @@ class Branch:
         self.parent = parent
         self.site = site
         self.coroutine = coroutine
+        self.scope = current_scope.get()
+        self._created: dict[str, int] = {}  # how many tasks, by their function
+        self.path: str = "" if parent is None else parent.name_task(coroutine)
+        self.group_error: BaseException | None = None
         self.readers = Readers()
         self.scopes_of_anyio: dict[_CancelScope, Shield] = {}
         self.timed_out: Protection | None = None
@@ -96,6 +107,15 @@ class Branch:
             self.awareness.is_told |= parent.awareness.knows
             self.awareness.has_swallowed = parent.awareness.has_swallowed
             self.readers.shields += parent._shielded_scopes()
+
+    def name_task(self, coroutine: object) -> str:
+        """Returns the path of this one's next task. A hash keeps that of a long chain short."""
+        function: str = getattr(coroutine, "__name__", "")
+        number = self._created[function] = self._created.get(function, 0) + 1
+        path = self.path
+        if len(path) > _LONGEST_PATH:
+            path = "/" + hashlib.sha256(path.encode()).hexdigest()[:16]
+        return f"{path}/{function}#{number}"
 
     @property
     def error(self) -> BaseException | None:

@@ -133,6 +133,7 @@ class WorkflowLoop(_AbstractEventLoop):
         self._loan: asyncio.Future[None] | None = None
         self._last_task = zlib.crc32(workflow.encode())  # so that workflows differ in their hashes
         self._outer_error: BaseException | None = None
+        self._last_error: BaseException | None = None
         self._has_begun = False
         self._time = 0.0
         self._ahead = 0.0  # of the application's loop, since a replay fires its timers early
@@ -278,6 +279,9 @@ class WorkflowLoop(_AbstractEventLoop):
     def may_shield(self) -> bool:
         return self._owner.may_shield()
 
+    def passing_error(self) -> BaseException | None:
+        return self._last_error if self.current_branch() is None else sys.exception()
+
     def before_task_runs(self) -> None:
         self.errands.watch_anyio()
 
@@ -302,7 +306,9 @@ class WorkflowLoop(_AbstractEventLoop):
         PlainTask.add_done_callback(task, self._note_end)
 
     def _note_end(self, task: asyncio.Task[object]) -> None:
-        self._owner.note_end(self.branches.pop(task))
+        branch = self.branches.pop(task)
+        self._last_error = branch.error
+        self._owner.note_end(branch)
 
     def _adopt_task(self, task: asyncio.Task[object], parent: Branch | None) -> Branch:
         """Takes a plain `asyncio.Task`, as LangGraph makes them. Its readers are not seen."""

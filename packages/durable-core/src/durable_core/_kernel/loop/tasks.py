@@ -40,6 +40,9 @@ class Home(Protocol):
         """Returns whether a shield that opens now protects."""
         ...
 
+    def passing_error(self) -> BaseException | None:
+        """Returns the running task's exception, or in a callback that of the last task to end."""
+
     def before_task_runs(self) -> None:
         """Is called in a task, each time that it goes on."""
 
@@ -182,6 +185,9 @@ class WorkflowTask(asyncio.Task[object]):
 
     def cancel(self, msg: object = None) -> bool:
         self.branch.timed_out = self._home.firing
+        is_by_group = caller_at(1).f_globals.get("__name__") == "asyncio.taskgroups"
+        error = self._home.passing_error() if is_by_group else None
+        self.branch.group_error = None if isinstance(error, asyncio.CancelledError) else error
         return super().cancel(msg)
 
 

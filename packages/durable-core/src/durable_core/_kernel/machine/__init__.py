@@ -13,5 +13,6 @@ replay needs no code of its own.
 | `cancellation` | which calls raise `Cancelled`: rule 5 |
 | `failures` | which failures may be withdrawn: rule 6 |
 | `ending` | when the workflow is over: rule 7 |
+| `scopes` | which calls of a saga raise `Stopped`: rule 8 |
 | `open_calls` | the calls and their names |
 """

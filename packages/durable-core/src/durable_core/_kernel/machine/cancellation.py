@@ -63,7 +63,9 @@ class Cancellation:
     def is_protected(self, call: Call) -> bool:
         """Returns whether a cancellation leaves a call alone."""
         has_returned = self._main.task.done()
-        protection = call.site.protection
+        protection = call.protection
+        if call.is_insisted:
+            return True
         if call.branch.awareness.is_told and (protection or not has_returned):
             return True
         if call in self._beyond_limit:

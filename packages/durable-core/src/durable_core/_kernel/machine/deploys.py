@@ -1,6 +1,6 @@
 """`Deploys`: the records that changed code has not reached, and what must not hide them."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
 
 from durable_core import keys
@@ -78,11 +78,12 @@ class Deploys:
             if is_work and self._is_ahead(trace):
                 yield trace
 
-    def added_call(self) -> Call | None:
+    def added_call(self, is_halted: Callable[[Call], bool]) -> Call | None:
         """Returns the call that has to end before a gap, so that no branch overtakes its own."""
         journal = self._journal
         added = journal.standing.added
         quick = [call for call in self._calls if is_step(call.work) or is_question(call.work)]
+        quick = [call for call in quick if not is_halted(call)]
         new = [one for one in quick if not one.is_interrupted and journal.ending_of(one) is None]
         known = [call for call in quick if call.name in added]
         for call in quick:  # the oldest new patch goes first, so that branches keep their order
@@ -100,7 +101,7 @@ class Deploys:
         except (StepFailed, Cancelled):
             ...  # does not refund, because it has not seen the charge
         """
-        if (hidden := next(self.work_ahead(), None)) is not None:
+        if not call.is_insisted and (hidden := next(self.work_ahead(), None)) is not None:
             reason = (
                 f"it is new, and {what} would hide {hidden.call!r}, which has run. Put the new "
                 "call behind run.patched"

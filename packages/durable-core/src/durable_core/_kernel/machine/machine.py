@@ -16,11 +16,22 @@ from datetime import timedelta
 from functools import partial
 from typing import assert_never
 
-from durable_core._kernel.calls import Call, Child, Patch, Timer, Work, is_action, is_step, is_wait
+from durable_core._kernel.calls import (
+    Call,
+    Child,
+    Mark,
+    Patch,
+    Timer,
+    Work,
+    is_action,
+    is_step,
+    is_wait,
+)
 from durable_core._kernel.errors import added_step_failed, is_permanent
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.loop.event_loop import TimerHandle, WorkflowLoop
+from durable_core._kernel.loop.scopes import current_scope
 from durable_core._kernel.loop.sites import PLAIN, Protection, Site
 from durable_core._kernel.loop.tasks import PatientFuture
 from durable_core._kernel.machine.cancellation import Cancellation
@@ -29,12 +40,14 @@ from durable_core._kernel.machine.ending import End
 from durable_core._kernel.machine.failures import Failures
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.order import Delivery, Hold, Order
+from durable_core._kernel.machine.scopes import Scopes
 from durable_core._kernel.machine.timers import TimerNames
 from durable_core._marks import mark_step
 from durable_core._records.exception_form import rebuild
 from durable_core._records.failures import step_failed
 from durable_core.errors import Nondeterministic, OutcomeUnknown
 from durable_core.history import _engine_events as events
+from durable_core.hooks._scopes import Stopped
 
 _LONGEST_TIMER = 3e9  # seconds. anyio asks for an infinite one
 _DELIVERIES_IN_A_ROW = 200  # before a long replay lets the application's loop run
@@ -68,7 +81,8 @@ class Machine:
         self.main: Branch = self.loop.create_main_task(function(self))
         self.cancellation = Cancellation(workflow, self.calls, self.main)
         self.deploys = Deploys(journal, self.calls)
-        self.order = Order(journal, self.calls, self.deploys, self.cancellation)
+        self.scopes = Scopes(journal, self.calls, self.loop)
+        self.order = Order(journal, self.calls, self.deploys, self.cancellation, self.scopes)
         self.failures = Failures(journal, self.calls, has_worker=has_worker)
         self.end = End(workflow, self.loop, self.calls, self.cancellation, self.main)
         self.hold: Hold | None = None
@@ -88,14 +102,21 @@ class Machine:
             self._probe.on_call(key)
         own = self.loop.own_site()
         call = self._open(key, self.calls.reserve(key, work), work, own)
+        if (listener := self.scopes.listener) is not None:
+            listener.note_call(key, has_ended=self.journal.ending_of(call) is not None)
         self.order.notice(call)
         ending = await self._wait_for_ending(call, own)
         if not isinstance(ending, events.Returned):
-            raise self._error_of(call, ending)
+            error = self._error_of(call, ending)
+            if listener is not None:
+                listener.note_error(key, error)
+            raise error
 
     def _open(self, key: str, name: str, work: Work, own: Site) -> Call:
         branch = self.loop.current_branch() or self.main
-        call = Call(key, name, work, branch, own.within(branch.site), copy_context())
+        call = Call(
+            key, name, work, branch, own.within(branch.site), copy_context(), current_scope.get()
+        )
         self.cancellation.note_call(call)
         self.calls.add(call)
         self.calls.new.append(call)
@@ -182,6 +203,9 @@ class Machine:
             case events.WasCancelled():
                 self.calls.free(call)
                 return self.cancellation.error_for(call)
+            case events.WasInterrupted() if call.is_stopped:
+                self.calls.free(call)
+                return Stopped(workflow, call.key)
             case events.WasInterrupted() | events.Returned():
                 reason = "an earlier pass has cancelled that step here, and this code does not"
                 self.loop.refuse(Nondeterministic(workflow, call.key, reason))
@@ -220,6 +244,7 @@ class Machine:
     def note_end(self, branch: Branch) -> None:
         if branch is not self.main and not branch.task.cancelled() and not self.is_closed:
             self.failures.note_end(branch)
+            self.scopes.note_end(branch)
             self.end.note_end(branch)
             self.cancellation.note_end(branch)
 
@@ -310,6 +335,8 @@ class Machine:
         call = self.failures.next_to_skip()
         if call is not None:
             return partial(self._deliver, call, None)
+        if (stop := self.scopes.next_stop()) is not None:
+            return stop
         if self.main.task.done():
             return self.end.next_cancellation()
         if self.cancellation.finds_function_idle() and not self.loop.errands:
@@ -318,6 +345,10 @@ class Machine:
 
     def _admit(self, call: Call, *, is_late: bool) -> None:
         """Notes what a new call means for the failures before it, unless it never begins."""
+        if call.is_stopped or self.scopes.is_halted(call):
+            return
+        if isinstance(call.work, Mark) and call.is_insisted:  # the decision to undo
+            self.failures.note_action(call)
         self.deploys.refuse_if_held_up(call)
         if is_wait(call.work):
             self.failures.note_wait()

@@ -25,6 +25,7 @@ from durable_core._kernel.machine.cancellation import Cancellation
 from durable_core._kernel.machine.deploys import Deploys
 from durable_core._kernel.machine.lone_waits import ending_by_cause
 from durable_core._kernel.machine.open_calls import OpenCalls
+from durable_core._kernel.machine.scopes import Scopes
 from durable_core.history import _engine_events as events
 from durable_core.history._retries import attempt_key, read_attempt
 
@@ -61,12 +62,18 @@ class Order:
     """Picks what one replay sees next."""
 
     def __init__(
-        self, journal: Journal, calls: OpenCalls, deploys: Deploys, cancellation: Cancellation
+        self,
+        journal: Journal,
+        calls: OpenCalls,
+        deploys: Deploys,
+        cancellation: Cancellation,
+        scopes: Scopes,
     ) -> None:
         self._journal = journal
         self._calls = calls
         self._deploys = deploys
         self._cancellation = cancellation
+        self._scopes = scopes
         self._ready: list[_Ready] = []
         self._backing_off: set[Call] = set()
         journal.news.clear()
@@ -88,6 +95,8 @@ class Order:
 
     def take_next(self) -> Next:
         """Returns what the quiet workflow gets now, or `None` if the journal has nothing for it."""
+        if (stop := self._scopes.next_stop()) is not None:  # an attempt has failed meanwhile
+            return stop
         position = self.next_position
         first = self._first_ready()
         recorded = self._upcoming_cancellation
@@ -99,6 +108,8 @@ class Order:
             gap = self._unexplained_interruption(first)
         if gap is not None and (at_gap := self._at_gap(gap)) is not None:
             return at_gap
+        if (stop := self._scopes.next_stop(position)) is not None:
+            return stop
         if recorded is not None and recorded[0] == position:
             return recorded[1]
         return None if first is None else self._take_ready()
@@ -150,7 +161,7 @@ class Order:
     def lone_ending(self, call: Call, gap: Trace | None = None) -> Placed | None:
         """Returns the ending of the only open call, if no cancellation can have come first."""
         journal = self._journal
-        if self._cancellation.is_exposed(call):
+        if self._cancellation.is_exposed(call) or self._scopes.is_stopped(call):
             return None
         if self._cancellation.reason is None and keys.CANCEL in journal.records:
             if journal.cancellation is not None:
@@ -170,7 +181,7 @@ class Order:
     def _at_gap(self, gap: Trace) -> Delivery | Hold | None:
         """Returns what comes before a gap, or `None` if the code may no longer make that call."""
         journal = self._journal
-        added = self._deploys.added_call()
+        added = self._deploys.added_call(self._scopes.is_halted)
         waits = self._rival_waits()
         if added is None and not waits:
             return None
@@ -186,7 +197,8 @@ class Order:
         if len(self._calls) == 1 and keys.CANCEL not in self._journal.records:
             return []
         waits = (call for call in self._calls if isinstance(call.work, Sleep | Signal | Child))
-        return [call for call in waits if self._journal.ending_of(call) is None]
+        left = (call for call in waits if not self._scopes.is_stopped(call))
+        return [call for call in left if self._journal.ending_of(call) is None]
 
     def _formerly_lone(self, waits: list[Call], gap: Trace) -> Delivery | Hold | None:
         """Ends a wait that had ended alone, before a deploy put a timer or a task beside it."""

@@ -1,0 +1,126 @@
+"""`ScopeCalls`: implements the scope hook, for flow's sagas."""
+
+from asyncio.tasks import sleep
+from collections.abc import Callable, Collection, Generator
+from contextlib import contextmanager, nullcontext
+from contextvars import Context
+from datetime import timedelta
+from math import inf
+from typing import NoReturn, cast
+
+from durable_core import keys
+from durable_core._functions.scope import scope as place
+from durable_core._kernel.api.caller import Caller
+from durable_core._kernel.api.waits import TIMED_OUT, WaitCalls
+from durable_core._kernel.calls import Call, Clock, Mark
+from durable_core._kernel.loop.branch import Branch
+from durable_core._kernel.loop.scopes import Scope, current_scope
+from durable_core._seam import NOTHING
+from durable_core.contract import T
+from durable_core.errors import Cancelled
+from durable_core.hooks import _scopes as hook
+from durable_core.parsing import Parser
+
+
+class ScopeCalls:
+    """The scopes of one replay. The hook describes each member."""
+
+    def __init__(self, caller: Caller, waits: WaitCalls) -> None:
+        self._caller = caller
+        self._machine = caller.machine
+        self._scopes = caller.machine.scopes
+        self._waits = waits
+        self.called: Collection[str] = caller.machine.calls.named
+
+    def listener(self, create: Callable[[], hook.L], /) -> hook.L:
+        self._scopes.listener = self._scopes.listener or create()
+        return cast("hook.L", self._scopes.listener)  # flow always creates the same class
+
+    @property
+    def is_in_step(self) -> bool:
+        return isinstance(place.get(), str)
+
+    @property
+    def _branch(self) -> Branch:
+        return self._machine.loop.current_branch() or self._machine.main
+
+    @property
+    def path(self) -> str:
+        return self._branch.path
+
+    @property
+    def group_error(self) -> BaseException | None:
+        branch: Branch | None = self._branch
+        while branch is not None and branch.task.cancelling():
+            if branch.group_error is not None:
+                return branch.group_error
+            branch = branch.parent
+        return None
+
+    def calls_ahead(self) -> list[str]:
+        return [trace.call for trace in self._machine.deploys.work_ahead()]
+
+    async def enter(self) -> Scope:
+        self._caller.check_place("Saga")
+        branch = self._branch
+        if branch.is_in_throw:
+            await sleep(0)  # until the task shows all its frames
+        entry = self._machine.loop.own_site().within(branch.site)
+        scope = Scope(current_scope.get(), entry, branch.task)
+        self._scopes.open.append(scope)
+        current_scope.set(scope)
+        return scope
+
+    def leave(self, scope: hook.Scope, /) -> None:
+        assert isinstance(scope, Scope)
+        scope.owner = None
+        current_scope.set(scope.parent)
+
+    async def drain(self, scope: hook.Scope, /) -> None:
+        assert isinstance(scope, Scope)
+        if scope not in self._scopes.open:  # a bug has closed it, and a cancellation undoes it
+            self._scopes.open.append(scope)
+        scope.is_stopping = True
+        scope.drained = self._machine.loop.create_future()
+        await scope.drained
+
+    def close(self, scope: hook.Scope, /) -> None:
+        assert isinstance(scope, Scope)
+        scope.is_finished = False
+        self._scopes.open.remove(scope)
+
+    @contextmanager
+    def sparing(self, *, is_insisted: bool) -> Generator[None]:
+        outer = current_scope.get()
+        current_scope.set(Scope(outer, is_spared=True, is_insisted=is_insisted))
+        try:
+            yield
+        finally:
+            current_scope.set(outer)
+
+    async def mark(self, key: str, value: Callable[[], object], /) -> None:
+        await self._caller.call(key, Mark(value), key)
+
+    async def awaiting_by_arrival(
+        self, key: str, returns: Parser[T], timeout: timedelta | None, /
+    ) -> T:
+        """A cancellation that has come later may have its event already, as during a step."""
+        records = self._caller.records
+        positions = self._caller.journal.positions
+        answers = [key, *(signal.entry for signal in records.signals.for_wait(records, key))]
+        is_first = min(positions.get(one, inf) for one in answers) < positions.get(keys.CANCEL, -1)
+        default = NOTHING if timeout is None else TIMED_OUT
+        with self.sparing(is_insisted=True) if is_first else nullcontext():
+            return await self._waits.awaiting(key, returns, timeout, default)
+
+    def cancellation_at(self, scope: hook.Scope, /) -> Cancelled | None:
+        assert isinstance(scope, Scope)
+        cancellation = self._machine.cancellation
+        probe = Call("Saga", "Saga", Clock(), self._branch, scope.entry, Context(), scope)
+        return cancellation.error_for(probe) if cancellation.is_exposed(probe) else None
+
+    def note_told(self) -> None:
+        self._branch.awareness.is_told = True
+
+    def refuse(self, error: Exception, /) -> NoReturn:
+        self._machine.loop.refuse(error)

@@ -1,0 +1,299 @@
+"""`Finishing`: takes one block to its point of no return, and past it.
+
+The *pivot* is the block's first `finish` that is not refused.
+
+| the pivot | `Block.pivot` | `Block.is_past_pivot` | a cancellation |
+| --- | --- | --- | --- |
+| is not called, or was refused | `None` | no | undoes the block |
+| is called | its name | no | undoes the block, or waits once `BEGUN` is recorded |
+| has succeeded | its name | yes | treats the block as a shield |
+"""
+
+import asyncio
+import sys
+from asyncio.tasks import sleep
+from collections.abc import Collection, Coroutine
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Never
+
+from durable_core import Retry, Run, history, keys
+from durable_core._flow.functions import retrieve_error
+from durable_core._flow.hooks import FlowPolicy
+from durable_core._flow.sagas import (
+    Records,
+    Stopped,
+    Task,
+    check_options,
+    check_result_type,
+    describe_result_type,
+    failures_of,
+    parser_of,
+)
+from durable_core.errors import Cancelled, DuplicateStep, GiveUp, Misconfigured
+from durable_core.events import log
+from durable_core.hooks.note import Notes
+from durable_core.parsing import Parser
+from durable_flow._history.finishes import BEGUN, answer_of, begun_record
+from durable_flow._old_saga.block import Block, entered, stopped_at
+from durable_flow._old_saga.sagas import Sagas
+from durable_flow._saga.groups import is_only_wrapped, warn_of_group
+from durable_flow._saga.sagas import has_any
+from durable_flow._saga.undos import FinalStep, check_step, endless
+
+
+@dataclass(frozen=True)
+class _PivotPolicy(FlowPolicy):
+    """Keeps a refusal from undoing the block, if the result was supplied during that attempt.
+
+    Test: `test_a_result_that_is_supplied_during_an_attempt_outranks_its_failure`.
+    """
+
+    key: str
+    records: Records
+
+    def accepts_group(self, workflow: str, group: BaseException, /) -> bool:
+        is_refusal = is_only_wrapped(group)
+        if not is_refusal:
+            warn_of_group(workflow, self.key)
+        return is_refusal
+
+    async def is_overruled(self, _notes: Notes, /) -> bool:
+        records = self.records
+        # A refresh alone would put off the next poll, and let a second carrier pass a cancel.
+        load = partial(records.checkpointer.load, records.workflow, skip=len(records.loaded))
+        if self.key in await records.claim.insist(None, load):
+            await records.refresh()
+        return self.key in records
+
+
+class Finishing:
+    """Runs each `finish` in a task of its own, which no timeout or `TaskGroup` cuts off."""
+
+    def __init__(self, run: Run[Never], sagas: Sagas, block: Block) -> None:
+        self._run = run
+        self._sagas = sagas
+        self._block = block
+        self._active = sagas.active
+        self._records = sagas.active.records
+        self._not_awaited: set[str] = set()
+        self._running: set[Task] = set()
+        self._hidden: str | None = None  # has succeeded, but its caller has got a timeout
+
+    def call(self, given: FinalStep) -> Coroutine[object, object, object]:
+        """Implements `Saga.finish`. Refuses misuse before anything is recorded."""
+        self._check_place(given.key)
+        step = self._with_policy(given)
+        if not self._has_begun(step.key):
+            self._check_step(step)
+        if not self._block.is_past_pivot:
+            self._check_pivot(step.key)
+            self._block.pivot = step.key
+        self._not_awaited.add(step.key)
+        return self._finish(step)
+
+    # Checks
+
+    def _misuse(self, key: str, what: str) -> Misconfigured:
+        return Misconfigured(f"workflow {self._run.workflow!r} calls saga.finish({key!r}) {what}")
+
+    def _check_place(self, key: str) -> None:
+        block = self._block
+        around = [one for one in entered.get() if self._sagas.is_open(one)]
+        if block not in around or self._active.is_in_step():
+            raise self._misuse(key, "outside its saga's block, or in a step: call it in the block")
+        if len(around) > 1:
+            raise self._misuse(
+                key,
+                "in nested sagas, of which the other could still be undone: use one block, and "
+                "pass `saga` to your helper",
+            )
+        if self._hidden is not None:
+            raise self._misuse(
+                key,
+                f"after a timeout, although {self._hidden!r} has succeeded: remove the timeout "
+                "around that step",
+            )
+        keys.check_own_key(self._run.workflow, key)
+
+    def _with_policy(self, step: FinalStep) -> FinalStep:
+        """Returns a step that ends only with a result, one of its `failures` or `GiveUp`."""
+        given = step.options
+        if given.get("at_most_once"):
+            raise self._misuse(
+                step.key,
+                "with at_most_once=True, but must not give up that step: make it idempotent, or "
+                "write asyncio.shield(run.step(..., at_most_once=True))",
+            )
+        if given.get("cancellable"):
+            raise self._misuse(
+                step.key, "with cancellable=True, but must not give up that step: remove the option"
+            )
+        retry = given.get("retry") or Retry.forever()
+        if _may_end(retry):
+            raise self._misuse(
+                step.key,
+                "with a retry= that can end, but must not give up that step, since a failed "
+                "attempt may have taken effect: use Retry.forever(), and list the refusals in "
+                "failures=",
+            )
+        check_options(step.key, given)
+        policy = endless(retry, reports=True)
+        failures: tuple[type[Exception], ...] = (GiveUp, *failures_of(given))
+        if given.get("timeout") is not None and issubclass(TimeoutError, failures):
+            raise self._misuse(
+                step.key,
+                "with a timeout= whose TimeoutError is one of its failures=, but an attempt that "
+                "has timed out may have taken effect: list only the refusals",
+            )
+        return replace(step, options={**given, "retry": policy, "failures": failures})
+
+    def _check_step(self, step: FinalStep) -> None:
+        records = self._records
+        check_step(records, step.key, step, step.returns, "saga.finish")
+        parse = self._parser_of(step)
+        check_result_type(records.checkpointer, records.workflow, step.key, parse)
+
+    def _parser_of(self, step: FinalStep) -> Parser[object]:
+        return parser_of(self._run.workflow, step.key, step.function, step.returns)
+
+    def _check_pivot(self, key: str) -> None:
+        block = self._block
+        if not self._has_begun(key):
+            if block.interrupted:  # the block has caught it, and is undone all the same
+                raise next(iter(block.interrupted.values()))
+            if block.is_stopping:
+                raise stopped_at(self._run.workflow, key)
+        if block.pivot is not None:
+            raise self._misuse(
+                key, f"while the outcome of {block.pivot!r} is unknown: await that step first"
+            )
+        if key in self._active.called:  # the other call's result would pass for a success
+            raise DuplicateStep(self._run.workflow, key)
+
+    def _has_begun(self, key: str) -> bool:
+        """A step that a deploy has turned into a `finish` may have begun without the record."""
+        records = self._records
+        if BEGUN + key in records:
+            return True
+        return records.result_of(key) is not None or history.attempt_count(records, key) > 0
+
+    # The step
+
+    async def _finish(self, step: FinalStep) -> object:
+        self._check_place(step.key)  # a task may start after the end of the block
+        self._not_awaited.discard(step.key)
+        work = self._run_step if self._block.is_past_pivot else self._run_pivot
+        task = asyncio.create_task(work(step))
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+        task.add_done_callback(retrieve_error)
+
+        interruption = await self._outlast([task])
+        if interruption is None:
+            self._active.raise_if_over()
+            return task.result()
+        if not self._active.is_over and answer_of(self._records, step.key) == "succeeded":
+            self._hidden = step.key
+            log.warning(
+                "%s: %r has succeeded, but a timeout or a task's cancellation hides that. Nothing "
+                "is undone, and the rest of its saga's block may not run",
+                self._run.workflow,
+                step.key,
+            )
+        raise interruption
+
+    async def _outlast(self, tasks: Collection[Task]) -> asyncio.CancelledError | None:
+        """Waits for tasks, and returns the cancellation that the caller has got meanwhile."""
+        interruption = None
+        for task in list(tasks):
+            while not task.done() and not self._active.is_over:
+                try:
+                    await asyncio.wait([task])
+                except asyncio.CancelledError as error:
+                    interruption = error
+        return interruption
+
+    async def _run_pivot(self, step: FinalStep) -> object:
+        await sleep(0)  # the engine has yet to note where an eager task was created
+        if BEGUN + step.key in self._records or not self._has_begun(step.key):
+            await self._begin(step)
+        self._block.spared.add(step.key)
+        self._active.protect(self._block.line)
+        if self._records.result_of(step.key) is None:
+            self._active.policies[step.key] = _PivotPolicy(step.key, self._records)
+        try:
+            result = await self._run_step(step)
+        except (Exception, Cancelled):  # also for a result that cannot be parsed
+            self._note_answer(step.key)
+            raise
+        self._pass_pivot()
+        return result
+
+    async def _begin(self, step: FinalStep) -> None:
+        """Makes the last call at which a cancellation can land. `run.patched` sees it too."""
+        self._active.leave_handlers()
+        await self._active.record(BEGUN + step.key, partial(self._describe, step))
+
+    async def _describe(self, step: FinalStep) -> object:
+        returns = describe_result_type(self._parser_of(step))
+        return begun_record(self._block.place, next(iter(self._block.undos), ""), returns)
+
+    async def _run_step(self, step: FinalStep) -> object:
+        return await self._run.step(
+            step.key, step.function, *step.args, returns=self._parser_of(step), **step.options
+        )
+
+    def _note_answer(self, key: str) -> None:
+        answer = answer_of(self._records, key)
+        if answer == "refused":
+            self._block.pivot = None
+        elif answer == "succeeded":
+            self._pass_pivot()
+
+    def _pass_pivot(self) -> None:
+        if self._block.decision is None:  # or the result was supplied after the first undo
+            self._block.is_past_pivot = True
+            self._sagas.note_completed(self._block.undos)
+
+    # The end of the block
+
+    async def end(self, error: BaseException | None) -> BaseException | None:
+        """Waits for each running `finish`, and returns the exception that ends the block."""
+        block = self._block
+        error = await self._outlast(self._running) or error
+        if self._active.is_over:
+            return error
+        if error is not None:
+            self._warn_if_cut_short(error)
+            return error
+        if block.interrupted or block.is_doomed:
+            return None
+        if self._not_awaited:
+            return self._misuse(min(self._not_awaited), "and leaves its saga: await that step")
+        if block.pivot is not None and not block.is_past_pivot:
+            return self._misuse(
+                block.pivot,
+                "and leaves its saga while the outcome is unknown: catch only its StepFailed",
+            )
+        return None
+
+    def _warn_if_cut_short(self, error: BaseException) -> None:
+        """Any other exception reaches the workflow, or its log."""
+        is_quiet = self._sagas.is_ending or has_any(
+            error, Cancelled, Stopped, asyncio.CancelledError
+        )
+        if is_quiet and self._block.is_past_pivot and self._hidden is None:
+            log.warning(
+                "%s: %s ends its saga's block after %r has succeeded, so nothing is undone, and "
+                "the rest of the block does not run",
+                self._run.workflow,
+                type(error).__name__,
+                self._block.pivot,
+            )
+
+
+def _may_end(retry: object) -> bool:
+    if not isinstance(retry, Retry):  # a policy needs only `again_in`
+        return True
+    return retry.attempts < sys.maxsize or retry.on is not None or retry.count_lost
