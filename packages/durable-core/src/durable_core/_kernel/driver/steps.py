@@ -125,11 +125,15 @@ class Steps:
         self._activities.start(call, owner, partial(self._attempt, call, attempt))
 
     async def _attempt(self, call: Call, attempt: Attempt) -> None:
+        records = self.journal.records
+        name = records.stream.name_of(call.key)
         try:
             await attempt.run(self.named(call.key), self._gates)
         finally:
             del self.attempts[call.key]
             self.checkpoints.pop(call.key, None)
+            if attempt.has_begun and call.key not in records:
+                records.stream.leave_name(call.key, name)
             if (batch := call.batch) is not None:
                 self._busy[batch] -= 1
 

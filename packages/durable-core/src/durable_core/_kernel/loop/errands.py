@@ -58,6 +58,18 @@ class _Errand:
             self.awaited.set_result(self.work.result())
 
 
+class PoolFuture(asyncio.Future[object]):
+    """The future of `asyncio.wrap_future`. The pool ends its errand, and the errand ends it."""
+
+    work: asyncio.Future[object]
+
+    def set_result(self, result: object, /) -> None:
+        (super() if self.work.done() else self.work).set_result(result)
+
+    def set_exception(self, exception: type | BaseException, /) -> None:
+        (super() if self.work.done() else self.work).set_exception(exception)
+
+
 class _ThisThread(threading.local):
     awaited: asyncio.Future[object] | None = None  # of the errand that runs in it
 
@@ -105,6 +117,13 @@ class Errands:
         The task is created directly, since a task factory might start it here and now.
         """
         self.follow(awaited, asyncio.Task(work, loop=self.outer))
+
+    def follow_pool(self, loop: asyncio.AbstractEventLoop) -> PoolFuture:
+        """Returns a future of the workflow's loop, for what it has submitted to a pool itself."""
+        awaited = PoolFuture(loop=loop)
+        awaited.work = self.outer.create_future()
+        self.follow(awaited, awaited.work)
+        return awaited
 
     def hand_in(self, callback: Callable[[], object]) -> None:
         """Has the workflow's loop run a callback. Any thread may call this."""

@@ -351,6 +351,8 @@ class WorkflowLoop(_AbstractEventLoop):
         caller = caller_at(1)
         if caller.f_code is SHIELD_CODE:
             return ShieldFuture(caller, self.branches, self)
+        if caller.f_code is asyncio.wrap_future.__code__:
+            return self.errands.follow_pool(self.as_asyncio)
         module = caller.f_globals.get("__name__")
         if module == "asyncio.taskgroups" and caller.f_locals["self"]._aborting:
             return PatientFuture(loop=self.as_asyncio)  # anyio cancels until its tasks have ended

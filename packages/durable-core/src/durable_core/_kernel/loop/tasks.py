@@ -20,6 +20,7 @@ from durable_core.contract import T
 
 SHIELD_CODE = asyncio.shield.__code__
 _GATHER_CODE = asyncio.gather.__code__  # noqa: TID251
+_LOG_OF_SHIELD = getattr(asyncio.tasks, "_log_on_exception", None)  # only in Python 3.14
 _GROUP_CODE = asyncio.TaskGroup.create_task.__code__
 _OF_SCOPE = frozenset(["CancelScope.__enter__", "CancelScope.__exit__"])
 _ONLOOKERS = ("durable_core._kernel.", "asyncio.taskgroups")
@@ -141,6 +142,8 @@ class WorkflowTask(asyncio.Task[object]):
     def add_done_callback(
         self, fn: Callable[[Self], object], /, *, context: Context | None = None
     ) -> None:
+        if fn is _LOG_OF_SHIELD:  # it would read the exception, which the worker then lets stand
+            return
         caller = caller_at(1).f_code
         readers = self.branch.readers
         readers.is_awaited = True
