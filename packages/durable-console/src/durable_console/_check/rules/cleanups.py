@@ -1,15 +1,16 @@
 """Rules for a cleanup that a cancellation skips or cuts short."""
 
 import ast
-import re
 from collections.abc import Iterator
 
-from durable_console._check.calls import CHILDREN, STEPS
+from durable_console._check.calls import CHILDREN
 from durable_console._check.program import Mistake, Program, Search
 from durable_console._check.rules.handlers import (
     CATCH_CANCELLED,
+    WORK,
     caught_by,
     durable_tries,
+    has_timeout,
     is_below_finish,
     is_passed_to,
     is_shielded,
@@ -22,8 +23,6 @@ from durable_console._check.syntax import (
     variable_name,
     walk,
 )
-
-_TIMEOUT = re.compile(r"(asyncio\.timeout(_at)?|anyio\.(fail_after|move_on_after|CancelScope))\(\)")
 
 
 def skipped_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
@@ -50,7 +49,7 @@ def skipped_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
 
 def _serves_own_cancellation(program: Program, scope: Scope, node: ast.Try | ast.TryStar) -> bool:
     """Returns whether the workflow itself raises `asyncio.CancelledError` in a `try`."""
-    if _has_timeout(program, scope, node) or program.is_ever_under(_may_be_stopped, scope):
+    if has_timeout(program, scope, node) or program.is_ever_under(_may_be_stopped, scope):
         return True
     if not _cancels_tasks(scope):
         return False
@@ -64,8 +63,8 @@ def _serves_own_cancellation(program: Program, scope: Scope, node: ast.Try | ast
 def _may_be_stopped(program: Program, scope: Scope, call: ast.Call) -> bool:
     """Returns whether a call has a timeout, or becomes a task that the workflow may cancel."""
     if isinstance(scope.parents[call], ast.Await):
-        return _has_timeout(program, scope, call)
-    if _has_timeout(program, scope, call) or is_passed_to(program, scope, call, "asyncio.wait_for"):
+        return has_timeout(program, scope, call)
+    if has_timeout(program, scope, call) or is_passed_to(program, scope, call, "asyncio.wait_for"):
         return True
     if is_passed_to(program, scope, call, "asyncio.gather") and scope.is_inside(call, ast.Await):
         return False
@@ -80,21 +79,8 @@ def _cancels_tasks(scope: Scope) -> bool:
     return "cancel" in scope.methods_called
 
 
-def _has_timeout(program: Program, scope: Scope, inner: ast.AST) -> bool:
-    return any(
-        _TIMEOUT.fullmatch(program.name(scope, item.context_expr))
-        for node, _ in scope.around(inner)
-        if isinstance(node, ast.With | ast.AsyncWith)
-        for item in node.items
-    )
-
-
 def _is_interruptible(program: Program, scope: Scope, call: ast.Call) -> bool:
     return program.kind(scope, call) in (*CHILDREN, "read", "pending", "sleep")
-
-
-def _does_work(program: Program, scope: Scope, call: ast.Call) -> bool:
-    return program.kind(scope, call) in (*STEPS, *CHILDREN, "ask", "send")
 
 
 def _is_unguarded(
@@ -116,7 +102,6 @@ def _is_unguarded(
 
 
 _INTERRUPTIBLE = Search(_is_interruptible, through=_is_unguarded)
-_WORK = Search(_does_work)
 
 
 def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
@@ -128,7 +113,7 @@ def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
             continue
         work: list[ast.Call] = []
         for call in reversed(calls_in(*node.finalbody)):
-            if program.find(_WORK, scope, call):
+            if program.find(WORK, scope, call):
                 work.append(call)
             has_work_left = any(
                 one is call or not scope.are_alternatives(call, one) for one in work
