@@ -37,11 +37,6 @@ def engine_of_mark(records: History) -> int | None:
         return None
 
 
-def is_order_of_calls(key: str, value: object) -> bool:
-    """Returns whether a record is a part of the order of parallel calls, and not the mark."""
-    return key.startswith(keys.ORDER) and engine_in(value) is None
-
-
 def boundary_of(records: History) -> int | None:
     """Returns how many records the mark counts, or `None` without a mark."""
     if not has_later_engines_mark(records):
