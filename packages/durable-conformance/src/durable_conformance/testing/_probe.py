@@ -14,7 +14,9 @@ from durable_conformance.testing._observing import (
     current_branch,
     noting_end,
 )
+from durable_conformance.testing._variations import Outage
 from durable_core.contract import Pass
+from durable_core.errors import DurableError
 from durable_core.execution import ALIVE, Outcome
 from durable_core.execution.probing import CallKind, Probe, probed_pass
 from durable_core.run import Run
@@ -32,12 +34,12 @@ class EffectsProbe(Probe):
 
     def __init__(self, effects: Effects) -> None:
         self._effects = effects
-        self._will_retry: Callable[[BaseException], bool] | None = None
+        self._retries_outages = False
         self._root: Branch | None = None
 
-    def act_as_worker(self, will_retry: Callable[[BaseException], bool]) -> None:
-        """Has the engine retry the steps whose exceptions nothing catches."""
-        self._will_retry = will_retry
+    def retry_outages(self) -> None:
+        """Has the engine retry a step whose `Outage` nothing catches, as under a worker."""
+        self._retries_outages = True
 
     async def run_pass(
         self,
@@ -52,7 +54,14 @@ class EffectsProbe(Probe):
         )
 
     def _again_in(self, _failures: int, error: BaseException) -> timedelta | None:
-        return _BACKOFF if self._will_retry is not None and self._will_retry(error) else None
+        """The engine also asks about what the workflow function has made of an `Outage`."""
+        is_of_step = type(error) is not Outage and type(error) in self._effects.raised
+        is_final = is_of_step or isinstance(error, DurableError)
+        return _BACKOFF if self._retries_outages and not is_final else None
+
+    def is_retried(self, _error: BaseException) -> bool:
+        """Returns whether another pass follows one that has raised. A pass retries by itself."""
+        return False
 
     def poll(self) -> None:
         """Has the pass look at the store now, if a branch waits."""

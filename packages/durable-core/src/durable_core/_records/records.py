@@ -360,6 +360,10 @@ class Records(Generic[E_contra]):
         """Whether the last refresh was a while ago: three seconds with a window of a minute."""
         return self.claim.monotonic() - self._refreshed_at > self._stale_after
 
+    def make_stale(self) -> None:
+        """Has the pass refresh its records before its next call."""
+        self._refreshed_at -= 2 * self._stale_after
+
     @property
     def is_overdue(self) -> bool:
         """Whether the workflow's deadline has passed."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
+from functools import partial
 from typing import cast
 
 from durable_core import _seam
@@ -59,8 +60,16 @@ async def probed_pass(
     records = Records(store.checkpointer, claim, loaded, None)
     records.hooks.probe = probe
     active = engine.new_pass(records, store, _seam.WorkersRetries(again_in, is_redelivered=True))
+    probe.look_now = partial(_look_now, records, probe.look_now)
     outcome = await active.execute(function, Run[E])
     if isinstance(outcome, Finished):
         return Completed(cast("T", outcome.value))  # only its plain form: the reader parses it
     await active.record_read_answers()
     return folded(outcome)
+
+
+def _look_now(records: Records, poll: Callable[[], None] | None) -> None:
+    """A pass polls only while a branch waits. Otherwise it finds the news before its next call."""
+    records.make_stale()
+    if poll is not None:
+        poll()

@@ -170,7 +170,7 @@ def _working_for(origin: Origin, work: Function) -> Function:
 
 def _innermost(work: object) -> object:
     """Returns the function inside a `partial`, also inside that of `asyncio.to_thread`."""
-    while isinstance(work, partial):
+    while isinstance(work := getattr(work, "errand", work), partial):  # which the engine wraps
         bound = cast("partial[object]", work)  # its result does not matter
         is_context_run = isinstance(getattr(bound.func, "__self__", None), Context)
         work = bound.args[0] if is_context_run and bound.args else bound.func
