@@ -94,3 +94,15 @@ async def test_a_retry_does_not_wait_for_a_child_that_the_failure_has_cancelled(
     with pytest.raises(RetryRefused, match="cancelled a child"):
         await w.retry()
     assert (await w.result("bill/1")).cancelled
+
+
+async def test_a_failure_does_not_wait_for_a_step_that_it_has_cancelled(w):
+    async def main(run):
+        heartbeat = asyncio.create_task(run.step("beat", asyncio.Event().wait))
+        try:
+            await w.step(run, "ship", retry=ONCE)
+        finally:
+            heartbeat.cancel()
+
+    async with asyncio.timeout(30):
+        assert has_failed(await w.start(main, ship=1))

@@ -19,7 +19,7 @@ from durable_core._kernel.errors import NotRetried, SharedLock, cancellation_in
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.keeping import Keeping
 from durable_core._kernel.machine.machine import Machine
-from durable_core._kernel.retries import apply_retry, is_stop_needed
+from durable_core._kernel.retries import apply_retry
 from durable_core._kernel.verdict import Verdict, judge
 from durable_core._log import log
 from durable_core._operations.carrying import carried_block
@@ -39,10 +39,6 @@ from durable_core.hooks._policies import StepPolicies
 
 R = TypeVar("R")  # `Run`
 
-_ADDED = (
-    "A deploy has added that step before recorded ones, so no handler gets its exception. Put it "
-    "behind run.patched, and retry the workflow"
-)
 _IS_PROTECTED = "it was cancelled, but that call is protected: retry it, or give it up"
 _FOR_UNREAD = Retry()  # under `resume`, for a step that raises in a background task
 _NO_CALL_LEFT = (
@@ -269,7 +265,7 @@ class KernelPass:
             return ()
         stopping = self._driver.stopping
         if keys.CANCEL in self.records and await stopping.replace_failure(
-            machine, error, verdict.refusal
+            machine, error, verdict.stop.refusal
         ):
             return ()
         if is_cancelled and machine.scopes.listener and await self._leave_to_sagas(verdict):
@@ -282,13 +278,15 @@ class KernelPass:
         self._verdict = verdict
         self._end_telling()
         if self._retries is None:
-            if verdict.for_resume and not verdict.refusal:
+            if verdict.for_resume and not verdict.stop.refusal:
                 await writer.withdraw_at_end(verdict.for_resume)
             await writer.flush()
-        if is_refused and verdict.refusal:
+        if is_refused and verdict.stop.refusal:
             raise NotRetried(f"{reason_of(error)}. {self.advice}") from error
         if is_cancelled:
-            why = _IS_PROTECTED if verdict.for_retry and not verdict.refusal else _NO_CALL_LEFT
+            why = (
+                _IS_PROTECTED if verdict.stop.calls and not verdict.stop.refusal else _NO_CALL_LEFT
+            )
             raise NotRetried(f"{reason_of(error)} ({why})") from error
         raise error
 
@@ -304,14 +302,14 @@ class KernelPass:
         journal = self._journal
         failed = [failure.call for failure in machine.failures.unanswered.values()]
         protected = filter(machine.cancellation.is_protected, failed)
-        endings = [journal.ending_of(call) for call in protected if call.name in verdict.for_retry]
-        if not endings or verdict.refusal:
+        endings = [journal.ending_of(call) for call in protected if call.name in verdict.stop.calls]
+        if not endings or verdict.stop.refusal:
             is_first = not self._state.is_cancelling_failure
             self._state.is_cancelling_failure = True
             return is_first
         if any(one is None or one.position > journal.positions[keys.CANCEL] for one in endings):
             return False
-        await self._driver.writer.add(events.Void(verdict.for_retry))
+        await self._driver.writer.add(events.Void(verdict.stop.calls))
         return True
 
     def _has_done_work(self) -> bool:
@@ -327,23 +325,23 @@ class KernelPass:
 
     @property
     def has_final_failure(self) -> bool:
-        return self._verdict is not None and (self._verdict.is_spent or bool(self._verdict.refusal))
+        return self._verdict is not None and (
+            self._verdict.is_spent or bool(self._verdict.stop.refusal)
+        )
 
     @property
     def advice(self) -> str:
-        if self._verdict is not None and self._journal.standing.added & {*self._verdict.for_retry}:
-            return _ADDED
-        if self._verdict is None or not self._verdict.refusal:
+        if self._verdict is None or not self._verdict.stop.refusal:
             return ""
-        return f"A retry is refused: {self._verdict.refusal}. {ways_on(self._verdict.stop)}"
+        return f"A retry is refused: {self._verdict.stop.refusal}. {ways_on(self._verdict.stop)}"
 
     @property
     def caution(self) -> str:
-        return "" if self._verdict is None else self._verdict.refusal
+        return "" if self._verdict is None else self._verdict.stop.refusal
 
     @property
     def just_failed(self) -> Collection[str]:
-        return [] if self._verdict is None else list(map(events.key_of, self._verdict.for_retry))
+        return [] if self._verdict is None else list(map(events.key_of, self._verdict.stop.calls))
 
     async def record_failure(self, error: BaseException | None, *, is_permanent: bool) -> None:
         if is_permanent:
@@ -359,7 +357,8 @@ class KernelPass:
             await stopping.cancel_dropped_children(self._driver.machine)
             if keys.CANCEL in self.records and (raised := self._driver.machine.end.error):
                 await stopping.hold_ups.note_failure(failed_steps_in(raised), stop)
-        if not self._is_stopped and is_stop_needed(self._journal, stop):
+        outdates_earlier = self._verdict is not None and self._journal.stop is not None
+        if not self._is_stopped and (stop != events.Stop(()) or outdates_earlier):
             self._is_stopped = True
             await writer.add(stop)
             if NEEDS_REVIVE not in self.records:  # so that `revive` leaves its request

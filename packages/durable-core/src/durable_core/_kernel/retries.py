@@ -6,18 +6,11 @@ leaves a request, and not even that if it comes by SQL or by the store's own met
 
 from durable_core import keys
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal, Trace
-from durable_core.history._engine_events import Stop, Void, key_of
+from durable_core._kernel.journal import Journal
+from durable_core.history._engine_events import Void, key_of
 from durable_core.history._lost_attempts import counted_steps
 from durable_core.history._retry_requests import FORCED, calls_to_retry
 from durable_core.history._revivals import REVIVED
-
-
-def is_stop_needed(journal: Journal, stop: Stop) -> bool:
-    """Returns whether a failure has to be recorded, if only to outdate an earlier one."""
-    if stop != Stop(()):
-        return True
-    return journal.stop is not None and bool(_traces_after(journal, journal.stop[0]))
 
 
 async def apply_retry(journal: Journal, writer: Writer, *, is_redelivered: bool) -> bool:
@@ -25,7 +18,7 @@ async def apply_retry(journal: Journal, writer: Writer, *, is_redelivered: bool)
     if journal.stop is None:
         return False
     position, stop = journal.stop
-    later = _traces_after(journal, position)
+    later = [trace for trace in journal.traces if trace.position > position]
     if not all(journal.knows_writer(trace.record) for trace in later):
         await writer.load_written()
     if not all(journal.is_supplied(trace.record) for trace in later):  # it has gone on since
@@ -40,10 +33,6 @@ async def apply_retry(journal: Journal, writer: Writer, *, is_redelivered: bool)
     await writer.add(Void(calls))
     await writer.flush()
     return False
-
-
-def _traces_after(journal: Journal, position: int) -> list[Trace]:
-    return [trace for trace in journal.traces if trace.position > position]
 
 
 def _is_retry_by_itself(journal: Journal, stopped_at: int, calls: tuple[str, ...]) -> bool:

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from durable_core import history
 from durable_core._records.exception_form import bare_form
+from durable_core.history._engine_events import Raised, events_record, read_events
 from durable_core.history._retries import Caught, read_caught
 
 _SHORT_MESSAGE = 200
@@ -20,6 +21,14 @@ def shorten(caught: Caught) -> Caught:
     """Returns a copy without the attributes, and with the beginning of the message."""
     message = caught.message[:_SHORT_MESSAGE]
     return replace(caught, message=message, form=bare_form(caught.form, message), trace="")
+
+
+def with_short_errors(record: object) -> object:
+    """Returns a record of events whose exceptions are shortened."""
+    events = read_events(record)
+    return events_record(
+        [replace(one, error=shorten(one.error)) if type(one) is Raised else one for one in events]
+    )
 
 
 class CaughtRecords:

@@ -7,7 +7,8 @@
 | `ended:durable:revive/parent/<id>` | a parent's pass | the parent waits for this child again |
 | `ended:durable:dismiss` | `cancel` | a permanent failure ends the workflow as cancelled |
 
-Their values say nothing, so that a client with another codec can tell how a workflow stands.
+A value is `None`, or when the operator has asked if that was earlier. The keys alone tell how a
+workflow stands, also to a client with another codec.
 """
 
 import os

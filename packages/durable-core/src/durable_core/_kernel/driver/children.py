@@ -177,7 +177,7 @@ class Children:
         records = self._records
         await self._writer.prepare()
         with records.crossing():
-            is_allowed = await self._ask(call, allow_retry, child)
+            is_allowed = await self._ask(call, partial(allow_retry, parent=records.workflow), child)
         attempt = history.Attempt("Failed", "its child is retried", 1, records.claim.now())
         async with self._writer.placing(history.next_attempt_key(records, call.key)):
             await records.record_attempt(call.key, attempt)

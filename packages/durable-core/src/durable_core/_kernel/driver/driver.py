@@ -165,6 +165,7 @@ class Driver:
             if machine.is_void:
                 await self._start_over()
             elif machine.end.is_over:
+                self.stopping.stop_functions(machine)  # a failure may have cancelled their tasks
                 await self._activities.wait()
                 self._activities.raise_error()
                 return None

@@ -69,7 +69,7 @@ class Stopping:
 
     async def stop_next(self, machine: Machine, idle: Sequence[Call]) -> bool:
         """Stops what has to stop. Returns whether the machine may have news."""
-        self._stop_functions(machine)
+        self.stop_functions(machine)
         for call in idle:
             is_stopped = call.is_interrupted or machine.cancellation.is_exposed(call)
             if is_stopped and await self._stop_idle(machine, call):
@@ -87,7 +87,7 @@ class Stopping:
             await self.cancel(machine, first)
         return first is not None
 
-    def _stop_functions(self, machine: Machine) -> None:
+    def stop_functions(self, machine: Machine) -> None:
         """The function may have been replayed since an attempt began, so its call is looked up."""
         for key, attempt in self._steps.attempts.items():
             call = machine.calls.get(key)

@@ -20,8 +20,9 @@ from durable_core._failure_report import message_of
 from durable_core._kernel.calls import Call
 from durable_core._kernel.journal import Journal
 from durable_core._operations.details import store_details
+from durable_core._records.caught import with_short_errors
 from durable_core._records.exception_form import form_of_exception
-from durable_core.errors import Fenced
+from durable_core.errors import Fenced, NotEncodable
 from durable_core.history._engine_events import (
     ENGINE,
     EVENTS,
@@ -244,7 +245,12 @@ class Writer:
             for _ in range(len(self._queue)):
                 key, value = self._queue[0]
                 write = self._records.record if key.startswith(keys.READ) else self._records.note
-                await write(key, value)
+                try:
+                    await write(key, value)
+                except NotEncodable:  # an exception is too large, or the codec refuses an attribute
+                    if not key.startswith(EVENTS):
+                        raise
+                    await write(key, with_short_errors(value))
                 self._queue.popleft()
 
     @asynccontextmanager
