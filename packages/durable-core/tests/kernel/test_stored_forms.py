@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from services import HOUR, ID, Services
 
-from durable_core import Finished, start, status
+from durable_core import Finished, start
 from durable_core.history import _engine_events as events
 
 DUE = datetime(2030, 1, 2, tzinfo=UTC)
@@ -104,7 +104,7 @@ async def test_a_worker_without_this_engine_hands_a_marked_workflow_back(w, monk
     assert await w.work(1) == Finished(None)
 
 
-async def test_a_history_with_an_order_of_the_other_engine_is_left_untouched(w, monkeypatch):
+async def test_a_history_with_an_order_of_the_other_engine_goes_on(w, monkeypatch):
     async def main(run):
         with suppress(ConnectionError):
             await w.step(run, "use")
@@ -115,10 +115,7 @@ async def test_a_history_with_an_order_of_the_other_engine_is_left_untouched(w, 
         patch.setattr("durable_core._seam.new_engine", None)
         await w.start(main, use=1)
     await w.signal("ok")
-    before = await w.keys()
-    assert await w.work(1) is None
-    assert await w.keys() == before
-    assert "a history of an earlier release" in (await status(w.store, ID)).reason
+    assert await w.work(1) == Finished(None)
 
 
 async def test_a_plain_history_of_the_other_engine_goes_on(w, monkeypatch):

@@ -32,7 +32,7 @@ Read in this order. A module imports only from those above it:
 | `driver/` | the half that writes |
 | `api/`, `verdict` | what `Run` calls; what a retry may withdraw |
 | `keeping` | which replays the cache keeps |
-| `passes`, `readable` | one pass, for the worker and `resume`; the histories that it accepts |
+| `passes` | one pass, for the worker and `resume`. Only it knows of `_translation` |
 | `engine` | what `durable_core._seam.new_engine` is set to |
 
 What is not built raises `NotBuilt`, which no workflow can catch. In the repository,

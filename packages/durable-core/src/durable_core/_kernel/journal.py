@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from itertools import count
+from itertools import chain, count
 from typing import NamedTuple, assert_never
 
 from durable_core import history, keys
@@ -22,13 +22,14 @@ from durable_core.history._backoffs import WOKEN
 from durable_core.history._children import starting_call
 from durable_core.history._forks import copied_from_pass
 from durable_core.history._lost_attempts import read_begun_key
+from durable_core.history._retries import read_caught
 from durable_core.parsing import parsed
 
 
 class Placed(NamedTuple):
     """An ending, and its position in the history."""
 
-    position: int
+    position: float
     ending: events.Ending
 
 
@@ -40,7 +41,7 @@ class Trace(NamedTuple):
         record: The key of the record that holds the sign.
     """
 
-    position: int
+    position: float
     call: str
     record: str
 
@@ -89,6 +90,9 @@ class Journal:
         originals: The exceptions behind this pass's endings, by the names of the calls.
         fresh: The results that this pass has recorded, and that no parser has checked yet.
         at_work: The calls for which the driver runs something, which may end in a record.
+        boundary: How many records the earlier engine has written, if they need a translation.
+        earlier_failures: How many passes in a row have failed before the first one of this engine.
+        translated: The endings that it gives to calls, in place of what the records seem to say.
     """
 
     def __init__(self, records: Records) -> None:
@@ -98,13 +102,16 @@ class Journal:
         self.traces: list[Trace] = []
         self.news: deque[str] = deque()
         self.standing = Standing()
-        self.cancellation: tuple[int, events.Cancellation] | None = None
+        self.cancellation: tuple[float, events.Cancellation] | None = None
         self.stop: tuple[int, events.Stop] | None = None
         self.known_until: datetime = records.claim.holder.at
         self.written: Mapping[str, Written] = {}
         self.originals: dict[str, Exception] = {}
         self.fresh: set[str] = set()
         self.at_work: Container[Call] = ()
+        self.boundary = 0
+        self.earlier_failures = 0
+        self.translated: dict[Call, Placed | None] = {}
         self._size = 0
         self._woken_at = -1
         self._deadlines: dict[str, datetime] = {}
@@ -191,7 +198,7 @@ class Journal:
 
     def _call_of(self, key: str) -> str | None:
         """Returns the call that a reserved key belongs to, if any."""
-        if key.startswith(keys.PATCH):
+        if key.startswith(keys.PATCH) or self.records.is_former_name(key):
             return key
         if key.startswith(keys.ANSWERED):
             return key.removeprefix(keys.ANSWERED)
@@ -207,21 +214,23 @@ class Journal:
         self.stop = None
         for call in void.calls:
             placed = standing.endings.pop(call, None)
-            earlier = standing.backoffs.pop(call, None)
+            standing.backoffs.pop(call, None)
             standing.deadlines.pop(call, None)
             standing.kept.discard(call)
             standing.acted.discard(call)
             standing.withdrawn_at[call] = position
             if void.due is not None:
-                failures = 1 if earlier is None else earlier.failures + 1
                 ending = None if placed is None else placed.ending
                 raised = ending if isinstance(ending, events.Raised) else None
+                failures = 1 if raised is None else raised.attempt
                 standing.backoffs[call] = Backoff(failures, void.due, raised, position)
 
     # What the records say about a call
 
     def ending_of(self, call: Call) -> Placed | None:
         """Returns the earliest recorded ending of a call that is not withdrawn."""
+        if call in self.translated:
+            return self.translated[call]
         found = self.standing.endings.get(call.name)
         record = _value_key(call)
         is_cancelled = found is not None and type(found.ending) is events.WasCancelled
@@ -233,7 +242,7 @@ class Journal:
 
     def _failure_of(self, call: Call) -> Placed | None:
         record = history.failure_key(self.records, call.key)
-        if record is None or record not in self.positions:
+        if record is None or record not in self.positions or read_caught(self.records[record]):
             return None
         position = self.positions[record]
         if position < self.standing.withdrawn_at.get(call.name, -1):
@@ -243,9 +252,8 @@ class Journal:
     @property
     def has_raised_cancelled(self) -> bool:
         """Whether any call has ended with `Cancelled`."""
-        return any(
-            type(one.ending) is events.WasCancelled for one in self.standing.endings.values()
-        )
+        endings = chain(self.standing.endings.values(), filter(None, self.translated.values()))
+        return any(type(one.ending) is events.WasCancelled for one in endings)
 
     def was_withdrawn(self, call: Call) -> bool:
         """Returns whether a call has had an ending that no longer counts."""
@@ -254,6 +262,12 @@ class Journal:
     def end_backoffs(self) -> None:
         """Cuts short the worker's backoffs so far."""
         self._woken_at = self._size
+
+    def attempt_of(self, call: Call) -> int:
+        """Returns the number of a call's attempt under the worker's policy."""
+        if (backoff := self.standing.backoffs.get(call.name)) is not None:
+            return backoff.failures + 1
+        return 1 if self.records.is_new else self.earlier_failures + 1
 
     def backoff_of(self, call: Call) -> Backoff | None:
         """Returns the worker's backoff for a call, unless an operator has cut it short."""

@@ -26,6 +26,7 @@ from durable_core._operations.carrying import carried_block
 from durable_core._records.kept import Policy
 from durable_core._records.records import Records
 from durable_core._seam import AtGates, RunCalls, StepBackoff, WorkersRetries
+from durable_core._translation import Translation
 from durable_core.contract import Durable, Failed, Finished, Pass, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Suspended
 from durable_core.history import _engine_events as events
@@ -70,6 +71,7 @@ class KernelPass:
         self.backoff: StepBackoff | None = None
         self._retries = retries
         self._journal = Journal(records)
+        self._translation = Translation(self._journal)
         self._driver = Driver(self._journal, durable, self._again_in, self._new_machine)
         self._state = TurnState(carried_block.get())
         self._keeping = None if cache is None else Keeping(self._journal, self._state, cache)
@@ -90,7 +92,8 @@ class KernelPass:
         def is_final(error: BaseException) -> bool:
             return self._again_in(1, error) is None
 
-        return Machine(self._journal, news, begin, is_final, has_worker=self._retries is not None)
+        past, has_worker = self._translation.guide, self._retries is not None
+        return Machine(self._journal, news, begin, is_final, past, has_worker=has_worker)
 
     # The pass
 

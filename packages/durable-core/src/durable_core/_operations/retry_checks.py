@@ -18,10 +18,12 @@ from durable_core.history._retry_requests import (
     calls_to_retry,
     has_leave_to_retry,
     has_reported_failure,
+    has_seen_failure,
     new_request,
     standing_stop,
     ways_on,
 )
+from durable_core.history._revived_children import has_retried_child
 
 _ENDED = "{}, which started it, has ended without it"
 _MAY_ACT = "its parent {} may act on its failure"
@@ -103,6 +105,16 @@ def is_retried_alone(records: history.History) -> bool:
     if not has_guarded_retries() or keys.CANCEL in records:
         return False
     return has_reported_failure(records) and not has_leave_to_retry(records)
+
+
+async def is_followed(store: Durable, parent: str, link: object) -> bool:
+    """Returns whether a parent has retried a child under the earlier engine, and still waits.
+
+    That engine left no request in the child.
+    """
+    records = await store.checkpointer.load(parent)
+    call = str(link[1]) if is_list(link) else ""
+    return has_retried_child(records, call) and not has_seen_failure(records, call)
 
 
 async def has_parent_ended(store: Durable, parent: str, link: object) -> bool:

@@ -336,9 +336,15 @@ class Records(Generic[E_contra]):
         """Whether a key with a reserved prefix may be the name of a step. [RUN-OLD-KEYS]"""
         return self._former_names is not None
 
+    def is_former_name(self, key: str) -> bool:
+        """Returns whether a reserved key is known to be the name of a call. [RUN-OLD-KEYS]"""
+        return self._former_names is not None and self._former_names.is_name(key)
+
     def allows_reserved(self, name: str) -> bool:
         """Returns whether a call may have a reserved name, as in data format 1. [RUN-OLD-KEYS]"""
-        return self._former_names is not None and self._former_names.allow(name)
+        return (
+            self._former_names is not None and type(name) is str and self._former_names.allow(name)
+        )
 
     @cached_property
     def life(self) -> object:

@@ -32,7 +32,7 @@ from datetime import datetime, timedelta
 from typing import TypeAlias, assert_never
 
 from durable_core._values.plain_form import is_dict, is_list
-from durable_core.history._retries import Caught, read_caught
+from durable_core.history._retries import Caught, read_attempt, read_caught
 
 ENGINE = 2
 """The number of this engine in the mark."""
@@ -69,6 +69,7 @@ class Raised:
     call: str
     error: Caught
     again_in: timedelta | None
+    attempt: int = 1  # under the worker's policy
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,12 +213,12 @@ def _stored_form(event: Event) -> dict[str, object]:
             return {"event": _NAMES_OF_BARE[type(event)], "call": event.call}
         case FailedWith(call, failure):
             return {"event": "failed", "call": call, "failure": failure}
-        case Raised(call, error, again_in):
+        case Raised(call, error, again_in, attempt):
             seconds = None if again_in is None else again_in.total_seconds()
             return {
                 "event": "raised",
                 "call": call,
-                "error": error.as_record(1),
+                "error": error.as_record(attempt),
                 "again_in": seconds,
             }
         case Cancellation(reason, waiting, before):
@@ -251,7 +252,8 @@ def _read_event(item: object) -> Event:
             error := read_caught(stored)
         ):
             again_in = timedelta(seconds=seconds) if isinstance(seconds, int | float) else None
-            return Raised(call, error, again_in)
+            attempt = read_attempt(stored)
+            return Raised(call, error, again_in, 1 if attempt is None else attempt.number)
         case {"event": "cancellation", "reason": str(reason), "waiting": str() | None as waiting}:
             return Cancellation(reason, waiting, str(fields.get("before", "")))
         case {"event": "void", "calls": calls, "due": str() | None as due} if is_list(calls):

@@ -9,7 +9,7 @@ that engine. `Again` removes the mark with the other records.
 """
 
 from durable_core import keys
-from durable_core.errors import NotParsed
+from durable_core.errors import Misconfigured, NotParsed
 from durable_core.history._order import engine_in, order_key
 from durable_core.history._records import History, count_numbered
 
@@ -20,6 +20,20 @@ NEEDS_LATER_RELEASE = "it needs a worker of a later release"
 
 Do not reword it: a later worker can tell only from this text which workflows wait for it.
 """
+
+
+class Untranslatable(Misconfigured):
+    """The engine cannot tell how a stored workflow got to where it is, and has not touched it."""
+
+    def __init__(self, workflow: str, reason: str, remedy: str) -> None:
+        super().__init__(workflow, reason, remedy)
+        self.workflow = workflow
+        self.reason = reason
+        self.remedy = remedy
+
+    def __str__(self) -> str:
+        what = f"workflow {self.workflow!r} cannot go on, and is unchanged"
+        return f"{what}: {self.reason}. {self.remedy}"
 
 
 def has_later_engines_mark(records: History) -> bool:

@@ -17,7 +17,7 @@ from itertools import takewhile
 
 from durable_core import keys
 from durable_core.history._children import child_end_key, child_failure_kind
-from durable_core.history._engine_events import EVENTS, Stop, Void, key_of, read_events
+from durable_core.history._engine_events import EVENTS, FailedWith, Stop, Void, key_of, read_events
 from durable_core.history._records import History, is_failure_report
 from durable_core.history._revivals import REVIVED
 
@@ -41,6 +41,13 @@ def standing_stop(records: History) -> Stop | None:
             if isinstance(event, Stop | Void):
                 return event if isinstance(event, Stop) else None
     return None
+
+
+def has_seen_failure(records: History, call: str) -> bool:
+    """Returns whether an event has ended a call with a failure."""
+    stored = (read_events(records[key]) for key in records if key.startswith(EVENTS))
+    failures = (event for events in stored for event in events if isinstance(event, FailedWith))
+    return any(key_of(failure.call) == call for failure in failures)
 
 
 def calls_to_retry(records: History, stop: Stop) -> tuple[str, ...]:

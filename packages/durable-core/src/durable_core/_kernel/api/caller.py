@@ -32,7 +32,8 @@ class Caller:
 
     def begin(self, key: str) -> None:
         """Refuses a call with a wrong name, or from a wrong place."""
-        keys.check_own_key(self.workflow, key)
+        if not self.records.allows_reserved(key):
+            keys.check_own_key(self.workflow, key)
         self.check_place(key)
 
     def check_place(self, key: str) -> None:

@@ -70,7 +70,8 @@ class StepCalls:
         return self._steps.named(key)
 
     def idempotency_key(self, key: str) -> str:
-        keys.check_open_key(self._workflow, key)
+        if not self._records.allows_reserved(key):
+            keys.check_open_key(self._workflow, key)
         life = "" if self._records.life is None else f"{self._records.life}/"
         identity = f"{life}{len(self._workflow)}:{self._workflow}{key}"
         return hashlib.sha256(identity.encode()).hexdigest()

@@ -181,8 +181,7 @@ class Attempt:
     def _number(self) -> int:
         """Returns the number of this attempt, under the step's policy or else the worker's."""
         if self._step.options.get("retry") is None:
-            backoff = self._journal.standing.backoffs.get(self._call.name)
-            return 1 if backoff is None else backoff.failures + 1
+            return self._journal.attempt_of(self._call)
         last = history.last_attempt(self._records, self._call.key)
         return 1 if last is None else last.number + 1
 

@@ -165,15 +165,15 @@ class Writer:
     async def add_raised(self, call: Call, error: Exception) -> None:
         """Ends a call with an exception, and with the worker's backoff if nothing catches it."""
         records = self._records
-        earlier = self._journal.standing.backoffs.get(call.name)
-        again_in = self._policy(1 if earlier is None else earlier.failures + 1, error)
+        attempt = self._journal.attempt_of(call)
+        again_in = self._policy(attempt, error)
         form = form_of_exception(
             error, partial(store_details, records.checkpointer, records.workflow)
         )
         trace = "".join(traceback.format_tb(error.__traceback__, limit=-_TRACE_FRAMES))
         caught = Caught(type(error).__name__, message_of(error), form, keys.storable(trace))
         self._journal.originals[call.name] = error
-        await self.add(Raised(call.name, caught, again_in))
+        await self.add(Raised(call.name, caught, again_in, attempt))
 
     def _queue_events(self, events: Sequence[Event]) -> str:
         self._last_events += 1
@@ -226,10 +226,16 @@ class Writer:
         if self._queue or self._deferred:
             await self._write_queue()
 
+    @property
+    def _lacks_mark(self) -> bool:
+        """A translation must not take the next record for one of the earlier engine."""
+        if self._is_marked:
+            return False
+        return self._journal.boundary > 0 or self._rivals.has_parallel_calls
+
     async def prepare(self) -> None:
         """Writes what has to precede a record of a call, or its effect."""
-        needs_mark = not self._is_marked and self._rivals.has_parallel_calls
-        if needs_mark or self._queue or self._deferred:
+        if self._lacks_mark or self._queue or self._deferred:
             await self._write_queue()
 
     async def _write_queue(self) -> None:
@@ -237,10 +243,9 @@ class Writer:
         async with self._flushing:
             self._close_deferred()
             has_events = any(record.key.startswith(EVENTS) for record in self._queue)
-            if not self._is_marked and (has_events or self._rivals.has_parallel_calls):
-                await self._records.note(
-                    *next_mark(self._records, ENGINE, len(self._records.loaded))
-                )
+            if self._lacks_mark or (has_events and not self._is_marked):
+                boundary = self._journal.boundary or len(self._records.loaded)
+                await self._records.note(*next_mark(self._records, ENGINE, boundary))
                 self._is_marked = True
             for _ in range(len(self._queue)):
                 key, value = self._queue[0]

@@ -27,7 +27,7 @@ class Deploys:
     """
 
     def __init__(self, journal: Journal, calls: OpenCalls) -> None:
-        self.reached: int = -1
+        self.reached: float = -1
         self._journal = journal
         self._calls = calls
         self._passed_at_lock: set[str] = set()
@@ -48,7 +48,9 @@ class Deploys:
         return trace.position > self.reached and self._is_unmade(trace)
 
     def _is_unmade(self, trace: Trace) -> bool:
-        return trace.call not in self._calls.made and not self._journal.is_supplied(trace.record)
+        made = self._calls.made  # in format 1, a reserved key may be the name of a step
+        is_made = trace.call in made or trace.record in made
+        return not is_made and not self._journal.is_supplied(trace.record)
 
     def note_lock_wait(self) -> None:
         """Notes that the replay goes past a gap, while one of its tasks waits for a lock."""

@@ -40,6 +40,7 @@ from durable_core._kernel.machine.ending import End
 from durable_core._kernel.machine.failures import Failures
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.order import Delivery, Hold, Order
+from durable_core._kernel.machine.past import Past
 from durable_core._kernel.machine.scopes import Scopes
 from durable_core._kernel.machine.timers import TimerNames
 from durable_core._marks import mark_step
@@ -70,6 +71,7 @@ class Machine:
         news: asyncio.Event,
         function: Callable[["Machine"], Coroutine[object, object, object]],
         is_final: Callable[[BaseException], bool],
+        past: Callable[["Machine"], Past],
         *,
         has_worker: bool,
     ) -> None:
@@ -91,6 +93,7 @@ class Machine:
         self.timers = TimerNames(journal, self.calls)
         self._is_final = is_final
         self._probe = journal.records.hooks.probe
+        self.past = past(self)
 
     # For the workflow
 
@@ -102,8 +105,12 @@ class Machine:
             self._probe.on_call(key)
         own = self.loop.own_site()
         call = self._open(key, self.calls.reserve(key, work), work, own)
+        has_returned = self.past.note_call(call)
         if (listener := self.scopes.listener) is not None:
             listener.note_call(key, has_ended=self.journal.ending_of(call) is not None)
+        if has_returned:
+            self.calls.remove(call)
+            return
         self.order.notice(call)
         ending = await self._wait_for_ending(call, own)
         if not isinstance(ending, events.Returned):
@@ -235,6 +242,7 @@ class Machine:
         call = self._open(name, name, work, self.loop.own_site())
         timer.on_cancel = partial(self.calls.remove, call)
         self.timers.enter(call)
+        self.past.note_call(call)
 
     def may_shield(self) -> bool:
         branch = self.loop.current_branch()
@@ -265,7 +273,7 @@ class Machine:
             if self.loop.errands.has_news:
                 await self._react(None)
                 continue
-            match following := self.order.take_next():
+            match following := self.past.take_next() or self.order.take_next():
                 case Delivery():
                     await self._take(following)
                 case events.Cancellation(reason):

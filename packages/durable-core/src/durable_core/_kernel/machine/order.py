@@ -53,7 +53,7 @@ Next: TypeAlias = Delivery | events.Cancellation | Reaction | Hold | None
 class _Ready:
     """An ending of an open call, or without one the first failed attempt of a step in a batch."""
 
-    position: int
+    position: float
     call: Call = field(compare=False)
     ending: events.Ending | None = field(compare=False)
 
@@ -128,7 +128,7 @@ class Order:
         return None if first is None or first.ending is None else first.call
 
     @property
-    def _upcoming_cancellation(self) -> tuple[int, events.Cancellation] | None:
+    def _upcoming_cancellation(self) -> tuple[float, events.Cancellation] | None:
         return self._journal.cancellation if self._cancellation.reason is None else None
 
     def _first_ready(self) -> _Ready | None:

@@ -9,6 +9,7 @@ from durable_core._operations.family import is_ending, is_left_over, report_end,
 from durable_core._operations.retry_checks import (
     has_guarded_retries,
     has_parent_ended,
+    is_followed,
     is_retried_alone,
     parent_has_ended,
     retry_the_parent,
@@ -97,7 +98,9 @@ class ParentLink(Feature):
         refusals = [parent_has_ended(parent), retry_the_parent(parent)]
         if await has_parent_ended(self._store, parent, records[PARENT]):
             why = parent_has_ended(parent)
-        elif is_retried_alone(records):
+        elif is_retried_alone(records) and not await is_followed(
+            self._store, parent, records[PARENT]
+        ):
             why = retry_the_parent(parent)
         else:
             return None
