@@ -144,13 +144,6 @@ class Errands:
         return self._is_anyio_busy or any(not errand.is_free for errand in self._open)
 
     @property
-    def may_go_on(self) -> bool:
-        """Whether a workflow that stands still has something to hear of."""
-        if self._posted or self._is_anyio_busy:
-            return bool(self._posted)
-        return self._first_over() is not None or not self.holds_workflow
-
-    @property
     def has_news(self) -> bool:
         """Whether a thread has posted a callback, or an errand has ended."""
         return bool(self._posted) or any(errand.work.done() for errand in self._open)
@@ -166,13 +159,12 @@ class Errands:
             for errand in self._open:
                 errand.is_free |= errand.awaited is sender
             return callback
-        if self._is_anyio_busy or (errand := self._first_over()) is None:
+        if self._is_anyio_busy:
             return None
-        self._open.remove(errand)
-        return errand.report
-
-    def _first_over(self) -> _Errand | None:
         for errand in self._open:
-            if errand.is_over or not errand.is_free:
-                return errand if errand.is_over else None
+            if errand.is_over:
+                self._open.remove(errand)
+                return errand.report
+            if not errand.is_free:
+                break
         return None

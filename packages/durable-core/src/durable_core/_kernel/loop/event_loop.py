@@ -147,26 +147,26 @@ class WorkflowLoop(_AbstractEventLoop):
     async def settle(self, first: Callable[[], object] | None = None) -> None:
         """Runs `first`, and then the workflow until it is quiet and has no errand left."""
         self.drain(first)
+        until: float | None = None
         while True:
             if self.is_lent:
                 await self._wait_for_news()
                 self.drain()
             elif (callback := self.errands.take_next()) is not None:
                 self.drain(callback)
+                until = None
             elif self.errands.holds_workflow:
-                await self._wait_for_errand()
+                until = until or self.errands.outer.time() + self._patience.total_seconds()
+                await self._wait_for_errand(until)
             else:
                 return
 
-    async def _wait_for_errand(self) -> None:
+    async def _wait_for_errand(self, until: float) -> None:
         try:
-            async with asyncio.timeout(self._patience.total_seconds()):
-                while not self.errands.may_go_on:
-                    await self._wait_for_news()
+            async with asyncio.timeout_at(until):
+                await self._wait_for_news()
         except TimeoutError:
-            what = (
-                f"has stood still for {self._patience}, for a thread or for a future from outside"
-            )
+            what = f"has stood still for {self._patience} for a thread or a future"
             self.refuse(DurableError(f"workflow {self._workflow!r} {what}: do that in a step"))
 
     async def _wait_for_news(self) -> None:

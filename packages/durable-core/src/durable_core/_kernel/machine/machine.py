@@ -29,7 +29,7 @@ from durable_core._kernel.calls import (
 )
 from durable_core._kernel.errors import added_step_failed, is_permanent
 from durable_core._kernel.journal import Journal
-from durable_core._kernel.loop.branch import Branch
+from durable_core._kernel.loop.branch import Branch, PlainTask
 from durable_core._kernel.loop.event_loop import TimerHandle, WorkflowLoop
 from durable_core._kernel.loop.scopes import current_scope
 from durable_core._kernel.loop.sites import PLAIN, Protection, Site
@@ -420,4 +420,4 @@ def _cancel_again(branch: Branch) -> None:
     """Repeats the cancellation that a cleanup has put off."""
     if branch.task.cancelling() and not branch.task.done():
         branch.task.uncancel()
-        branch.task.cancel()
+        PlainTask.cancel(branch.task)  # which keeps the note that a timer has asked for it
