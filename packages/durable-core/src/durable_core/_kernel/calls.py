@@ -236,6 +236,7 @@ class Call:
         is_stopped: Its scope has stopped it.
         is_given_up: An operator has lifted its protection. Only the driver sets this, for a call
             without an ending, so a replay needs to know nothing of it.
+        is_yielding: It waits for a slot that another call keeps until that one is cancelled.
     """
 
     key: str
@@ -248,6 +249,8 @@ class Call:
     future: asyncio.Future[Ending | None] | None = None
     is_interrupted: bool = False
     is_stopped: bool = False
+    is_given_up: bool = False
+    is_yielding: bool = False
 
     @property
     def protection(self) -> Protection:
@@ -257,8 +260,6 @@ class Call:
     def is_insisted(self) -> bool:
         """Whether a saga has to make it, whatever else has happened: an undo, for example."""
         return self.scope is not None and self.scope.is_insisted
-
-    is_given_up: bool = False
 
     @property
     def is_timer(self) -> bool:

@@ -57,4 +57,5 @@ class ReplayGates:
         return True
 
     def expose(self, call: GatedCall, /) -> None:
-        self._driver.gates.passages[call.key].is_yielding = True
+        if (own := self._machine.calls.get(call.key)) is not None:
+            own.is_yielding = True

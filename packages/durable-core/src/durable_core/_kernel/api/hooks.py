@@ -157,7 +157,7 @@ class Turns:
         self._state.is_never_cached = True
 
     def note_handled(self) -> None:
-        self._waits.listeners.note_handled()
+        self._waits.side.note_messages(None)
 
     def name_in_log(self, _hidden: str, _name: str, /) -> None:
         """Does nothing: the log names no look at the clock."""

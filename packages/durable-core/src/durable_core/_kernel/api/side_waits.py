@@ -39,6 +39,7 @@ class SideWaits:
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
         self._news: dict[str, _News] = {}
+        self._handling: dict[Branch | None, tuple[str, list[Call]]] = {}  # a read, its timeouts
 
     def line_of_call(self) -> str:
         """Returns where the application has made the current call, for the log."""
@@ -76,56 +77,28 @@ class SideWaits:
                 )
         return names
 
-
-class _Messages(NamedTuple):
-    """What one read has returned, up to `last`, and the timeouts around that read."""
-
-    read: str
-    last: str
-    timers: list[Call]
-
-
-class Listeners:
-    """Notices a task that is stopped between two reads, whose messages `Again` then deletes.
-
-    for message in await run.receive(...):
-        await run.step(message.key, mail)  # the task is cancelled at the first of two
-    """
-
-    def __init__(self, machine: Machine) -> None:
-        self._machine = machine
-        self._handling: dict[Branch | None, _Messages] = {}
-        self._stopped: list[_Messages] = []
-
-    def note_messages(self, read: str, after: str, last: str) -> None:
-        """Notes that the running task gets the messages between two positions."""
-        self._stopped = [one for one in self._stopped if not after < one.last <= last]
+    def note_messages(self, read: str | None) -> None:
+        """Notes whose messages the running task is handling: those of a read, or none."""
         branch = self._machine.loop.current_branch()
+        if read is None:
+            self._handling.pop(branch, None)
+            return
         calls = self._machine.calls if self._machine.calls.timers else ()
-        timers = [call for call in calls if call.is_timer and call.branch is branch]
-        self._handling[branch] = _Messages(read, last, timers)
-
-    def note_handled(self) -> None:
-        """Notes that the running task is done with its last read."""
-        self._note_end(self._machine.loop.current_branch())
-
-    def _note_end(self, branch: Branch | None) -> None:
-        messages = self._handling.pop(branch, None)
-        if messages is not None and branch is not None:
-            has_timed_out = any(map(self._machine.journal.ending_of, messages.timers))
-            if has_timed_out or branch.task.cancelled():
-                self._stopped.append(messages)
+        self._handling[branch] = (
+            read,
+            [one for one in calls if one.is_timer and one.branch is branch],
+        )
 
     def log_stopped(self) -> None:
-        """Warns of such a task, as the function returns `Again`."""
-        for branch in list(self._handling):
-            self._note_end(branch)
-        if self._stopped:
-            sizes.warn_once(
-                self._machine.journal.workflow,
-                "stopped listener",
-                f"Again deletes the messages of {self._stopped[0].read!r}, whose task was stopped "
-                "or timed out before its next read",
-                "Any that it had yet to handle are lost: use an Inbox, or stop listening with the "
-                "timeout= of run.receive",
-            )
+        """Warns of a task that is cancelled, or times out, between two reads."""
+        journal = self._machine.journal
+        for branch, (read, timers) in self._handling.items():
+            if (branch and branch.task.cancelled()) or any(map(journal.ending_of, timers)):
+                sizes.warn_once(
+                    journal.workflow,
+                    "stopped listener",
+                    f"Again deletes the messages of {read!r}, whose task was stopped or timed out "
+                    "before its next read",
+                    "Any that it had yet to handle are lost: use an Inbox, or stop listening with "
+                    "the timeout= of run.receive",
+                )

@@ -8,7 +8,7 @@ from durable_core import keys
 from durable_core._functions.scope import scope
 from durable_core._functions.timeouts import check_timeout
 from durable_core._kernel.api.caller import Caller
-from durable_core._kernel.api.side_waits import Listeners, SideWaits
+from durable_core._kernel.api.side_waits import SideWaits
 from durable_core._kernel.calls import Clock, Patch, Read, Signal, Sleep
 from durable_core._marks import mark_step
 from durable_core._records.early_answers import EarlyAnswers
@@ -48,12 +48,11 @@ class WaitCalls:
     def __init__(self, caller: Caller, refusals: Refusals) -> None:
         self.early = EarlyAnswers(caller.records)
         self.read_answers = ReadAnswers(caller.records, self.early.asked)
-        self.listeners = Listeners(caller.machine)
         self._caller = caller
         self._records = caller.records
         self._workflow = caller.workflow
         self._refusals = refusals
-        self._side = SideWaits(caller.machine)
+        self.side = SideWaits(caller.machine)
         self._reads: dict[str, tuple[str, str]] = {}  # by key: from where, and how far
         self._timeouts: Counter[str] = Counter()  # how many waits for a signal have had the default
         self._patches: dict[str, bool] = {}
@@ -68,10 +67,10 @@ class WaitCalls:
 
     def keep_unseen(self) -> None:
         """Leaves to the next iteration what only a task has got at which nothing has looked."""
-        for name in self._side.unseen():
+        for name in self.side.unseen():
             self.early.read.discard(name)
             self.leave_unread(name)
-        self.listeners.log_stopped()
+        self.side.log_stopped()
 
     def leave_unread(self, name: str) -> None:
         """Counts the messages of a read as unread, unless another read has returned them."""
@@ -175,12 +174,12 @@ class WaitCalls:
             raise TimeoutError
         value = self._answer(name, parse)
         self.early.read.add(name)
-        self.early.lines[name] = self._side.line_of_call()
+        self.early.lines[name] = self.side.line_of_call()
         self.read_answers.add(name, len(self._caller.machine.calls.made))
         if timeout is not None and self._has_timed_out(key, stored_default):
             self._timeouts[key] += 1
         else:
-            self._side.note_return(name)
+            self.side.note_return(name)
         return value
 
     def _stored_default(self, name: str, parse: Parser[object], default: object) -> object:
@@ -235,15 +234,15 @@ class WaitCalls:
         self._caller.begin(key)
         records = self._records
         record = keys.READ + key
-        self.listeners.note_handled()
+        self.side.note_messages(None)
         await self._caller.call(key, Read(parse, after, limit, timeout, wait), record)
         last = parsed(self._workflow, record, optional(str), records.get(record))
         self._reads[key] = after or "", last or after or ""
         records.read_upto = max(records.read_upto, last or after or "")
         if last is None:
             return ()
-        self._side.note_return(key)
-        self.listeners.note_messages(key, after or "", last)
+        self.side.note_return(key)
+        self.side.note_messages(key)
         entries = self._refusals.without_refused(records.entries(after, upto=last), record)
         try:
             return tuple(

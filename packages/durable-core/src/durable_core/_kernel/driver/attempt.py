@@ -31,6 +31,7 @@ from durable_core._steps.transactions import Committed, WriteLock, as_transactio
 from durable_core._steps.wrapping import wrapped
 from durable_core._values.step_functions import function_of, is_async_def
 from durable_core.contract import Recorded
+from durable_core.frozen import AsyncTransparent
 from durable_core.history._engine_events import Unknown
 from durable_core.history._interruptions import Cause, Interrupted
 from durable_core.history._lost_attempts import attempt_marker, begun_key, start_marker
@@ -239,7 +240,8 @@ class Attempt:
         claim = self._records.claim
         began = claim.monotonic()
         try:
-            async with self._writer.placing(self._call.key) if runner.commits else nullcontext():
+            placing = self._writer.placing(self._call.key) if runner.commits else None
+            async with nullcontext() if placing is None else AsyncTransparent(placing):
                 value = await self._call_function(runner)
         except CallInStep:
             raise

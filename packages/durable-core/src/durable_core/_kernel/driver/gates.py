@@ -57,10 +57,6 @@ class Gates:
         passage = self.passages.get(call.key)
         return None if passage is None or passage.is_woken else passage.wait
 
-    def is_yielding(self, call: Call) -> bool:
-        """Returns whether a call waits for a slot that a cancellation of other calls may free."""
-        return self.wait_of(call) is not None and self.passages[call.key].is_yielding
-
     # The guard
 
     async def admits(self, call: Call) -> bool:
@@ -134,9 +130,7 @@ class Gates:
     def drop_stopped(self, machine: Machine) -> None:
         """Takes the calls out of their lines that will not ask again, so that others move up."""
         for key in list(self.passages):
-            call = machine.calls.get(key)
-            is_stopped = not call or call.is_interrupted or machine.cancellation.is_exposed(call)
-            if is_stopped and not self._activities.works_on(key):
+            if not self._activities.works_on(key) and _is_stopped(machine, machine.calls.get(key)):
                 self._drop(key)
 
     def _drop(self, key: str) -> None:
@@ -173,3 +167,9 @@ class Gates:
                 self._drop(key)
             await self._lists.leave_all_but(self.needed_lists)
             await self._lists.note(self.needed_lists)
+
+
+def _is_stopped(machine: Machine, call: Call | None) -> bool:
+    if call is None or call.is_interrupted:
+        return True
+    return machine.cancellation.is_exposed(call) or machine.scopes.is_halted(call)

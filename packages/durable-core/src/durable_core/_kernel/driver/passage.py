@@ -15,7 +15,6 @@ class Passage:
     Attributes:
         wait: What a gate has last told the call to wait for.
         entrance: Where the step wants a slot, until it has one.
-        is_yielding: Its wait must not keep `Cancelled` from other calls.
     """
 
     def __init__(self, key: str, news: asyncio.Event) -> None:
@@ -24,7 +23,6 @@ class Passage:
         self.is_woken = False
         self.wait: Wait | None = None
         self.entrance: Entrance | None = None
-        self.is_yielding = False
         self.before_function: Callable[[], Awaitable[None]] | None = None
         self.take_extra_time: Callable[[], float] = float
         self._news = news
