@@ -107,6 +107,7 @@ class Errands:
             finally:
                 _this_thread.awaited = None
 
+        vars(work)["errand"] = function  # for a tool that watches what threads are given
         self.follow(awaited, self.outer.run_in_executor(pool, work))
 
     def run_in_task(
