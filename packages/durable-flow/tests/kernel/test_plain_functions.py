@@ -10,7 +10,8 @@ from datetime import timedelta
 import pytest
 from services import CANCELLED, HOUR, ID, Services, has_failed
 
-from durable_core import Cancelled, Finished, Worker, start
+from durable_conformance.testing import ManualClock, MemoryDurable
+from durable_core import Cancelled, Finished, Worker, result, start
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.workflows import _workflow_thread
@@ -188,15 +189,40 @@ async def test_the_function_goes_on_after_it_has_awaited_a_cancelled_task(w, mon
     assert (await w.start(main), w.done) == (Finished(None), ["a"])
 
 
-async def test_the_thread_is_no_errand_and_may_outlast_a_lease(w):
+async def test_the_thread_is_no_errand_and_may_outlast_a_lease():
     @workflow
     def main(run: BlockingRun) -> None:
         time.sleep(0.05)
 
-    w.store.scheduler.lease = timedelta(milliseconds=10)
-    await start(w.store, ID)
-    await Worker(w.store).settle(main)
-    assert await w.result(ID) == Finished(None)
+    store = MemoryDurable(clock=ManualClock(), lease=timedelta(milliseconds=10))
+    await start(store, ID)
+    await Worker(store).settle(main)
+    assert await result(store, ID) == Finished(None)
+
+
+async def test_reading_ahead_repeats_an_exception_that_the_earlier_engine_has_recorded(w):
+    @workflow
+    def main(run: BlockingRun) -> int:
+        w.step(run, "a")
+        for number in range(3):
+            with suppress(ConnectionError):
+                w.step(run, "b")
+                break
+            w.step(run, f"report {number}")
+        run.sleep("wait", HOUR)
+        return number
+
+    raised = {"classes": ["builtins:ConnectionError"], "text": "b", "args": ["b"], "attributes": {}}
+    attempt = {"kind": "ConnectionError", "message": "b", "attempt": 1, "due": None}
+    caught = attempt | {"repeated": False, "cleanup": False, "at": "", "raised": raised}
+    records = {"input": None, "a": "a", "again:1:b": caught, "report 0": "report 0", "b": "b"}
+    holder = await w.store.checkpointer.claim(ID, HOUR, HOUR)
+    for key, value in records.items():
+        await w.store.checkpointer.record(holder, key, value)
+    await w.store.checkpointer.release(holder)
+    await w.store.scheduler.make_due(ID)
+    w.functions["main"] = main
+    assert (await w.work(1), w.done) == (Finished(1), [])
 
 
 async def test_a_suspension_unwinds_any_number_of_cleanups_and_ends_the_thread(w, caplog):

@@ -10,24 +10,26 @@ the workflow can move, it takes recorded results itself, and the task makes thos
 
 import asyncio
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from contextvars import Context
+from itertools import islice
 from traceback import walk_stack
 from types import FrameType
 
+from durable_core import keys
 from durable_core._kernel.api.caller import Caller
 from durable_core._kernel.api.steps import StepCalls
-from durable_core._kernel.calls import Call, Step
-from durable_core._kernel.loop.sites import PLAIN, site_of
+from durable_core._kernel.calls import Step
+from durable_core._kernel.loop.sites import site_of
 from durable_core._kernel.loop.tasks import caller_at
 from durable_core._kernel.loop.unwinding import guarded_line
 from durable_core._step_options import Returns
 from durable_core.contract import Finished, Torn
-from durable_core.history._engine_events import Returned
+from durable_core.history._engine_events import EVENTS
 from durable_core.parsing import parsed
 
 _BATCH = 256  # records that are decoded in one round of the application's loop
+_OF_FAILURES = (keys.FAILED, keys.AGAIN, EVENTS)
 
 
 class Relay:
@@ -46,7 +48,7 @@ class Relay:
         self._site = branch.site
         self._frames: list[FrameType] = []  # of the thread's open call, innermost first
         self._decoded: dict[str, object] = {}
-        self._next_trace = 0
+        self._upcoming: Iterator[str] | None = None  # the results that are still to decode
         self._has_missed = False  # a recorded step was not among the decoded ones
         self._taken: list[tuple[str, Step]] = []
 
@@ -103,28 +105,23 @@ class Relay:
         """Returns whether a recorded step would return, and nothing else would happen before."""
         machine = self._machine
         has_rival = len(machine.loop.branches) > 1 or machine.calls or not machine.loop.is_quiet
-        has_setback = machine.failures.unanswered or machine.journal.cancellation is not None
+        has_setback = machine.failures.unanswered or keys.CANCEL in self._caller.records
         return not (has_rival or has_setback or machine.is_closed)
 
     def _decode_batch(self) -> None:
-        traces = self._machine.journal.traces
+        """A step with a result may have failed too, which a replay has to repeat."""
+        if self._upcoming is None:
+            traces = self._machine.journal.traces
+            failed = {trace.call for trace in traces if trace.record.startswith(_OF_FAILURES)}
+            results = [trace.call for trace in traces if trace.call == trace.record]
+            self._upcoming = (key for key in results if key not in failed)
+        unmade = (key for key in self._upcoming if key not in self._machine.calls.made)
         found: dict[str, object] = {}
-        while len(found) < _BATCH and self._next_trace < len(traces):
-            trace = traces[self._next_trace]
-            self._next_trace += 1
-            if trace.call == trace.record and self._would_return(trace.call):
-                with suppress(Exception):  # whoever asks for it gets this error
-                    if type(stored := self._caller.records[trace.call]) is not Torn:
-                        found[trace.call] = stored
+        for key in islice(unmade, _BATCH):
+            with suppress(Exception):  # whoever asks for it gets this error
+                if type(stored := self._caller.records[key]) is not Torn:
+                    found[key] = stored
         self._decoded = found or self._decoded
-
-    def _would_return(self, key: str) -> bool:
-        """A step with a result may have failed first, which a replay has to repeat."""
-        if key in self._machine.calls.made:
-            return False
-        call = Call(key, key, Step(object, (), object, {}), self._branch, PLAIN, Context())
-        placed = self._machine.journal.ending_of(call)
-        return placed is not None and isinstance(placed.ending, Returned)
 
     def close(self) -> None:
         self._frames = []

@@ -125,9 +125,9 @@ def _handlers_of(frame: FrameType | None, outermost: CodeType) -> Iterator[Clean
         frame = frame.f_back
 
 
-def waits_in_cleanup(coroutine: object) -> bool:
-    """Returns whether an exception is on its way through a suspended coroutine."""
-    innermost = None
+def waits_in_cleanup(coroutine: object, around: Site) -> bool:
+    """Returns whether an exception is on its way through a suspended coroutine, or its thread."""
+    innermost = Block.FINALLY if around.handlers and around.handlers[0] is not None else None
     while isinstance(coroutine, CoroutineType) and (frame := coroutine.cr_frame) is not None:
         if handlers := blocks_of(frame.f_code).running_at(frame.f_lasti):
             innermost = handlers[0].block

@@ -35,7 +35,7 @@ from durable_core._kernel.calls import Call, Child, Timer
 from durable_core._kernel.errors import stems_from
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.branch import Branch
-from durable_core._kernel.loop.sites import Cleanup, is_caught_at_yield, waits_in_cleanup
+from durable_core._kernel.loop.sites import PLAIN, Cleanup, is_caught_at_yield, waits_in_cleanup
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.timers import timers_around
 from durable_core.errors import DurableError
@@ -248,4 +248,6 @@ class Failures:
         finally:
             await upload  # a task, whose step is still running
         """
-        self._is_held_up = any(waits_in_cleanup(branch.coroutine) for branch in branches)
+        self._is_held_up = any(
+            waits_in_cleanup(one.coroutine, PLAIN if one.parent else one.site) for one in branches
+        )
