@@ -183,6 +183,7 @@ async def test_a_timer_that_is_given_the_context_of_its_branch_is_repeated(probe
         await late.wait()
         quote.cancel()
         await asyncio.wait([quote])
+        await run.now("then")
         return "late"
 
     for delay in SHORT, NEVER:

@@ -162,7 +162,13 @@ async def test_each_signal_in_a_backlog_answers_one_iteration():
 async def test_a_cancellation_behind_a_backlog_arrives_immediately():
     store, seen = await backlog_of(MANY), []
     store.after_restart[5] = partial(cancel, store, W, "enough")
-    await Worker(store).settle(reading(seen, MANY))
+
+    async def body(run):
+        (message,) = await run.receive("next", int, after=None, limit=1)
+        await run.step("see", seen.append, message.value, returns=object)
+        return Again(0)
+
+    await Worker(store).settle(body)
     assert seen == list(range(5))
     assert await result(store, W) == Failed("enough", cancelled=True)
 
@@ -176,7 +182,7 @@ async def test_a_cancellation_discards_the_kept_messages_of_later_runs():
 
     async def body(run):
         (message,) = await run.receive("next", int, after=None, limit=1)
-        seen.append(message.value)
+        await run.step("see", seen.append, message.value, returns=object)
 
     store.after_restart[5] = start_over
     await Worker(store).settle(body)

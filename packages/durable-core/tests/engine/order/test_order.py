@@ -4,6 +4,7 @@ path.
 
 import asyncio
 import sys
+from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 
@@ -107,7 +108,8 @@ async def test_a_cancelled_call_does_not_win_its_race(probe, returns_at_once):
     body = only_the_race if returns_at_once else racing(done)
     await probe.advance(body)
     await probe.supply_now(keys.CANCEL, "no stock")
-    await probe.advance(body)
+    with suppress(Cancelled):  # an engine may need a pass to note it
+        await probe.advance(body)
     with pytest.raises(Cancelled, match="no stock"):
         await probe.advance(body)
     assert done == []

@@ -300,7 +300,7 @@ async def test_closed_afterwards_every_call_ends_its_task_quietly(probe: Probe, 
     assert await probe.advance(body) == Completed("done")
     calls = list(probe.calls)
     over.set()
-    await asyncio.wait(probe.kept)
+    await until(probe.kept[0].done)
     assert probe.kept[0].cancelled()
     with pytest.raises(asyncio.CancelledError):
         await probe.kept[0]
@@ -318,7 +318,7 @@ async def test_closed_after_a_suspension_too(probe: Probe) -> None:
 
     assert await probe.advance(body) == Blocked(("a",), ())
     events.pop().set()
-    await asyncio.wait(probe.kept)
+    await until(probe.kept[0].done)
     assert effect.runs == 0
     assert await probe.keys() == []
 

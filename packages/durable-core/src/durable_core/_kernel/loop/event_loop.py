@@ -378,6 +378,8 @@ class WorkflowLoop(_AbstractEventLoop):
             self.errands.hand_in(partial(self._ready.append, handle))
             return handle
         owner: object = getattr(callback, "__self__", None)
+        if type(owner) is asyncio.Timeout:  # its time is over already, and it is a timer as well
+            return self.call_later(0, callback, *args, context=context)
         if type(owner) is asyncio.Task:
             task = cast("asyncio.Task[object]", owner)  # whatever it returns
             if task not in self.branches and task is not asyncio.current_task():
