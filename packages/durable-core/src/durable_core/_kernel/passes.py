@@ -271,14 +271,16 @@ class KernelPass:
             machine, error, verdict.stop.refusal
         ):
             return ()
-        if is_cancelled and machine.scopes.listener and await self._leave_to_sagas(verdict):
-            return
+        if is_cancelled and self._may_sagas_undo():
+            self._state.is_cancelling_failure = True
+            return ()
         if is_cancelled and not self._has_done_work():
             raise Cancelled(self.records.workflow, "asyncio", cancel_reason(self.records))
         if is_cancelled and (running := await stopping.cancel_dropped_children(machine)):
             await writer.flush()
             return running
         self._verdict = verdict
+        await self._replay.rejections.record()
         self._end_telling()
         if self._retries is None:
             if verdict.for_resume and not verdict.stop.refusal:
@@ -293,27 +295,13 @@ class KernelPass:
             raise NotRetried(f"{reason_of(error)} ({why})") from error
         raise error
 
-    async def _leave_to_sagas(self, verdict: Verdict) -> bool:
-        """Prepares a replay in which a cancellation undoes the blocks that a bug has left open.
-
-            async with Saga(run):
-                await asyncio.shield(run.step("ship", ship))  # has failed, and may have shipped
-
-        Such a step gets its attempts once more instead, and may complete the block.
-        """
+    def _may_sagas_undo(self) -> bool:
+        """A failed step in a shield may have shipped, so it needs a retry or a request first."""
         machine = self._driver.machine
-        journal = self._journal
-        failed = [failure.call for failure in machine.failures.unanswered.values()]
-        protected = filter(machine.cancellation.is_protected, failed)
-        endings = [journal.ending_of(call) for call in protected if call.name in verdict.stop.calls]
-        if not endings or verdict.stop.refusal:
-            is_first = not self._state.is_cancelling_failure
-            self._state.is_cancelling_failure = True
-            return is_first
-        if any(one is None or one.position > journal.positions[keys.CANCEL] for one in endings):
+        failed = (failure.call for failure in machine.failures.unanswered.values())
+        if machine.scopes.listener is None or self._state.is_cancelling_failure:
             return False
-        await self._driver.writer.add(events.Void(verdict.stop.calls))
-        return True
+        return not any(map(machine.cancellation.is_protected, failed))
 
     def _has_done_work(self) -> bool:
         """Returns whether a step or a child may have had an effect that a cleanup would undo."""
@@ -341,6 +329,10 @@ class KernelPass:
     @property
     def caution(self) -> str:
         return "" if self._verdict is None else self._verdict.stop.refusal
+
+    @property
+    def rejected_results(self) -> int:
+        return 0 if self._verdict is None else self._replay.rejections.failures
 
     @property
     def just_failed(self) -> Collection[str]:

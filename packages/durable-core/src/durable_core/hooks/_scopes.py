@@ -1,15 +1,16 @@
 """The scope hook: all that flow's sagas know of the engine."""
 
+import asyncio
 from collections.abc import Callable, Collection, Iterable
 from contextlib import AbstractContextManager
-from datetime import timedelta
 from typing import NoReturn, Protocol, TypeVar
 
-from durable_core.contract import T
 from durable_core.errors import Cancelled
-from durable_core.parsing import Parser
 
 L = TypeVar("L", bound="ScopeListener")
+
+TIMED_OUT = {"timed out:": True}
+"""As the default of `run.awaiting`, it is stored whatever the type, and raises `TimeoutError`."""
 
 
 class Stopped(BaseException):
@@ -29,6 +30,7 @@ class Scope(Protocol):
         decision: The key of the record before which it has stopped. No call begins any more.
         stopped: The calls that have raised `Stopped` before that record.
         errors: The exceptions with which its tasks have ended while it was stopping.
+        drained: Gets its result when the stopping scope has no call and no task.
     """
 
     is_finished: bool
@@ -36,6 +38,10 @@ class Scope(Protocol):
     decision: str | None
     stopped: Collection[str]
     errors: list[BaseException]
+    drained: asyncio.Future[None] | None
+
+    def leave(self) -> None:
+        """Takes the calling task, which has entered the scope, out of it."""
 
 
 class ScopeListener(Protocol):
@@ -66,11 +72,6 @@ class Scopes(Protocol):
         ...
 
     @property
-    def is_in_step(self) -> bool:
-        """Whether the caller is a step function."""
-        ...
-
-    @property
     def path(self) -> str:
         """The place of the calling task among the workflow's, such as `/watch#2/poll#1`."""
         ...
@@ -78,11 +79,6 @@ class Scopes(Protocol):
     @property
     def group_error(self) -> BaseException | None:
         """The exception for which a `TaskGroup` has cancelled the calling task, if one has."""
-        ...
-
-    @property
-    def called(self) -> Collection[str]:
-        """The names of the calls so far."""
         ...
 
     def calls_ahead(self) -> list[str]:
@@ -93,14 +89,8 @@ class Scopes(Protocol):
         """Opens a scope around the further calls and tasks of the calling task."""
         ...
 
-    def leave(self, scope: Scope, /) -> None:
-        """Takes the calling task out of the scope that it has entered."""
-
-    async def drain(self, scope: Scope, /) -> None:
-        """Stops a scope, and waits until it has no call and no task."""
-
     def close(self, scope: Scope, /) -> None:
-        """Ends a scope. It no longer protects the tasks that outlive it."""
+        """Ends a scope that has no need to stop any more."""
 
     def sparing(self, *, is_insisted: bool) -> AbstractContextManager[None]:
         """Returns a block whose calls no scope stops. If `is_insisted`, no cancellation does."""
@@ -108,15 +98,6 @@ class Scopes(Protocol):
 
     async def mark(self, key: str, value: Callable[[], object], /) -> None:
         """Makes a call that looks for a cancellation, even in `except`, and records a value."""
-
-    async def awaiting_by_arrival(
-        self, key: str, returns: Parser[T], timeout: timedelta | None, /
-    ) -> T:
-        """Waits for a signal, which counts if it has come before any cancellation.
-
-        Raises: `TimeoutError`.
-        """
-        ...
 
     def cancellation_at(self, scope: Scope, /) -> Cancelled | None:
         """Returns what a step in the place of a scope would raise for a cancellation."""

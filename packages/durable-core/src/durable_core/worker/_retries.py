@@ -14,7 +14,6 @@ from datetime import timedelta
 
 from durable_core import keys
 from durable_core._backoff import report_if_stuck
-from durable_core._engine.passes import as_old_pass
 from durable_core._failure_report import (
     MAX_REASON,
     failed_steps_in,
@@ -138,8 +137,7 @@ class Retries:
             failures = 1
         elif self.is_early:
             failures -= 1
-        old = as_old_pass(self.active)
-        return failures if old is None else max(failures, old.rejected_results)
+        return max(failures, self.active.rejected_results)
 
 
 def backoff_after(

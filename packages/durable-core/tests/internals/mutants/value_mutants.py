@@ -123,7 +123,7 @@ def _(_real, _error):
 
 @breaks(
     "RUN-REJECT",
-    "durable_core._engine.records.rejections:Rejections.record",
+    "durable_core._records.rejections:Rejections.record",
     "a malformed result is replayed on every attempt",
 )
 async def _(_real, _rejections):

@@ -9,7 +9,7 @@ Test: `test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_rest
 """
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NoReturn
 
 from durable_core import history, keys
@@ -36,7 +36,7 @@ class NondeterministicSaga(Nondeterministic):
 class Decisions:
     """The decisions of earlier passes, and the blocks that have claimed them in this one."""
 
-    def __init__(self, scopes: Scopes, records: Records) -> None:
+    def __init__(self, scopes: Scopes, records: Records, called: Iterable[str]) -> None:
         self._scopes = scopes
         self._records = records
         self._recorded = decisions_in(records)
@@ -50,7 +50,7 @@ class Decisions:
         self._holders: dict[int, Block] = {}  # by the number of the decision
         self._held_back: dict[int, Block] = {}  # likewise, but known only by their place
         self._doubted: dict[Block, Decision] = {}  # see `check_new_call`
-        self._called = set(scopes.called)
+        self._called = set(called)
 
     def take_number(self) -> int:
         """Returns the number for a new decision."""

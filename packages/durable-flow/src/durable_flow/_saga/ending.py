@@ -9,7 +9,7 @@ from typing import Never
 
 from durable_core import Run
 from durable_core._flow.functions import mark_out_of_group, take_step_of_group
-from durable_core._flow.scopes import Scopes, Stopped
+from durable_core._flow.scopes import Scopes, Stopped, is_in_step
 from durable_core.errors import Cancelled, GiveUp, Misconfigured, StepFailed, with_details
 from durable_core.parsing import Parser
 from durable_flow._saga.block import Block, entered
@@ -31,7 +31,7 @@ class OpenSaga:
     @classmethod
     async def enter(cls, run: Run[Never], scopes: Scopes, line: str) -> OpenSaga:
         """Begins a block in the running task."""
-        if scopes.is_in_step:
+        if is_in_step():
             raise Misconfigured(
                 f"workflow {run.workflow!r} enters a Saga in a step: put the block around the step"
             )
@@ -41,7 +41,7 @@ class OpenSaga:
     @property
     def takes_undos(self) -> bool:
         """Whether the caller may declare an undo."""
-        return self._sagas.is_open(self.block) and not self._sagas.scopes.is_in_step
+        return self._sagas.is_open(self.block) and not is_in_step()
 
     def add_undo(self, step: str, undo: Undo) -> None:
         """Declares an undo that has passed its checks."""
@@ -62,7 +62,7 @@ class OpenSaga:
         block, sagas = self.block, self._sagas
         if sagas.is_closing or not (error is None or has_only(error, Exception, *REASONS)):
             return error
-        sagas.scopes.leave(block.scope)
+        block.scope.leave()
         entered.set(tuple(block.outer))
         error = await self._finishing.end(error)
         if sagas.is_closing:

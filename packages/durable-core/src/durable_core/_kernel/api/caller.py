@@ -11,6 +11,7 @@ from durable_core._kernel.calls import Batch, Work, current_batch
 from durable_core._kernel.errors import CallInStep, NotBuilt, cancellation_in
 from durable_core._kernel.machine.machine import Machine
 from durable_core._records.failures import is_refused_result
+from durable_core._records.rejections import Rejections
 from durable_core.errors import Misconfigured, NotParsed
 from durable_core.hooks._relay import Ended
 
@@ -29,12 +30,14 @@ class Caller:
         self.workflow: str = machine.journal.workflow
         self.not_awaited: NotAwaited = {}
         self.mark = object()
+        self.rejections = Rejections(self.records)
 
     def begin(self, key: str) -> None:
         """Refuses a call with a wrong name, or from a wrong place."""
         if not self.records.allows_reserved(key):
             keys.check_own_key(self.workflow, key)
         self.check_place(key)
+        self.rejections.pending.clear()  # the workflow has acted on those results
 
     def check_place(self, key: str) -> None:
         """Refuses a call that no task of this workflow function makes."""

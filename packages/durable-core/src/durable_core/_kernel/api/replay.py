@@ -45,7 +45,7 @@ class Replay:
         self.steps = StepCalls(caller, driver.steps)
         self.waits = WaitCalls(caller, driver.waits.refusals)
         self.children = ChildCalls(caller)
-        self.rejections = _Rejections(caller)
+        self.rejections = caller.rejections
         self.has_told = False
 
     async def call_function(self, function: Callable[[R], Awaitable[object]], run: R) -> object:
@@ -77,7 +77,7 @@ class Replay:
 
     @cached_property
     def scopes(self) -> ScopeCalls:
-        return ScopeCalls(self._caller, self.waits)
+        return ScopeCalls(self._caller)
 
     @property
     def patches(self) -> WaitCalls:
@@ -114,16 +114,3 @@ class Replay:
 
     def refuse_unless_old(self, feature: str) -> None:
         self._caller.refuse(feature)
-
-
-class _Rejections:
-    """Stands in for `Run.rejections`. No history of this engine has rejected anything."""
-
-    def __init__(self, caller: Caller) -> None:
-        self._caller = caller
-
-    def __contains__(self, key: str) -> bool:
-        return False
-
-    def add(self, key: str, attempt: int) -> None:
-        self._caller.refuse("run.rejections")

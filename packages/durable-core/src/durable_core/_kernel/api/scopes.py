@@ -1,44 +1,30 @@
 """`ScopeCalls`: implements the scope hook, for flow's sagas."""
 
 from asyncio.tasks import sleep
-from collections.abc import Callable, Collection, Generator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable, Generator
+from contextlib import contextmanager
 from contextvars import Context
-from datetime import timedelta
-from math import inf
 from typing import NoReturn, cast
 
-from durable_core import keys
-from durable_core._functions.scope import scope as place
 from durable_core._kernel.api.caller import Caller
-from durable_core._kernel.api.waits import TIMED_OUT, WaitCalls
 from durable_core._kernel.calls import Call, Clock, Mark
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.loop.scopes import Scope, current_scope
-from durable_core._seam import NOTHING
-from durable_core.contract import T
 from durable_core.errors import Cancelled
 from durable_core.hooks import _scopes as hook
-from durable_core.parsing import Parser
 
 
 class ScopeCalls:
     """The scopes of one replay. The hook describes each member."""
 
-    def __init__(self, caller: Caller, waits: WaitCalls) -> None:
+    def __init__(self, caller: Caller) -> None:
         self._caller = caller
         self._machine = caller.machine
         self._scopes = caller.machine.scopes
-        self._waits = waits
-        self.called: Collection[str] = caller.machine.calls.named
 
     def listener(self, create: Callable[[], hook.L], /) -> hook.L:
         self._scopes.listener = self._scopes.listener or create()
         return cast("hook.L", self._scopes.listener)  # flow always creates the same class
-
-    @property
-    def is_in_step(self) -> bool:
-        return isinstance(place.get(), str)
 
     @property
     def _branch(self) -> Branch:
@@ -71,23 +57,8 @@ class ScopeCalls:
         current_scope.set(scope)
         return scope
 
-    def leave(self, scope: hook.Scope, /) -> None:
-        assert isinstance(scope, Scope)
-        scope.owner = None
-        current_scope.set(scope.parent)
-
-    async def drain(self, scope: hook.Scope, /) -> None:
-        assert isinstance(scope, Scope)
-        if scope not in self._scopes.open:  # a bug has closed it, and a cancellation undoes it
-            self._scopes.open.append(scope)
-        scope.is_stopping = True
-        scope.drained = self._machine.loop.create_future()
-        await scope.drained
-
     def close(self, scope: hook.Scope, /) -> None:
-        assert isinstance(scope, Scope)
-        scope.is_finished = False
-        self._scopes.open.remove(scope)
+        self._scopes.open = [one for one in self._scopes.open if one is not scope]
 
     @contextmanager
     def sparing(self, *, is_insisted: bool) -> Generator[None]:
@@ -100,18 +71,6 @@ class ScopeCalls:
 
     async def mark(self, key: str, value: Callable[[], object], /) -> None:
         await self._caller.call(key, Mark(value), key)
-
-    async def awaiting_by_arrival(
-        self, key: str, returns: Parser[T], timeout: timedelta | None, /
-    ) -> T:
-        """A cancellation that has come later may have its event already, as during a step."""
-        records = self._caller.records
-        positions = self._caller.journal.positions
-        answers = [key, *(signal.entry for signal in records.signals.for_wait(records, key))]
-        is_first = min(positions.get(one, inf) for one in answers) < positions.get(keys.CANCEL, -1)
-        default = NOTHING if timeout is None else TIMED_OUT
-        with self.sparing(is_insisted=True) if is_first else nullcontext():
-            return await self._waits.awaiting(key, returns, timeout, default)
 
     def cancellation_at(self, scope: hook.Scope, /) -> Cancelled | None:
         assert isinstance(scope, Scope)

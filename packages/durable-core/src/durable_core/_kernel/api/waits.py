@@ -22,10 +22,8 @@ from durable_core.contract import Entry, T
 from durable_core.errors import Misconfigured, NotParsed
 from durable_core.history import _by_hand
 from durable_core.history._later_waits import wait_name
+from durable_core.hooks._scopes import TIMED_OUT
 from durable_core.parsing import Parser, as_declared, check_parser, optional, parsed
-
-TIMED_OUT = {"timed out:": True}
-"""As the default of a wait, it is stored whatever the type, and the wait raises `TimeoutError`."""
 
 _WRONG_MESSAGE = (
     "The message is kept: widen the type, and revive the workflow. To skip such messages, read "

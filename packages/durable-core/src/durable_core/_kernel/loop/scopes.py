@@ -20,7 +20,6 @@ class Scope:
         entry: Where it was opened.
         owner: The task that has opened it, until that leaves.
         is_spared: No scope around it stops its calls. If it `is_insisted`, no cancellation does.
-        drained: Gets its result when the stopping scope has no call and no task.
     """
 
     parent: Scope | None
@@ -33,7 +32,11 @@ class Scope:
     decision: str | None = None
     stopped: Collection[str] = ()
     errors: list[BaseException] = field(default_factory=list[BaseException])
-    drained: asyncio.Future[object] | None = None
+    drained: asyncio.Future[None] | None = None
+
+    def leave(self) -> None:
+        self.owner = None
+        current_scope.set(self.parent)
 
     def protection_at(self, site: Site) -> Protection:
         """Returns how well a call inside is kept from a cancellation.
