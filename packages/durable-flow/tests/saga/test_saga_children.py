@@ -113,7 +113,7 @@ async def test_the_log_names_a_child_that_has_lost_its_worker(remedy, caplog):
 
 
 @in_virtual_time
-async def test_a_child_that_has_reported_its_result_may_still_crash(monkeypatch):
+async def test_a_child_that_has_reported_its_result_may_still_crash():
     async def body(run):
         await send(run, "a")
         raise GiveUp("not shipped")
@@ -127,11 +127,11 @@ async def test_a_child_that_has_reported_its_result_may_still_crash(monkeypatch)
             await shop.ship(run)
 
     async def lose_the_end(turn, *args, **options):
-        monkeypatch.undo()
+        del shop.store.finish
         shop.hopeless.clear()
         await shop.store.hand_back(turn, seconds(10))
 
-    monkeypatch.setattr(shop.store, "finish", lose_the_end)
+    shop.store.finish = lose_the_end
     assert is_undone(await shop.run_order())
     assert shop.done == ["charge", "refund"]
 

@@ -85,7 +85,7 @@ class Deploys:
         journal = self._journal
         added = journal.standing.added
         quick = [call for call in self._calls if is_step(call.work) or is_question(call.work)]
-        quick = [call for call in quick if not is_halted(call)]
+        quick = [call for call in quick if not (call.is_insisted or is_halted(call))]
         new = [one for one in quick if not one.is_interrupted and journal.ending_of(one) is None]
         known = [call for call in quick if call.name in added]
         for call in quick:  # the oldest new patch goes first, so that branches keep their order
