@@ -13,6 +13,7 @@ workflow stands, also to a client with another codec.
 
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from itertools import takewhile
 
 from durable_core import keys
@@ -35,11 +36,12 @@ def new_request(prefix: str) -> str:
 
 
 def standing_stop(records: History) -> Stop | None:
-    """Returns the last `stop` event, unless a `void` has followed."""
-    for key in reversed([key for key in records if key.startswith(EVENTS)]):
-        for event in reversed(read_events(records[key])):
-            if isinstance(event, Stop | Void):
-                return event if isinstance(event, Stop) else None
+    """Returns the last `stop` event, unless a `void` has followed or another codec hides it."""
+    with suppress(ValueError):
+        for key in reversed([key for key in records if key.startswith(EVENTS)]):
+            for event in reversed(read_events(records[key])):
+                if isinstance(event, Stop | Void):
+                    return event if isinstance(event, Stop) else None
     return None
 
 

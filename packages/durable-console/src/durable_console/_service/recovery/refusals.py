@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from durable_console._service.reading.concurrency import together
-from durable_console._service.recovery.families import Families
+from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.members import Member
-from durable_console._service.recovery.offers import Action, Call, Recovery
+from durable_console._service.recovery.offers import Action, Call, Recovery, conditions
 from durable_core import Store
 from durable_core._flow import find_refusal, has_guarded_retries
 from durable_core._flow.history import command_line
@@ -15,6 +16,7 @@ from durable_core.contract import Listed
 from durable_core.errors import RetryRefused
 
 _AT_ONCE = 20
+_MOST_OFFERED = 3
 
 
 async def find_refusals(store: Store, workflows: Sequence[Listed]) -> dict[str, RetryRefused]:
@@ -56,8 +58,21 @@ async def fit_advice(families: Families, member: Member, recovery: Recovery) -> 
         actions.append(_dismissal(member.workflow, "If nothing is left to do, end it"))
     if refusal is not None:
         recovery.notes.append(f"A retry is refused: {refusal.reason}.")
-        actions += [_forced_retry(refusal)] if refusal.may_force else []
+    for one in [refusal] if refusal is not None else await _of_descendants(families, member):
+        if one.may_force:
+            is_through_parent = one is refusal and one.parent is not None and not one.has_acted
+            actions.append(_forced_retry(one, recovery, is_alternative=is_through_parent))
     recovery.actions = actions
+
+
+async def _of_descendants(families: Families, top: Member) -> list[RetryRefused]:
+    """Returns the refusals of the first children that have acted: no parent's retry runs those."""
+    acted: list[Listed] = []
+    with suppress(Unreadable):  # a caution says so
+        async for below in families.reached_by_retry(top):
+            if below is not top and below.reader.has_acted_on_failure:
+                acted.append(below.listed)
+    return list((await find_refusals(families.store, acted[:_MOST_OFFERED])).values())
 
 
 def _dismissal(workflow: str, said: str) -> Action:
@@ -65,15 +80,15 @@ def _dismissal(workflow: str, said: str) -> Action:
     return Action("cancel", workflow, said, command, option="dismiss")
 
 
-def _forced_retry(refusal: RetryRefused) -> Action:
+def _forced_retry(refusal: RetryRefused, recovery: Recovery, *, is_alternative: bool) -> Action:
     workflow = refusal.workflow
     return Action(
         "retry",
         workflow,
-        "Retry it only if nothing compensates for the failure",
+        f"Retry {workflow} only if {conditions(recovery.cautions, is_anew=True)}",
         command_line("retry", workflow, options=["--force"]),
         runs=[Call(workflow, name) for name in refusal.repeats],
         has_condition=True,
-        is_alternative=refusal.parent is not None,
+        is_alternative=is_alternative,
         option="force",
     )

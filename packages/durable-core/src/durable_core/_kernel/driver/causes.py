@@ -67,7 +67,8 @@ class Causes:
         due = None if is_exposed else self.due_of(call)
         match work:
             case Child():
-                return self._children.wait_of(call)
+                is_left = call.is_interrupted and not is_exposed
+                return None if is_left else self._children.wait_of(call)
             case Signal():
                 backoff = None if is_exposed else self._journal.backoff_of(call)
                 if backoff is not None and (due is None or backoff.due < due):

@@ -17,6 +17,7 @@ from durable_core.history._lost_attempts import counted_steps, unsettled_starts
 from durable_core.history._order import StoredOrder
 from durable_core.history._results import call_at_work, calls_announced_by
 from durable_core.history._retries import read_caught
+from durable_core.history._retry_requests import calls_to_retry, standing_stop
 from durable_core.history._revivals import HAS_WAITED, noted_steps, tried_since_revival
 from durable_core.history.reader._event_log import LoggedEnding
 from durable_core.history.reader._inspected_call import InspectedCall
@@ -153,7 +154,16 @@ class Inspection(Reader):
     @property
     def reopened_by_retry(self) -> list[str]:
         """The calls that a retry runs again although their failures are recorded."""
-        return noted_steps(self._records)
+        if (stop := standing_stop(self._records)) is None:
+            return noted_steps(self._records)
+        calls = () if stop.refusal else calls_to_retry(self._records, stop)
+        return list(dict.fromkeys(map(key_of, calls)))
+
+    @property
+    def has_acted_on_failure(self) -> bool:
+        """Whether a worker refuses a plain retry of its last failure."""
+        stop = standing_stop(self._records)
+        return stop is not None and bool(stop.refusal)
 
     @property
     def failed_since_retry(self) -> list[str]:
