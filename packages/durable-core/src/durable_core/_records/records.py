@@ -23,6 +23,7 @@ from durable_core._records.caught import CaughtRecords
 from durable_core._records.hooks import PassHooks
 from durable_core._values.copies import copy_of
 from durable_core.backend import _sizes, sizes
+from durable_core.backend._wrappers import files
 from durable_core.backend.crossings import (
     _on_behalf_of_step,  # pyright: ignore[reportPrivateUsage]
     on_behalf_of,
@@ -437,6 +438,25 @@ class Records(Generic[E_contra]):
         self.claim.wrote(sent)
         self.since[key] = recorded.value
         self.written.add(key)
+
+    async def note_together(self, markers: Mapping[str, object]) -> bool:
+        """Records markers in one commit. Returns false, and writes none, if the store cannot."""
+        store = self.claim.store
+        if store is None or store.checkpointer is not self.checkpointer or not files(store):
+            return False
+        try:
+            stored = {key: self.as_stored(key, value) for key, value in markers.items()}
+            sent = self.claim.monotonic()
+            if not await self.claim.insist(
+                None, partial(store.file, self.claim.holder, markers, {})
+            ):
+                return False
+        except NotEncodable:  # whose caller learns which one it is
+            return False
+        self.claim.wrote(sent)
+        self.since.update(stored)
+        self.written.update(stored)
+        return True
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
         """Records a value.

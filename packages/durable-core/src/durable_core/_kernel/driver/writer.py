@@ -245,18 +245,24 @@ class Writer:
             has_events = any(record.key.startswith(EVENTS) for record in self._queue)
             if self._lacks_mark or (has_events and not self._is_marked):
                 boundary = self._journal.boundary or len(self._records.loaded)
-                await self._records.note(*next_mark(self._records, ENGINE, boundary))
+                self._queue.appendleft(_Record(*next_mark(self._records, ENGINE, boundary)))
                 self._is_marked = True
-            for _ in range(len(self._queue)):
-                key, value = self._queue[0]
-                write = self._records.record if key.startswith(keys.READ) else self._records.note
-                try:
-                    await write(key, value)
-                except NotEncodable:  # an exception is too large, or the codec refuses an attribute
-                    if not key.startswith(EVENTS):
-                        raise
-                    await write(key, with_short_errors(value))
+            queued = list(self._queue)
+            may_share_commit = len(queued) > 1 and not self.has_unrecorded_reads
+            is_written = may_share_commit and await self._records.note_together(dict(queued))
+            for record in queued:
+                if not is_written:
+                    await self._write(*record)
                 self._queue.popleft()
+
+    async def _write(self, key: str, value: object) -> None:
+        write = self._records.record if key.startswith(keys.READ) else self._records.note
+        try:
+            await write(key, value)
+        except NotEncodable:  # an exception is too large, or the codec refuses an attribute
+            if not key.startswith(EVENTS):
+                raise
+            await write(key, with_short_errors(value))
 
     @asynccontextmanager
     async def placing(self, *candidates: str) -> AsyncGenerator[None]:
