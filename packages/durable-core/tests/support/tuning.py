@@ -33,6 +33,10 @@ _SETTINGS = {
     "is_first_unasked": "durable_core._records.unasked.is_first",  # the others are not logged
 }
 _OF_KERNEL = {
+    "cleanup_reads": "durable_core._kernel.machine.cancellation._MOST_SPARED",
+    "cleanup_steps": "durable_core._kernel.machine.cancellation._MOST_SPARED",
+    "shielded_calls": "durable_core._kernel.machine.cancellation._MOST_SPARED",
+    "shielded_steps_after_end": "durable_core._kernel.machine.cancellation._MOST_SPARED",
     "wait_for_timed_out_step": "durable_core._steps.overruns._STOPPING",
     "step_clock": "durable_core._kernel.driver.attempt.time",
     "poll_interval": "durable_core._kernel.driver.listening._POLL",

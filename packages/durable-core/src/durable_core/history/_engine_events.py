@@ -99,7 +99,7 @@ class Cancellation:
 
     Attributes:
         waiting: Its only open call, if it has one.
-        before: The key of a step that has just ended. The workflow sees this event first.
+        before: The key of a call whose last record the workflow sees only after this event.
     """
 
     reason: str

@@ -110,18 +110,21 @@ SHIELDS = [in_shield, in_shielded_scope]
 
 
 async def cancel_before(shop, *layers, is_beside_a_wait):
-    """Cancels a workflow that then calls "pay" through some functions. Returns what it has done."""
+    """Cancels a workflow inside some functions, before "pay". Returns what it has done."""
 
     async def think() -> None:
         await cancel(shop.store, ORDER)
         shop.clock.advance(timedelta(seconds=10))  # so the next call looks for that
 
     async def order(run: Run):
-        work = partial(run.step, "pay", shop.do, "pay")
+        async def buy():
+            await run.step("think", think)
+            await shop.step(run, "pay")
+
+        work = buy
         for layer in reversed(layers):
             work = partial(layer, work)
         try:
-            await run.step("think", think)
             if is_beside_a_wait:
                 await asyncio.gather(run.awaiting("approved", bool), work())
             else:

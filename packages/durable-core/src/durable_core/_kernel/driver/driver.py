@@ -272,9 +272,11 @@ class Driver:
             return None
         is_lone_patch = isinstance(call.work, calls.Patch) and machine.calls.only is call
         await self.steps.ask_policies([call])
+        is_cancelled = keys.CANCEL in self._records and not machine.cancellation.is_protected(call)
+        if is_cancelled and call not in self._activities:
+            wait = hold.gap if self._journal.cancellation is None else None  # where it may land
+            machine.deploys.refuse_to_hide(call, "a cancellation there", wait)
         if call.name not in self._journal.standing.added and not is_lone_patch:
-            if keys.CANCEL in self._records and not machine.cancellation.is_protected(call):
-                machine.deploys.refuse_to_hide(call, "a cancellation there")
             await self.writer.add(events.Added(call.name))
         elif call in self._activities:
             await self._activities.news.wait()

@@ -25,7 +25,7 @@ from durable_core.history._children import child_end_key
 from durable_core.history._engine_events import Cancellation, Void, WasCancelled, WasInterrupted
 from durable_core.history._retry_requests import DISMISSED
 
-DROPPED = "the workflow that started it no longer waits for it"
+DROPPED = "the task that awaited it was cancelled"
 _OVERTAKES = (
     "%s: step %r begins after gather has raised %s, while step %r of that gather still runs. If it "
     "compensates for that step, wait for it first, as with gather(..., return_exceptions=True)"
@@ -72,7 +72,9 @@ class Stopping:
         self.stop_functions(machine)
         for call in idle:
             is_stopped = call.is_interrupted or machine.cancellation.is_exposed(call)
-            if is_stopped and await self._stop_idle(machine, call):
+            if (is_stopped or call in machine.calls.dropped) and await self._stop_idle(
+                machine, call
+            ):
                 return True
         if machine.cancellation.reason is None:
             return False

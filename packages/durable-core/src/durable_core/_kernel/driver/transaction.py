@@ -7,8 +7,9 @@ from durable_core._kernel.driver.outcomes import record_too_large
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
 from durable_core._steps.declared_effects import returning_declared
+from durable_core.backend._broken_connections import may_still_commit
 from durable_core.contract import Recorded
-from durable_core.errors import TooLarge
+from durable_core.errors import Fenced, TooLarge
 
 
 async def transact(journal: Journal, writer: Writer, call: Call, work: Transaction) -> None:
@@ -28,6 +29,9 @@ async def transact(journal: Journal, writer: Writer, call: Call, work: Transacti
     except Exception as error:
         if call.key in journal.positions:  # only the reply to the commit was lost
             return
+        if may_still_commit(error, work.effect):  # only the next claim keeps it from a refund
+            reason = f"{type(error).__name__}: {error}"
+            raise Fenced(journal.workflow, claim.holder.token, call.key, reason) from error
         own = (journal.workflow, call.key)
         if isinstance(error, TooLarge) and (error.workflow, error.key) == own:
             await record_too_large(journal, writer, call, error)

@@ -89,7 +89,10 @@ class Cancellation:
         """
         if self.reason is None or not timer.is_timer or self.is_told or self._main.task.done():
             return False
-        inside = (call for call in self._calls if timer in timers_around(call))
+        unshielded = (
+            one for one in self._calls if not one.branch.is_shielded(only_if_awaited=True)
+        )
+        inside = (call for call in unshielded if timer in timers_around(call))
         is_limit = any(is_step(call.work) or call.site.protection for call in inside)
         return not is_limit and not self.is_protected(timer)
 

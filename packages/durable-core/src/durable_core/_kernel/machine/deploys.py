@@ -94,8 +94,8 @@ class Deploys:
         never_run = [call for call in new if not journal.was_withdrawn(call)]
         return next(reversed(known or never_run), None)
 
-    def refuse_to_hide(self, call: Call, what: str) -> None:
-        """Refuses a turn of events that would keep the code from a step that has run.
+    def refuse_to_hide(self, call: Call, what: str, wait: Trace | None = None) -> None:
+        """Refuses a turn of events that would keep the code from a step that has run, or a wait.
 
         try:
             await run.step("audit", audit)  # added, and fails or is cancelled
@@ -103,7 +103,7 @@ class Deploys:
         except (StepFailed, Cancelled):
             ...  # does not refund, because it has not seen the charge
         """
-        if not call.is_insisted and (hidden := next(self.work_ahead(), None)) is not None:
+        if not call.is_insisted and (hidden := next(self.work_ahead(), wait)) is not None:
             reason = (
                 f"it is new, and {what} would hide {hidden.call!r}, which has run. Put the new "
                 "call behind run.patched"

@@ -102,6 +102,12 @@ class Failures:
         if self.unanswered:
             self.unanswered[call.name] = Failure(call, None)
 
+    @property
+    def has_exception(self) -> bool:
+        """Whether a step's own exception is among the unanswered failures."""
+        errors = (failure.error for failure in self.unanswered.values())
+        return any(error and not isinstance(error, DurableError) for error in errors)
+
     def note_left_child(self, child: Child) -> None:
         """Notes that the task of a child's call was cancelled."""
         self.has_stopped_child |= bool(child.cancellable and self.unanswered)

@@ -125,6 +125,8 @@ class Machine:
             key, name, work, branch, own.within(branch.site), copy_context(), current_scope.get()
         )
         self.cancellation.note_call(call)
+        if self.calls.get(key) is not None and not self.failures.has_exception:  # no retry loop
+            self.calls.dropped.add(call)
         self.calls.add(call)
         self.calls.new.append(call)
         return call

@@ -32,6 +32,7 @@ class OpenCalls:
         named: Those of them that the workflow has chosen: no timers, and no patches.
         new: The calls that were made in reaction to the latest event.
         moves: How many steps, children and calls of the function itself there have been.
+        dropped: Those that repeat the interrupted call of a child, to wait until it has stopped.
         timers: How many of the open calls are timers.
         has_begun_work: Whether any call so far is more than a sleep or a look at the clock.
     """
@@ -45,6 +46,7 @@ class OpenCalls:
         self.named: dict[str, None] = {}
         self.new: list[Call] = []
         self.moves = 0
+        self.dropped: set[Call] = set()
         self.timers = 0
         self.has_begun_work = False
 
