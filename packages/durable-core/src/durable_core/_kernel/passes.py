@@ -56,6 +56,7 @@ class KernelPass:
     """
 
     _replay: Replay  # the latest one
+    _has_replayed = False  # a pass may fail before that
     _begin: Callable[[Replay], Coroutine[object, object, object]]
 
     def __init__(
@@ -87,6 +88,7 @@ class KernelPass:
     def _new_machine(self, news: asyncio.Event) -> Machine:
         def begin(machine: Machine) -> Coroutine[object, object, object]:
             self._replay = Replay(machine, self._driver, self._state)
+            self._has_replayed = True
             return self._begin(self._replay)
 
         def is_final(error: BaseException) -> bool:
@@ -448,10 +450,12 @@ class KernelPass:
         await self._driver.writer.flush()
 
     async def record_read_answers(self) -> None:
-        await self._replay.waits.read_answers.record(self._driver.machine.calls.made)
+        if self._has_replayed:
+            await self._replay.waits.read_answers.record(self._driver.machine.calls.made)
 
     async def record_answer_positions(self, *, has_failed: bool) -> None:
-        await self._replay.waits.early.record_positions(self.reached, has_failed=has_failed)
+        if self._has_replayed:
+            await self._replay.waits.early.record_positions(self.reached, has_failed=has_failed)
 
     def note_pause(self, waits: Collection[Wait]) -> None:
         if self.records.has_signals and any(wait.kind == "message" for wait in waits):

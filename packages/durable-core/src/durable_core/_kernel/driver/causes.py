@@ -155,6 +155,8 @@ class Causes:
     def _end_of_child(self, call: Call, *, is_exposed: bool) -> Iterator[Cause]:
         """A cancelled parent gets a result, but in place of failures `Cancelled` at the end."""
         end = self._children.end_of(call)
+        if keys.DELETING in self._records and self._journal.cancellation is None:
+            is_exposed = True  # `delete` may have cancelled the child
         if end is not None and (not is_exposed or read_child_result(end) is not None):
             yield Cause(call, self._children.report_of(call) or self._journal.known_until)
 
