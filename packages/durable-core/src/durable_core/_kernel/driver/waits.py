@@ -150,15 +150,12 @@ class Waits:
         return [entry for entry in self._of_this_run(work) if entry in positions]
 
     def _of_this_run(self, work: Read) -> Iterable[str]:
-        """Until `Cancelled` is raised, a message that starts the next run stays for that run."""
+        """A cancellation covers the earlier messages with `start=`, and later ones start a run."""
         records = self._records
         entries = records.entries(work.after)
         if keys.CANCEL not in records or self._journal.has_raised_cancelled:
             return entries
-        later = records.after(keys.CANCEL)
-        return takewhile(
-            lambda key: key not in later or start_of(records, key) is NO_START, entries
-        )
+        return takewhile(lambda key: start_of(records, key) is NO_START, entries)
 
     def first_message(self, work: Read) -> str | None:
         """Returns the first message that a read has not refused."""
