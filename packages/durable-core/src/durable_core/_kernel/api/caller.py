@@ -1,7 +1,6 @@
 """`Caller`: the way of every call from `Run` to the machine."""
 
 from collections.abc import Callable, Generator
-from contextlib import contextmanager
 from typing import NoReturn
 
 from durable_core import keys
@@ -13,6 +12,7 @@ from durable_core._kernel.machine.machine import Machine
 from durable_core._records.failures import is_refused_result
 from durable_core._records.rejections import Rejections
 from durable_core.errors import Misconfigured, NotParsed
+from durable_core.frozen import contextmanager
 from durable_core.hooks._relay import Ended
 
 

@@ -192,7 +192,9 @@ class RequestTurn:
         return self._machine.calls.has_begun_work
 
     def outside(self, work: Coroutine[object, object, T], /) -> Awaitable[T]:
-        return self._machine.loop.outside(work)
+        awaited = self._machine.loop.outside(work)
+        self._machine.loop.errands.set_free(awaited)  # a request may need more than one lease
+        return awaited
 
     def hand_over(self, report: object, check: LastCheck | None, /) -> None:
         self._handover.report = report

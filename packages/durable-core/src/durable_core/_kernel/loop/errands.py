@@ -119,6 +119,11 @@ class Errands:
         """
         self.follow(awaited, asyncio.Task(work, loop=self.outer))
 
+    def set_free(self, awaited: object) -> None:
+        """Lets an errand last as long as it likes, while the workflow goes on."""
+        for errand in self._open:
+            errand.is_free |= errand.awaited is awaited
+
     def follow_pool(self, loop: asyncio.AbstractEventLoop) -> PoolFuture:
         """Returns a future of the workflow's loop, for what it has submitted to a pool itself."""
         awaited = PoolFuture(loop=loop)
@@ -157,8 +162,7 @@ class Errands:
         """Returns what the quiet workflow may hear of now."""
         if self._posted:
             callback, sender = self._posted.popleft()
-            for errand in self._open:
-                errand.is_free |= errand.awaited is sender
+            self.set_free(sender)
             return callback
         if self._is_anyio_busy:
             return None
