@@ -338,7 +338,10 @@ class KernelPass:
 
     @property
     def just_failed(self) -> Collection[str]:
-        return [] if self._verdict is None else list(map(events.key_of, self._verdict.stop.calls))
+        """Leaves out the steps that the failure has interrupted, whose attempts may be lost."""
+        calls = () if self._verdict is None else self._verdict.stop.calls
+        lost = {one.step for one in self.records.cut_off}
+        return [key for key in map(events.key_of, calls) if key not in lost]
 
     async def record_failure(self, error: BaseException | None, *, is_permanent: bool) -> None:
         if is_permanent:

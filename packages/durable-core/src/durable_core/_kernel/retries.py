@@ -44,9 +44,8 @@ def _is_retry_by_itself(journal: Journal, stopped_at: int, calls: tuple[str, ...
     But `cancel` must not repeat a step with `count_lost`, which any child may have too.
     """
     records = journal.records
-    if keys.CANCEL not in records:
+    if keys.CANCEL not in journal.positions:
         return True
-    if journal.cancellation is None or journal.cancellation[0] > stopped_at:
-        return False
     counted = counted_steps(records)
-    return not any(key in counted or keys.CHILD + key in records for key in map(key_of, calls))
+    is_counted = any(key in counted or keys.CHILD + key in records for key in map(key_of, calls))
+    return journal.positions[keys.CANCEL] < stopped_at and not is_counted

@@ -9,6 +9,7 @@ from functools import cached_property
 
 from durable_core import keys
 from durable_core._log import log
+from durable_core._operations.cautions import CHECK_LOST, SUPPLY_LOST, fails_with_lost_attempt
 from durable_core._records.records import Records
 from durable_core.history._cancellation import (
     AFTER_YIELD,
@@ -93,7 +94,9 @@ class CancellationReports:
     def _log(self, hold_up: HoldUp) -> None:
         workflow = self._records.workflow
         if hold_up.steps:
-            ways_on = ". ".join(hold_up.ways_on(workflow))
+            is_lost = fails_with_lost_attempt(self._records, "", hold_up.steps)
+            caution = CHECK_LOST + SUPPLY_LOST if is_lost else ""
+            ways_on = caution + ". ".join(hold_up.ways_on(workflow))
             log.warning("%s: its cancellation %s. %s", workflow, hold_up.summary, ways_on)
 
     # Work that is left undone, or that still runs
