@@ -83,6 +83,7 @@ class Journal:
         positions: Where each record stands. One that is only in `records` has no place yet.
         traces: Oldest first.
         news: The keys of the calls that have got a record or an event. The machine takes them.
+        troubled: The keys of the calls that have more in the history than a result.
         cancellation: That event and its position, if it is recorded.
         stop: The last `stop` and its position, unless a `void` has followed.
         known_until: All that others had written by then is known.
@@ -101,6 +102,7 @@ class Journal:
         self.positions: dict[str, int] = {}
         self.traces: list[Trace] = []
         self.news: deque[str] = deque()
+        self.troubled: set[str] = set()
         self.standing = Standing()
         self.cancellation: tuple[float, events.Cancellation] | None = None
         self.stop: tuple[int, events.Stop] | None = None
@@ -172,6 +174,7 @@ class Journal:
                 standing.acted.add(call)
             case events.Added(call):
                 standing.added.add(call)
+                self.troubled.add(events.key_of(call))
             case events.Deadline(call, due, around, delay):
                 standing.deadlines.setdefault(call, (position, due))
                 standing.timeouts.setdefault(around, {})[call] = delay
@@ -194,6 +197,8 @@ class Journal:
 
     def _add_trace(self, trace: Trace) -> None:
         self.traces.append(trace)
+        if trace.record is not trace.call:
+            self.troubled.add(trace.call)
         self.news.append(trace.call)
 
     def _call_of(self, key: str) -> str | None:

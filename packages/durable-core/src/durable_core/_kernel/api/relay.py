@@ -25,11 +25,9 @@ from durable_core._kernel.loop.tasks import caller_at
 from durable_core._kernel.loop.unwinding import guarded_line
 from durable_core._step_options import Returns
 from durable_core.contract import Finished, Torn
-from durable_core.history._engine_events import EVENTS
 from durable_core.parsing import parsed
 
 _BATCH = 256  # records that are decoded in one round of the application's loop
-_OF_FAILURES = (keys.FAILED, keys.AGAIN, EVENTS)
 
 
 class Relay:
@@ -90,7 +88,8 @@ class Relay:
             self._machine.loop.call_soon(self._branch.task.cancel)
             return
         for key, step in taken:
-            await self._caller.call(key, step, key)
+            if self._caller.records.events or not self._machine.replay_at_once(key, step):
+                await self._caller.call(key, step, key)
         self._branch.site = self._site
 
     def prepare(self) -> None:
@@ -111,10 +110,10 @@ class Relay:
     def _decode_batch(self) -> None:
         """A step with a result may have failed too, which a replay has to repeat."""
         if self._upcoming is None:
-            traces = self._machine.journal.traces
-            failed = {trace.call for trace in traces if trace.record.startswith(_OF_FAILURES)}
-            results = [trace.call for trace in traces if trace.call == trace.record]
-            self._upcoming = (key for key in results if key not in failed)
+            journal = self._machine.journal
+            self._upcoming = (
+                one.call for one in journal.traces if one.call not in journal.troubled
+            )
         unmade = (key for key in self._upcoming if key not in self._machine.calls.made)
         found: dict[str, object] = {}
         for key in islice(unmade, _BATCH):

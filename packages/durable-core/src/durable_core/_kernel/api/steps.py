@@ -94,7 +94,9 @@ class StepCalls:
                 check_options(key, options)
             check_result_type(self._records.checkpointer, self._workflow, key, parse)
         policy = self._steps.policies.get(key, ORDINARY)
-        await self._caller.call(key, Step(function, args, parse, options, policy), key)
+        step = Step(function, args, parse, options, policy)
+        if self._records.events or not self._caller.machine.replay_at_once(key, step):
+            await self._caller.call(key, step, key)
         return self._result(key, parse)
 
     def parser_for(

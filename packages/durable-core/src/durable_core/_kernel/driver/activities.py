@@ -1,7 +1,7 @@
 """`Activities`: the tasks on the application's loop that work for the calls of a pass."""
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Container, Coroutine
 
 from durable_core._functions.scope import scope
 from durable_core._kernel.calls import Call
@@ -14,12 +14,14 @@ class Activities:
     Attributes:
         news: Is set whenever the driver may have something to do.
         error: What ends the pass, such as a lost claim. The workflow never sees it.
+        keys: Those of the calls that have a task, even if they have their endings already.
     """
 
     def __init__(self) -> None:
         self.news = asyncio.Event()
         self.error: BaseException | None = None
         self._tasks: dict[str, asyncio.Task[None]] = {}
+        self.keys: Container[str] = self._tasks.keys()
         self._owners: dict[str, Branch] = {}
 
     def __contains__(self, call: Call) -> bool:
@@ -59,10 +61,6 @@ class Activities:
         """Raises the error of the pass, if any."""
         if self.error is not None:
             raise self.error
-
-    def works_on(self, key: str) -> bool:
-        """Returns whether the call with a key has a task, even if it has its ending already."""
-        return key in self._tasks
 
     def works_for(self, owner: Branch) -> bool:
         """Returns whether a task is left that a replay has begun."""

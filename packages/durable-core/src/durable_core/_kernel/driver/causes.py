@@ -16,6 +16,7 @@ from typing import NamedTuple, assert_never
 from durable_core import keys
 from durable_core._kernel import calls
 from durable_core._kernel.calls import Call, Child, Read, Signal, Step, Watch, is_step
+from durable_core._kernel.driver.agenda import Agenda
 from durable_core._kernel.driver.children import Children
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.waits import Waits
@@ -44,8 +45,15 @@ class Causes:
     """Ends the waits of one pass."""
 
     def __init__(
-        self, journal: Journal, writer: Writer, steps: Steps, waits: Waits, children: Children
+        self,
+        journal: Journal,
+        writer: Writer,
+        steps: Steps,
+        waits: Waits,
+        children: Children,
+        agenda: Agenda,
     ) -> None:
+        self._agenda = agenda
         self._journal = journal
         self._writer = writer
         self._records = journal.records
@@ -100,6 +108,8 @@ class Causes:
             self._looked_for_time = self._records.claim.now()
             return True
         causes = await self._in_order(causes)
+        later = (one.call for one in causes[1:] if one.call is not None)
+        self._agenda.line_up(call for call in later if isinstance(call.work, Child | calls.Sleep))
         if causes[0].call is None:
             lone = machine.calls.only
             waiting = None if lone is None else lone.name
@@ -192,7 +202,9 @@ class Causes:
         work = call.work
         ending: events.Ending = events.Returned(call.name)
         if is_step(work):
-            self._steps.release(call)
+            for one in causes:  # none of them begins before the other causes have had their turn
+                if one.call is not None and is_step(one.call.work):
+                    self._steps.release(one.call)
             return
         if isinstance(work, Watch):
             await self._waits.watches.record(call, work)

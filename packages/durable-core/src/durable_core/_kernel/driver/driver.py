@@ -3,11 +3,13 @@
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from datetime import timedelta
+from itertools import takewhile
 
 from durable_core import keys
 from durable_core._kernel import calls
 from durable_core._kernel.calls import Call, Child, Step
 from durable_core._kernel.driver.activities import Activities
+from durable_core._kernel.driver.agenda import NEVER, Agenda
 from durable_core._kernel.driver.causes import Causes
 from durable_core._kernel.driver.children import Children
 from durable_core._kernel.driver.gates import Gates
@@ -27,6 +29,7 @@ from durable_core.errors import DurableError, Fenced
 from durable_core.history import _engine_events as events
 from durable_core.history._interruptions import Cause
 
+_TIMES = (calls.Sleep, calls.Timer)
 _TICK = 1e-6  # seconds at least, or a clock that rounds might never get there
 _LINGER = 2.0  # seconds: a pass stays for a timer of asyncio that is due so soon
 
@@ -56,7 +59,10 @@ class Driver:
         self.children = Children(journal, self.writer, self._activities, durable)
         self.stopping = Stopping(journal, self.writer, self._activities, self.steps, self.children)
         self.withdrawals = Withdrawals(journal)
-        self._causes = Causes(journal, self.writer, self.steps, self.waits, self.children)
+        self._agenda = Agenda(journal.records, self._activities)
+        self._causes = Causes(
+            journal, self.writer, self.steps, self.waits, self.children, self._agenda
+        )
         self._machines: list[Machine] = []  # an earlier one stays for the steps that it has begun
         self._is_draining = False
         self._lingers_until = 0.0  # by the loop's clock
@@ -75,7 +81,10 @@ class Driver:
 
     @property
     def has_parallel_calls(self) -> bool:
-        return bool(self._machines) and len(self.machine.calls) - self.machine.calls.timers > 1
+        """The workflow cannot see in which order the calls of one batch end."""
+        if not self._machines or len(self.machine.calls) < 2:
+            return False
+        return len({call.batch or call for call in self.machine.calls if not call.is_timer}) > 1
 
     @property
     def has_running_steps(self) -> bool:
@@ -84,11 +93,14 @@ class Driver:
     @property
     def may_get_result(self) -> bool:
         """Without a rival, it does not matter when."""
+        if not self._machines or len(self.machine.calls) < 2:
+            return False
         waiting = self.steps.waiting
         waiting.update(key for key, one in self.gates.passages.items() if one.is_waiting)
-        if waiting and self._machines:
-            waiting.difference_update([key for key in waiting if not self.machine.calls.get(key)])
-        return bool(waiting) and len(self.machine.calls) > 1
+        waiting.difference_update(
+            [*takewhile(lambda key: not self.machine.calls.get(key), waiting)]
+        )
+        return bool(waiting)
 
     # For the worker
 
@@ -107,6 +119,7 @@ class Driver:
         """Forgets what the store has said in the last turn of a kept pass."""
         for part in self.writer, self.steps, self.waits.watches, self.children, self.gates:
             part.begin_turn()
+        self._agenda.wake_all()
         self._is_draining = False
 
     async def run(self, *, is_kept: bool = False) -> tuple[Wait, ...] | None:
@@ -148,6 +161,7 @@ class Driver:
     async def _start_machine(self) -> None:
         await self.close()
         self.gates.begin_replay()
+        self._agenda.wake_all()
         self.machine = self._replay(self._activities.news)
         self._machines.append(self.machine)
         await self.machine.start()
@@ -199,7 +213,7 @@ class Driver:
             await self.writer.look()
             return True
         self.gates.drop_stopped(self.machine)
-        idle = [call for call in self.machine.calls if call not in self._activities]
+        idle = self._agenda.awake(self.machine.calls)
         if self.machine.cancellation.reason is not None:
             self.stopping.hold_ups.apply_requests(self.machine.calls)
             idle = [call for call in idle if not self.machine.cancellation.is_suspended(call)]
@@ -213,6 +227,7 @@ class Driver:
             or self._has_news()
             or await self._look_for_watch(idle)
             or await self._end_a_call(idle)
+            or self._agenda.break_line()
             or await self._begin(idle)
             or self._has_news()
             or await self.gates.tidy_up()
@@ -303,7 +318,7 @@ class Driver:
     async def _set_deadlines(self, idle: Sequence[Call]) -> bool:
         has_set = False
         for call in filter(self.waits.lacks_deadline, idle):
-            if self.machine.cancellation.is_exposed(call) or self._is_paused(call, idle):
+            if self.machine.cancellation.is_exposed(call) or self._is_paused(call):
                 continue
             if await self.gates.admits(call):
                 self._check_length(call)
@@ -311,10 +326,10 @@ class Driver:
                 has_set = True
         return has_set
 
-    def _is_paused(self, call: Call, idle: Sequence[Call]) -> bool:
+    def _is_paused(self, call: Call) -> bool:
         """A timeout that the worker has withdrawn starts over together with its step."""
         backoff = self._journal.backoff_of(call) if call.is_timer else None
-        steps = (one for one in idle if calls.is_step(one.work))
+        steps = (one for one in self.machine.calls if calls.is_step(one.work))
         return backoff is not None and backoff.due in map(self._causes.due_of, steps)
 
     async def _begin(self, idle: Sequence[Call]) -> bool:
@@ -342,7 +357,8 @@ class Driver:
     def _may_begin(self, call: Call) -> bool:
         if isinstance(call.work, Child):
             return self.children.needs_start(call)
-        return calls.is_step(call.work) and self.steps.wait_of(call) is None
+        has_room = calls.is_step(call.work) and self.steps.has_room(call)
+        return has_room and self.steps.wait_of(call) is None
 
     async def _is_admitted(self, call: Call) -> bool:
         return self.steps.is_doubtful(call) or await self.gates.admits(call)
@@ -388,7 +404,7 @@ class Driver:
         is_cancellable = False
         for call in self.machine.calls:
             work = call.work
-            if call not in self._activities and not isinstance(work, calls.Sleep | calls.Timer):
+            if call.key not in self._activities.keys and not isinstance(work, _TIMES):
                 waits.append(call)
             elif isinstance(work, Step) and work.options.get("cancellable"):
                 is_cancellable = keys.CANCEL not in self._records
@@ -401,7 +417,7 @@ class Driver:
 
     def _lingers(self) -> bool:
         """For one lease at most, or a loop of short timers would hold its worker forever."""
-        if self.steps.loop.time() > self._lingers_until:
+        if not self.machine.calls.timers or self.steps.loop.time() > self._lingers_until:
             return False
         left = map(self._seconds_left, self.machine.calls)
         return any(seconds is not None and seconds <= _LINGER for seconds in left)
@@ -427,12 +443,18 @@ class Driver:
                 timer.cancel()
 
     def _seconds_until_dues(self) -> Iterator[float]:
+        """Also lets the calls rest that only a time or another writer can end."""
         now = self._records.claim.now()
-        for call in self.machine.calls:
+        for call in self._agenda.awake(self.machine.calls):
             if (seconds := self._seconds_left(call)) is not None:
                 yield seconds
-            elif (wait := self._wait_of(call)) is not None and wait.due is not None:
-                yield (wait.due - now).total_seconds()
+            elif (wait := self._wait_of(call)) is not None:
+                if not isinstance(call.work, calls.Watch) and self.gates.wait_of(call) is None:
+                    self._agenda.rest(call, wait.due)
+                elif wait.due is not None:
+                    yield (wait.due - now).total_seconds()
+        if self._agenda.next_due is not NEVER:
+            yield (self._agenda.next_due - now).total_seconds()
 
     async def _suspend(self) -> tuple[Wait, ...]:
         waits = self.open_waits()

@@ -130,7 +130,7 @@ class Gates:
     def drop_stopped(self, machine: Machine) -> None:
         """Takes the calls out of their lines that will not ask again, so that others move up."""
         for key in list(self.passages):
-            if not self._activities.works_on(key) and _is_stopped(machine, machine.calls.get(key)):
+            if key not in self._activities.keys and _is_stopped(machine, machine.calls.get(key)):
                 self._drop(key)
 
     def _drop(self, key: str) -> None:

@@ -9,6 +9,7 @@ that ending from the journal, the first time just as in each replay.
 """
 
 import asyncio
+import sys
 from asyncio.tasks import sleep
 from collections.abc import Callable, Coroutine
 from contextvars import copy_context
@@ -16,11 +17,13 @@ from datetime import timedelta
 from functools import partial
 from typing import assert_never
 
+from durable_core import keys
 from durable_core._kernel.calls import (
     Call,
     Child,
     Mark,
     Patch,
+    Step,
     Timer,
     Work,
     is_action,
@@ -92,6 +95,7 @@ class Machine:
         self.is_closed = False
         self.timers = TimerNames(journal, self.calls)
         self._is_final = is_final
+        self._in_a_row = 0  # deliveries since the application's loop has surely run
         self._probe = journal.records.hooks.probe
         self.past = past(self)
 
@@ -118,6 +122,37 @@ class Machine:
             if listener is not None:
                 listener.note_error(key, error)
             raise error
+
+    def replay_at_once(self, key: str, work: Step) -> bool:
+        """Makes the call of a step that would return next anyway. Returns whether it is one.
+
+        Most of a long replay consists of such calls, and they need no round of the loop.
+        """
+        journal = self.journal
+        position = journal.positions.get(key)
+        if position is None or key in journal.troubled or key in self.calls.made:
+            return False
+        if self._in_a_row >= _DELIVERIES_IN_A_ROW or not self._is_undisturbed():
+            return False
+        self._in_a_row += 1
+        self.timers.epoch = self.calls.reserve(key, work)
+        self.calls.moves += 1
+        self.deploys.reached = max(self.deploys.reached, position)
+        return True
+
+    def _is_undisturbed(self) -> bool:
+        """Returns whether no other task can move, and no rule but the first would see a call."""
+        calls, loop = self.calls, self.loop
+        if calls.new or calls or loop.lock_waits or not loop.is_quiet or self.main.task.done():
+            return False
+        if self.failures.unanswered or sys.exception() or self._probe or self.scopes.listener:
+            return False
+        branch = loop.current_branch()
+        if branch is None or branch.is_in_throw or branch.site.handling or branch.task.cancelling():
+            return False
+        if self.is_closed or self.journal.boundary or keys.CANCEL in self.journal.positions:
+            return False
+        return self.cancellation.has_had_chance
 
     def _open(self, key: str, name: str, work: Work, own: Site) -> Call:
         branch = self.loop.current_branch() or self.main
@@ -267,10 +302,10 @@ class Machine:
     async def catch_up(self) -> None:
         """Delivers what the journal has for the workflow, until it has nothing more."""
         self.hold = None
-        deliveries = 0
         while self.end.error is None and not self.is_void:
-            deliveries += 1
-            if deliveries % _DELIVERIES_IN_A_ROW == 0:
+            self._in_a_row += 1
+            if self._in_a_row > _DELIVERIES_IN_A_ROW:
+                self._in_a_row = 0
                 await sleep(0)
             if self.loop.errands.has_news:
                 await self._react(None)
