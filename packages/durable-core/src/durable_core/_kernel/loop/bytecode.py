@@ -125,6 +125,8 @@ def _may_catch_all(instructions: Sequence[dis.Instruction], handler: int) -> boo
 def is_at_yield(code: CodeType, offset: int) -> bool:
     """Returns whether an instruction is of a `yield`. An `await` has the same one, after `SEND`."""
     names = [one.opname for one in dis.get_instructions(code) if one.offset <= offset]
+    if names[-1] == "RESUME" and len(names) > 2:  # where Python 3.13 and later raise
+        names.pop()
     return names[-1] == "YIELD_VALUE" and names[-2] != "SEND"
 
 
