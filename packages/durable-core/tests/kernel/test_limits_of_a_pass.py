@@ -4,6 +4,7 @@ import asyncio
 import gc
 import weakref
 from contextlib import suppress
+from contextvars import Context
 from datetime import timedelta
 
 import anyio
@@ -13,6 +14,7 @@ from services import HOUR, has_failed
 
 from durable_core import (
     Blocked,
+    Cancelled,
     Completed,
     DurableError,
     Finished,
@@ -186,3 +188,62 @@ async def test_the_collector_frees_what_a_pass_has_held(probe, end):
     await asyncio.sleep(0)
     gc.collect()
     assert held[0]() is None
+
+
+async def test_call_later_is_durable(w):
+    async def main(run):
+        paid = asyncio.create_task(run.awaiting("paid", bool))
+        asyncio.get_running_loop().call_later(HOUR.total_seconds(), paid.cancel)
+        await asyncio.wait([paid])
+        return paid.cancelled()
+
+    assert await w.start(main) is None
+    assert await w.work(1) == Finished(True)
+
+
+async def test_a_timeout_that_is_over_ends_the_wait_of_a_cleanup_after_its_step(w):
+    async def main(run):
+        with suppress(TimeoutError):
+            async with asyncio.timeout(HOUR.total_seconds()):
+                try:
+                    await run.awaiting("paid", bool)
+                except Cancelled:
+                    await w.step(run, "refund")
+                    await run.awaiting("refunded", bool)
+        return "late"
+
+    await w.start(main)
+    await w.cancel()
+    w.clock.advance(2 * HOUR)
+    assert (await w.work(), w.done) == (Finished("late"), ["refund"])
+
+
+async def test_a_timeout_that_is_over_only_in_a_replay_does_not_hide_a_result(w):
+    seconds = HOUR.total_seconds()
+
+    async def main(run):
+        try:
+            async with asyncio.timeout(seconds):
+                await w.step(run, "quote")
+        except TimeoutError:
+            await w.step(run, "fallback")
+        await run.sleep("end", HOUR)
+
+    await w.start(main)
+    seconds = 0
+    assert (await w.work(1), w.done) == (Finished(None), ["quote"])
+
+
+async def test_a_task_with_an_empty_context_may_wait(probe):
+    async def main(run):
+        await Context().run(asyncio.create_task, run.awaiting("go", int))
+
+    assert await probe.advance(main) == Blocked(("go",), ())
+
+
+async def test_a_step_that_fails_after_the_return_fails_the_workflow(w):
+    async def main(run):
+        mail = asyncio.create_task(w.step(run, "mail", retry=Retry(attempts=1)))
+        return mail.done()
+
+    assert has_failed(await w.start(main, mail=1), "mail")

@@ -53,6 +53,7 @@ class Children:
         self._records = journal.records
         self._durable = durable
         self._starts = ChildStarts(self._records, durable, carried_block.get())
+        self._asked: dict[str, datetime] = {}
         self._rechecks: dict[str, datetime] = {}
         self._later_ends: dict[str, object] = {}  # the failures of retried or deleted children
         self._cancelled: set[str] = set()
@@ -142,12 +143,15 @@ class Children:
             return False
         if not is_child_retried(self._journal, call, self._records[key]):
             return False
-        return call.key not in self.looks or self.looks[call.key] <= self._records.claim.now()
+        if call.key not in self.looks or self._asked[call.key] < self._journal.known_until:
+            return True  # each poll for news asks for the child too
+        return self.looks[call.key] <= self._records.claim.now()
 
     async def look(self, call: Call) -> None:
         """Passes the parent's retry on to a failed child, once, and then asks for its next end."""
         records = self._records
         child = child_of(records, call.key)
+        self._asked[call.key] = self._journal.known_until
         retried_at = self._retried_at(call)
         is_due = False
         if not call.is_interrupted and call.key not in self._cancelled:
