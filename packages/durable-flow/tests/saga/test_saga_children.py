@@ -56,7 +56,7 @@ async def test_a_failure_that_cancels_a_cancellable_child_is_undone_once(cache):
     shop.durations["ship b"] = 10
     async with shop.worker(cache=cache):
         assert is_undone(await shop.start())
-        await revive(shop.store, ORDER)
+        await shop.try_to_revive()
         assert is_undone(await shop.repair())
         assert (await shop.cancel()).cancelled
     assert shop.done == ["charge", "ship b", "refund"]
