@@ -263,6 +263,31 @@ async def test_the_undos_wait_for_the_retry_of_a_cleanup_without_a_policy():
     assert shop.done == ["charge", "unlock", "refund"]
 
 
+@in_virtual_time
+async def test_a_task_that_outlives_its_stopped_saga_does_not_fail_the_workflow():
+    shop = Shop(lambda run: run.awaiting("packed", bool))
+
+    async def in_group(run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(shop.order(run))
+            group.create_task(tidy(run))
+
+    async def tidy(run):
+        try:
+            await run.awaiting("never", bool)
+        finally:
+            await shop.step(run, "tidy")
+
+    @shop.define
+    async def order(run):
+        booking = asyncio.create_task(in_group(run))
+        await run.sleep("patience", seconds(5))
+        return booking.done()
+
+    assert await shop.run_order() == Finished(False)
+    assert shop.done == ["charge", "refund", "tidy"]
+
+
 # Deploys
 
 

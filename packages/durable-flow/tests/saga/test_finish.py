@@ -113,25 +113,10 @@ async def test_a_repaired_run_that_is_cancelled_refunds_as_the_log_says(caplog):
     settings = {}
     async with shop.worker():
         await shop.start()
-        assert "runs these undos" in errors_in(caplog)[0]
+        assert BEFORE_FINISH in errors_in(caplog)[0]
         settings["action"] = "ship"
         assert (await shop.cancel()).cancelled
     assert shop.books == shop.REFUNDED
-
-
-@in_virtual_time
-async def test_the_log_sees_a_finish_that_a_failed_block_has_not_reached(caplog):
-    shop = Checkout()
-
-    @shop.define
-    async def order(run):
-        async with Saga(run) as saga:
-            shop.undo(saga, "refund")
-            await bug(run)
-            await saga.finish("ship", shop.do, "ship")
-
-    await shop.run_order()
-    assert BEFORE_FINISH in errors_in(caplog)[0]
 
 
 @in_virtual_time

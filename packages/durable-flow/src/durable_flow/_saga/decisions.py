@@ -158,7 +158,7 @@ class Decisions:
                 "has moved that block. Check whether its new calls need an undo by hand",
                 self._records.workflow,
                 block.last_new_call,
-                block.line,
+                block.entry,
             )
         block.decision = decision
         block.is_recognized = True

@@ -13,6 +13,7 @@ from durable_core._flow.scopes import Scopes, Stopped, is_in_step
 from durable_core.errors import Cancelled, GiveUp, Misconfigured, StepFailed, with_details
 from durable_core.parsing import Parser
 from durable_flow._saga.block import Block, entered
+from durable_flow._saga.entry import Entry
 from durable_flow._saga.finishing import Finishing
 from durable_flow._saga.sagas import Sagas, Undone, has_any, has_only
 from durable_flow._saga.undoing import REASONS, Undoing
@@ -29,14 +30,14 @@ class OpenSaga:
         self._finishing = Finishing(run, sagas, block)
 
     @classmethod
-    async def enter(cls, run: Run[Never], scopes: Scopes, line: str) -> OpenSaga:
+    async def enter(cls, run: Run[Never], scopes: Scopes, entry: Entry) -> OpenSaga:
         """Begins a block in the running task."""
         if is_in_step():
             raise Misconfigured(
                 f"workflow {run.workflow!r} enters a Saga in a step: put the block around the step"
             )
         sagas = Sagas.of(run, scopes)
-        return cls(run, sagas, await sagas.enter(line))
+        return cls(run, sagas, await sagas.enter(entry))
 
     @property
     def takes_undos(self) -> bool:

@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from functools import partial
 
+from durable_core._failure_report import leaves
 from durable_core._kernel.calls import Call
 from durable_core._kernel.errors import TaskSwallowed, failure_in
 from durable_core._kernel.loop.branch import Branch
@@ -18,7 +19,8 @@ from durable_core._kernel.loop.event_loop import WorkflowLoop
 from durable_core._kernel.machine.cancellation import Cancellation
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core.contract import T
-from durable_core.errors import DurableError
+from durable_core.errors import Cancelled, DurableError
+from durable_core.hooks._scopes import Stopped
 
 
 class End:
@@ -75,7 +77,9 @@ class End:
     def note_end(self, branch: Branch) -> None:
         """Notes the failure of a task that has outlived the function and its own parent."""
         if self._main.task.done() and branch.parent is not None and branch.parent.task.done():
-            self.fail(failure_in(branch.error))
+            error = failure_in(branch.error)
+            if error and not all(isinstance(leaf, Stopped | Cancelled) for leaf in leaves(error)):
+                self.fail(error)
 
     def refuse_if_late(self, action: Call) -> None:
         """Refuses a step or a child that a task begins after the function's end, but no cleanup."""
