@@ -135,8 +135,8 @@ def _happenings(records: History, log: EventLog, key: str) -> Iterator[tuple[str
     """A wait that returns has its own records, and the worker's retry is part of an attempt."""
     for logged in log.in_record(key):
         if isinstance(logged, Withdrawal):
-            calls = () if logged.is_by_worker else logged.void.calls
-            yield from ((events.key_of(call), "reopened") for call in calls)
+            for name in () if logged.is_by_worker else logged.void.calls:
+                yield events.key_of(name), "reopened"
             continue
         call = events.key_of(logged.ending.call)
         if isinstance(logged.ending, events.Raised):
