@@ -164,6 +164,8 @@ class WaitCalls:
             timeout = check_timeout(timeout, f"the timeout of {key!r}")
         parse = check_parser(returns)
         self._caller.begin(key)
+        if self._timeouts[key] and self._is_repeated(key, Signal(parse, timeout)):
+            return self._answer(wait_name(key, self._timeouts[key]), parse)
         name = wait_name(key, self._timeouts[key] + 1)
         stored_default = None if timeout is None else self._stored_default(name, parse, default)
         self.early.note_question(name)
@@ -179,6 +181,11 @@ class WaitCalls:
         else:
             self.side.note_return(name)
         return value
+
+    def _is_repeated(self, key: str, work: Signal) -> bool:
+        machine = self._caller.machine
+        previous = wait_name(key, self._timeouts[key])
+        return machine.calls.may_repeat(previous, work) and machine.past.repeats_wait(key, previous)
 
     def _stored_default(self, name: str, parse: Parser[object], default: object) -> object:
         """A default of the wrong type fails now, and not after days of waiting."""

@@ -81,7 +81,7 @@ class OpenCalls:
         Raises: `DuplicateStep`.
         """
         earlier = self._uses.get(key)
-        if earlier is not None and not self._may_repeat(key, earlier, work):
+        if earlier is not None and not self.may_repeat(key, work):
             raise DuplicateStep(self._workflow, key)
         number = 1 if earlier is None else earlier.number + 1
         self._uses[key] = _Use(number, work.signature, self._setbacks)
@@ -90,7 +90,9 @@ class OpenCalls:
             self.has_begun_work |= not isinstance(work, Sleep | Clock)
         return repeat_name(key, number)
 
-    def _may_repeat(self, key: str, earlier: _Use, work: Work) -> bool:
+    def may_repeat(self, key: str, work: Work) -> bool:
+        """Returns whether a key that has been used is free for a call."""
+        earlier = self._uses[key]
         if earlier.is_free:
             return True
         if key in self._open or earlier.setbacks == self._setbacks:
