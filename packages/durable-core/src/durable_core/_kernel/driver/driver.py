@@ -290,7 +290,7 @@ class Driver:
         is_cancelled = keys.CANCEL in self._records and not machine.cancellation.is_protected(call)
         if is_cancelled and call not in self._activities:
             wait = hold.gap if self._journal.cancellation is None else None  # where it may land
-            machine.deploys.refuse_to_hide(call, "a cancellation there", wait)
+            await self.stopping.refuse_to_hide(machine, call, wait)
         if call.name not in self._journal.standing.added and not is_lone_patch:
             await self.writer.add(events.Added(call.name))
         elif call in self._activities:
@@ -408,7 +408,7 @@ class Driver:
                 waits.append(call)
             elif isinstance(work, Step) and work.options.get("cancellable"):
                 is_cancellable = keys.CANCEL not in self._records
-        may_be_given_up = keys.CANCEL in self._records and bool(self.steps.running)
+        may_be_given_up = keys.CANCEL in self._records and bool(self.steps.attempts)
         self._listening.listen(waits, is_cancellable=is_cancellable or may_be_given_up)
 
     def _is_time_to_look(self) -> bool:

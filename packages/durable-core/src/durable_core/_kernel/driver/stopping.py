@@ -14,7 +14,7 @@ from durable_core._kernel.driver.children import Children
 from durable_core._kernel.driver.hold_ups import HoldUps
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
+from durable_core._kernel.journal import Journal, Trace
 from durable_core._kernel.machine.machine import Machine
 from durable_core._log import log
 from durable_core._marks import step_of
@@ -130,12 +130,16 @@ class Stopping:
         """Has a call raise `Cancelled`. Readers of the history learn of the first such call."""
         journal = self._journal
         if is_action(call.work) and not journal.was_withdrawn(call) and not self._has_run(call):
-            if not all(journal.knows_writer(one.record) for one in machine.deploys.work_ahead()):
-                await self._writer.load_written()
-            machine.deploys.refuse_to_hide(call, "a cancellation there")
+            await self.refuse_to_hide(machine, call)
         await self._writer.add(WasCancelled(call.name))
         self.hold_ups.note_landing(machine, call)
         self._note_point(call.key)
+
+    async def refuse_to_hide(self, machine: Machine, call: Call, wait: Trace | None = None) -> None:
+        """Refuses to cancel a call that a deploy has put before recorded work, or before a wait."""
+        if not all(self._journal.knows_writer(one.record) for one in machine.deploys.work_ahead()):
+            await self._writer.load_written()
+        machine.deploys.refuse_to_hide(call, "a cancellation there", wait)
 
     def _note_point(self, key: str) -> None:
         if not self._has_noted_point:

@@ -170,7 +170,9 @@ class Order:
                 has_gone_on = gap is not None and journal.knows_writer(gap.record)
             if not has_gone_on:
                 return None
-        return ending_by_cause(journal, call, journal.known_until)
+        placed = ending_by_cause(journal, call, journal.known_until)
+        may_be_given_up = placed is not None and isinstance(placed.ending, events.FailedWith)
+        return None if may_be_given_up and self._cancellation.reason is not None else placed
 
     def _unexplained_interruption(self, first: _Ready) -> Trace | None:
         """Returns a gap if a step was interrupted here, and the code has yet to cancel it."""
