@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 from hold_bench import HOUR, LOCK, MINUTE, SECOND, Shop
 
-from durable_core import Cancelled, Finished, GiveUp, Run, cancel, start
+from durable_core import Cancelled, Finished, GiveUp, Run, StepFailed, cancel, start
 from durable_flow.limit import Limit
 
 
@@ -143,3 +143,30 @@ async def test_a_dismissed_holder_keeps_the_slot_for_the_cleanup_of_its_child(sh
     assert shop.done == []
     await shop.go("region/1", "undo")
     assert shop.done == ["other/1 in"]
+
+
+async def test_a_cleanup_that_waits_for_a_siblings_slot_lets_the_sibling_be_cancelled(shop):
+    """RUN-HOLD-CANCEL: it has begun before the cancellation."""
+
+    @shop.add
+    async def order(run: Run) -> None:
+        async def cleaning() -> None:
+            try:
+                await shop.step(run, "write", failures=(OSError,))
+            except StepFailed:
+                async with run.hold("for the cleanup", LOCK):
+                    await shop.step(run, "undo")
+
+        async def holding() -> None:
+            async with run.hold("lock", LOCK):
+                await run.awaiting("never", bool)
+
+        await asyncio.gather(holding(), cleaning())
+
+    shop.broken = {"write"}
+    await shop.start("order/1")
+    await cancel(shop.store, "order/1")
+    await shop.settle()
+    assert shop.done == ["order/1 undo"]
+    assert (await shop.result("order/1")).cancelled
+    assert await shop.store.limits() == []

@@ -124,7 +124,7 @@ class Stopping:
         if self._steps.is_doubtful(call):
             return True
         is_spared = is_action(work) and not machine.cancellation.is_exposed(call)
-        return is_spared and not is_told and not call.branch.is_heartbeat
+        return is_spared and not (is_told or call.is_yielding or call.branch.is_heartbeat)
 
     async def cancel(self, machine: Machine, call: Call) -> None:
         """Has a call raise `Cancelled`. Readers of the history learn of the first such call."""

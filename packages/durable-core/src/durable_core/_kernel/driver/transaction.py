@@ -10,6 +10,7 @@ from durable_core._steps.declared_effects import returning_declared
 from durable_core.backend._broken_connections import may_still_commit
 from durable_core.contract import Recorded
 from durable_core.errors import Fenced, TooLarge
+from durable_core.frozen import AsyncTransparent
 
 
 async def transact(journal: Journal, writer: Writer, call: Call, work: Transaction) -> None:
@@ -21,7 +22,7 @@ async def transact(journal: Journal, writer: Writer, call: Call, work: Transacti
         effect = records.hooks.probe.wrap_transaction(call.key, effect)
     await claim.ready(records.checkpointer, call.key, work.within)
     try:
-        async with writer.placing(call.key):
+        async with AsyncTransparent(writer.placing(call.key)):
             sent = claim.monotonic()
             value = await records.checkpointer.transact(claim.holder, call.key, effect)
             records.wrote(sent, call.key, Recorded(value, True))
