@@ -115,7 +115,7 @@ class Guide:
         return use
 
     def _was_open(self, call: Call) -> bool:
-        if self._order.was_open(call.key):
+        if self._order.was_open(call.key) or self._reading.failures.was_retried(call.key):
             return True
         has_failed = attempt_key(call.key, 1) in self._earlier
         return call.batch is not None and (has_failed or self._order.was_open(_each_of(call)))

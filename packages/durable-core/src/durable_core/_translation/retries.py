@@ -12,8 +12,11 @@ from durable_core.history._children import child_calls
 from durable_core.history._records import count_numbered
 from durable_core.history._results import call_at_work
 from durable_core.history._retries import (
+    NEW_ROUND,
+    UNRECORDED_FAILURE,
     attempt_count,
     attempt_key,
+    attempt_keys,
     is_reset,
     read_attempt,
     read_caught,
@@ -79,6 +82,14 @@ class Failures:
             return None
         attempt = read_attempt(earlier[last])
         return last if attempt is not None and attempt.due is None else None
+
+    def was_retried(self, step: str) -> bool:
+        """Returns whether an operator has had a step run again, whatever had followed its failure.
+
+        A step that a deploy has added has no record of its failure, and still counts as added.
+        """
+        records = [self._earlier[key] for key in attempt_keys(self._earlier, step)]
+        return NEW_ROUND in records and UNRECORDED_FAILURE not in records
 
     def first_action_since(self, position: float) -> str | None:
         """Returns a step or a child whose first record follows a position."""
