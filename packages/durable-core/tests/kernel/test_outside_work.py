@@ -61,6 +61,51 @@ async def test_a_thread_may_call_the_workflow(w):
     assert (await w.work(1), w.done) == (Finished(["a", "b"]), ["a", "b"])
 
 
+async def test_a_thread_that_waits_for_a_signal_does_not_hold_the_pass(w, monkeypatch):
+    monkeypatch.setattr("durable_core._kernel.driver.driver._LINGER", 0.01)
+
+    async def main(run):
+        loop = asyncio.get_running_loop()
+        return await asyncio.to_thread(
+            lambda: asyncio.run_coroutine_threadsafe(run.awaiting("paid", bool), loop).result()
+        )
+
+    assert await w.start(main) is None
+    await w.signal("paid")
+    assert await w.work() == Finished(True)
+
+
+async def test_a_pass_stays_for_a_thread_that_works_beside_a_wait(w, monkeypatch):
+    monkeypatch.setattr("durable_core._kernel.driver.driver._LINGER", 0.001)
+
+    async def main(run):
+        loop = asyncio.get_running_loop()
+
+        def work():
+            for name in "ab":
+                asyncio.run_coroutine_threadsafe(w.step(run, name), loop).result()
+                time.sleep(0.02)
+
+        await asyncio.gather(asyncio.to_thread(work), run.awaiting("paid", bool))
+
+    assert (await w.start(main), w.done) == (None, ["a", "b"])
+
+
+async def test_the_steps_of_a_thread_in_a_cleanup_are_protected(w):
+    async def main(run):
+        loop = asyncio.get_running_loop()
+        try:
+            await run.sleep("pause", HOUR)
+        finally:
+            await asyncio.to_thread(
+                lambda: asyncio.run_coroutine_threadsafe(w.step(run, "a"), loop).result()
+            )
+
+    await w.start(main)
+    await w.cancel()
+    assert (await w.work(), w.done) == (CANCELLED, ["a"])
+
+
 async def test_a_workflow_may_await_a_task_of_the_application(w):
     task = asyncio.create_task(asyncio.sleep(0.01, "closed"))
 

@@ -138,7 +138,11 @@ async def test_a_race_of_graphs_keeps_its_winner_whatever_a_plain_callback_takes
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])
-async def test_a_plain_entrypoint_is_retried_and_waits_without_its_thread(w, ask, is_cancelled):
+async def test_a_plain_entrypoint_is_retried_and_waits_without_its_thread(
+    w, ask, is_cancelled, monkeypatch
+):
+    monkeypatch.setattr("durable_core._kernel.driver.driver._LINGER", 0.05)
+
     @entrypoint()
     def quote(state):
         asked = task(ask)(state).result()
@@ -153,6 +157,22 @@ async def test_a_plain_entrypoint_is_retried_and_waits_without_its_thread(w, ask
     await (w.cancel() if is_cancelled else answer(w.store, ID, question.key, True))
     assert await w.work() == (CANCELLED if is_cancelled else Finished(STATE))
     assert w.tried == ["ask", "ask"]
+
+
+async def test_a_plain_entrypoint_in_a_cleanup_runs_its_tasks(w, ask):
+    @entrypoint()
+    def quote(state):
+        return task(ask)(state).result()
+
+    async def main(run):
+        try:
+            await run.sleep("pause", HOUR)
+        finally:
+            await run_graph(quote, STATE)
+
+    await w.start(main)
+    await w.cancel()
+    assert (await w.work(), w.done) == (CANCELLED, ["ask"])
 
 
 async def test_the_timeout_of_a_node_fires_in_each_replay(w):

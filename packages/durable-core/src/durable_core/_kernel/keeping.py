@@ -65,7 +65,8 @@ def _is_at_rest(machine: Machine) -> bool:
     records = machine.journal.records
     if machine.is_closed or keys.CANCEL in records or records.has_former_names:
         return False
-    return machine.hold is None and not machine.calls.timers and not machine.loop.errands.has_news
+    errands = machine.loop.errands
+    return machine.hold is None and not (machine.calls.timers or errands or errands.has_news)
 
 
 def _frames_in(machine: Machine) -> Iterator[FrameType]:

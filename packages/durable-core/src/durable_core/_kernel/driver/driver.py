@@ -189,7 +189,7 @@ class Driver:
                     return (wait,)
             elif await self._act():
                 continue
-            elif self._activities or machine.loop.errands or self._lingers():
+            elif self._activities or self._stays_for_thread() or self._lingers():
                 await self._idle()
                 await self.stopping.notice_before_ending(machine)
             elif machine.uncaught():
@@ -422,6 +422,16 @@ class Driver:
         left = map(self._seconds_left, self.machine.calls)
         return any(seconds is not None and seconds <= _LINGER for seconds in left)
 
+    def _stays_for_thread(self) -> bool:
+        """A silent thread whose call waits is taken to wait for that, and ends with the pass.
+
+        asked = task(ask)(state).result()  # in a `def` entrypoint of LangGraph, and backs off
+        """
+        loop = self.machine.loop
+        if not loop.errands or loop.seconds_at_rest < _LINGER:
+            return bool(loop.errands)
+        return not any(call.branch.is_of_thread for call in self.machine.calls)
+
     def _seconds_left(self, call: Call) -> float | None:
         counts = call.is_timer and not self.machine.cancellation.is_suspended(call)
         return self.waits.seconds_left(call) if counts else None
@@ -432,6 +442,8 @@ class Driver:
         self._listen()
         loop = self.steps.loop
         delays = list(self._seconds_until_dues())
+        if self.machine.loop.errands:
+            delays.append(_LINGER)
         news = self._activities.news
         timer = loop.call_later(max(min(delays), _TICK), news.set) if delays else None
         self.is_idle = True

@@ -80,6 +80,7 @@ class Branch:
         site: Where that was.
         coroutine: What it runs.
         scopes_of_anyio: Those that it is in. They shield it, and the tasks that it creates there.
+        is_of_thread: The thread of an errand has started it, or the task that it stems from.
         path: Its place in the tree of tasks, which each replay repeats: `/watch#2/poll#1`.
         scope: That of the code which has created it.
         group_error: If a `TaskGroup` was the last to cancel it, the exception behind that.
@@ -94,6 +95,7 @@ class Branch:
         self.parent = parent
         self.site = site
         self.coroutine = coroutine
+        self.is_of_thread: bool = parent is not None and parent.is_of_thread
         self.scope = current_scope.get()
         self._created: dict[str, int] = {}  # how many tasks, by their function
         self.path: str = "" if parent is None else parent.name_task(coroutine)

@@ -131,6 +131,11 @@ class Errands:
         self.follow(awaited, awaited.work)
         return awaited
 
+    @property
+    def of_this_thread(self) -> object:
+        """What the workflow awaits for the errand that asks, if one does."""
+        return _this_thread.awaited
+
     def hand_in(self, callback: Callable[[], object]) -> None:
         """Has the workflow's loop run a callback. Any thread may call this."""
         self._posted.append((callback, _this_thread.awaited))

@@ -46,7 +46,7 @@ _AS_COMPLETED = ("as_completed", "_AsCompletedIterator")
 class Handle:
     """A callback that is ready."""
 
-    __slots__ = ("args", "callback", "context", "is_cancelled", "is_poll")
+    __slots__ = ("args", "callback", "context", "is_cancelled", "is_poll", "sender")
 
     def __init__(
         self, callback: Callable[..., object], args: tuple[object, ...], context: Context | None
@@ -56,6 +56,7 @@ class Handle:
         self.context = copy_context() if context is None else context
         self.is_cancelled = False
         self.is_poll = False  # it has scheduled itself
+        self.sender: tuple[Branch, Site] | None = None  # of the thread that has posted it
 
     def cancel(self) -> None:
         self.is_cancelled = True
@@ -134,6 +135,7 @@ class WorkflowLoop(_AbstractEventLoop):
         self._last_task = zlib.crc32(workflow.encode())  # so that workflows differ in their hashes
         self._outer_error: BaseException | None = None
         self._last_error: BaseException | None = None
+        self._threads: dict[object, tuple[Branch, Site]] = {}  # where each errand was begun
         self._has_begun = False
         self._time = 0.0
         self._ahead = 0.0  # of the application's loop, since a replay fires its timers early
@@ -269,6 +271,11 @@ class WorkflowLoop(_AbstractEventLoop):
         """Whether no callback is ready, and no errand is open."""
         return not (self._ready or self.errands or self.errands.has_news)
 
+    @property
+    def seconds_at_rest(self) -> float:
+        """How long ago it has last run a callback."""
+        return self.errands.outer.time() + self._ahead - self._time
+
     def refuse(self, error: Exception) -> NoReturn:
         """Raises an error that ends the pass, even if the workflow catches it."""
         self.refusal = self.refusal or error
@@ -297,6 +304,11 @@ class WorkflowLoop(_AbstractEventLoop):
         return own
 
     def _new_branch(self, parent: Branch | None, coroutine: object) -> Branch:
+        """A thread's task stands where that thread was begun, which may be in a cleanup."""
+        if parent is None and self._running is not None and self._running.sender is not None:
+            branch = Branch(*self._running.sender, coroutine)
+            branch.is_of_thread = True
+            return branch
         site = PLAIN if parent is None else self.own_site().within(parent.site)
         return Branch(parent, site, coroutine)
 
@@ -375,6 +387,7 @@ class WorkflowLoop(_AbstractEventLoop):
             self._news.set()
             return handle
         if self._has_begun and not self.is_current:  # in a thread, or in a step
+            handle.sender = self._threads.get(self.errands.of_this_thread)
             self.errands.hand_in(partial(self._ready.append, handle))
             return handle
         owner: object = getattr(callback, "__self__", None)
@@ -421,6 +434,9 @@ class WorkflowLoop(_AbstractEventLoop):
         self, executor: Executor | None, func: Callable[..., object], *args: object
     ) -> asyncio.Future[object]:
         awaited = self.create_future()
+        if (branch := self.current_branch()) is not None:
+            self._threads[awaited] = branch, self.own_site().within(branch.site)
+            awaited.add_done_callback(self._threads.pop)
         self.errands.run_in_thread(awaited, executor, partial(func, *args))
         return awaited
 
