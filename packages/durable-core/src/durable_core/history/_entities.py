@@ -78,8 +78,7 @@ def ignores_cancel(records: History) -> bool:
 def is_given_up_whole(records: History) -> bool:
     """Returns whether a request has to end, also if no call is left to raise `Cancelled`."""
     has_cleanup_begun = keys.CANCELLED in records
-    is_request = role_of(records) == "request"
-    return is_request and not has_cleanup_begun and WHOLE_REQUEST in given_up(records)
+    return not has_cleanup_begun and WHOLE_REQUEST in given_up(records)
 
 
 def can_give_up(request: History, name: str) -> bool:

@@ -83,6 +83,8 @@ class Gates:
         if self.guard is not None and isinstance(call.work, Step):
             wait = self.guard.before_wait(passage, wait)
         passage.set_wait(wait)
+        if call.is_yielding:  # a cancellation may now go on
+            self._activities.news.set()
 
     def holds_around(self, call: Call) -> list[Held]:
         """Returns the holds of the blocks around a call. [RUN-HOLD-CHILDREN]"""

@@ -10,12 +10,11 @@ class Feature:
     """One feature's part in one turn. The moments come in this order, and by default do nothing.
 
     A crash can follow any store call, so a feature relies on what has happened before each moment.
-
-    Attributes:
-        may_have_cleanup: If not, a cancellation ends the workflow although its function fails.
     """
 
-    may_have_cleanup = True
+    def may_owe_cleanup(self) -> bool:
+        """If not, a cancellation ends the workflow although its function fails."""
+        return True
 
     # Before the pass. The first decision stands in place of the pass. A cached pass skips these.
 

@@ -19,11 +19,13 @@ from durable_core.worker._settings import queue_of_pass
 class JobNotes(Feature):
     """The part of a job whose turn does not complete it."""
 
-    may_have_cleanup = False
-
     def __init__(self, turn: TurnView, records: TurnNotes) -> None:
         self._lease = turn.lease
         self._records = records
+
+    def may_owe_cleanup(self) -> bool:
+        """A job has none."""
+        return False
 
     def adjust_backoff(
         self, again_in: timedelta | None, failures: int, error: BaseException | None
