@@ -76,7 +76,7 @@ async def test_a_lost_attempt_is_one_of_the_attempts(world, retry, begun):
     for rounds in 1, 2:
         assert is_lost(await world.settle(functions))
         assert len(world.begun) == begun * rounds
-        await revive_in_any_case(world.store, "w/1")
+        await revive(world.store, "w/1")
     world.kills = False
     assert await world.settle(functions) == Finished("work")
 
@@ -139,7 +139,7 @@ async def test_a_second_cancel_does_not_repeat_a_lost_refund(world, shape):
             await cancel(world.store, "w/1")
             assert is_lost(await world.settle(functions))
         assert world.begun == ["refund"] * rounds
-        await revive(world.store, "w/1")
+        await revive_in_any_case(world.store, "w/1")
     world.kills = False
     assert await world.settle(functions) == Failed("stop", cancelled=True)
     assert world.begun == ["refund"] * 3

@@ -53,11 +53,15 @@ class Deploys:
         return not is_made and not self._journal.is_supplied(trace.record)
 
     def note_lock_wait(self) -> None:
-        """Notes that the replay goes past a gap, while one of its tasks waits for a lock."""
+        """Notes that the replay goes past a gap, while one of its tasks waits for a lock.
+
+        A withdrawn call holds its lock anew, so the calls before a withdrawal may be held up.
+        """
+        withdrawn_at = max(self._journal.standing.withdrawn_at.values(), default=-1)
         for trace in islice(self._journal.traces, self._first, self._end):
             if trace.position > self.reached:
                 break
-            if self._is_unmade(trace):
+            if trace.position > withdrawn_at and self._is_unmade(trace):
                 self._passed_at_lock.add(trace.call)
 
     def refuse_if_held_up(self, call: Call) -> None:

@@ -157,7 +157,8 @@ class Inspection(Reader):
         if (stop := standing_stop(self._records)) is None:
             return noted_steps(self._records)
         calls = () if stop.refusal else calls_to_retry(self._records, stop)
-        return list(dict.fromkeys(map(key_of, calls)))
+        names = dict.fromkeys(map(key_of, calls))  # a cancelled or deleted child stays so
+        return [name for name in names if self.call(name).child_failure in ("", "Failed")]
 
     @property
     def has_acted_on_failure(self) -> bool:
