@@ -12,8 +12,9 @@ from durable_flow._old_saga.block import Block, entered, stopped_at
 from durable_flow._old_saga.finishing import Finishing
 from durable_flow._old_saga.sagas import Sagas
 from durable_flow._old_saga.undoing import REASONS, Undoing
+from durable_flow._saga.block import Undo
 from durable_flow._saga.sagas import Undone, has_any, has_only
-from durable_flow._saga.undos import BACKOFF, FinalStep, Undo
+from durable_flow._saga.undos import BACKOFF, FinalStep
 
 __all__ = ["OldSaga", "Site", "site_of_caller"]
 

@@ -36,6 +36,7 @@ from durable_flow._old_saga.block import Block, entered, stopped_at
 from durable_flow._old_saga.decisions import Decisions
 from durable_flow._old_saga.outlook import ends_with_finish, takes_old_path
 from durable_flow._old_saga.owed import note_waiting, report_owed
+from durable_flow._saga.block import Undo
 from durable_flow._saga.sagas import (
     NO_RETRY,
     TASK_CANCELLED,
@@ -44,7 +45,6 @@ from durable_flow._saga.sagas import (
     has_any,
     has_only,
 )
-from durable_flow._saga.undos import Undo
 
 
 async def end_of(task: Task) -> BaseException | None:

@@ -26,9 +26,9 @@ from durable_flow._history.sagas import (
 from durable_flow._old_saga.block import Block, entered
 from durable_flow._old_saga.children import ChildStopper
 from durable_flow._old_saga.sagas import Sagas, end_of
+from durable_flow._saga.block import Undo
 from durable_flow._saga.sagas import TASK_CANCELLED, Undone
 from durable_flow._saga.undo_policy import UndoPolicy, ignore_result
-from durable_flow._saga.undos import Undo
 
 REASONS = (StepFailed, GiveUp, Cancelled, Stopped, asyncio.CancelledError)
 """The exceptions that undo a block. Any other one is a bug, which a retry may cure."""

@@ -12,12 +12,12 @@ from durable_core._flow.functions import mark_out_of_group, take_step_of_group
 from durable_core._flow.scopes import Scopes, Stopped, is_in_step
 from durable_core.errors import Cancelled, GiveUp, Misconfigured, StepFailed, with_details
 from durable_core.parsing import Parser
-from durable_flow._saga.block import Block, entered
+from durable_flow._saga.block import Block, Undo, entered
 from durable_flow._saga.entry import Entry
 from durable_flow._saga.finishing import Finishing
 from durable_flow._saga.sagas import Sagas, Undone, has_any, has_only
 from durable_flow._saga.undoing import REASONS, Undoing
-from durable_flow._saga.undos import FinalStep, Undo
+from durable_flow._saga.undos import FinalStep
 
 
 class OpenSaga:
