@@ -10,7 +10,7 @@ first. After an outage, the payment above counts although it has come late.
 """
 
 from collections.abc import Iterator, Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import NamedTuple, assert_never
 
 from durable_core import keys
@@ -30,8 +30,6 @@ from durable_core.history._cancellation import cancel_reason
 from durable_core.history._children import read_child_result
 from durable_core.history._deadlines import current_deadline
 from durable_core.history._times import moment_at
-
-_TICK = timedelta(seconds=0.5)
 
 
 class Cause(NamedTuple):
@@ -60,7 +58,6 @@ class Causes:
         self._steps = steps
         self._waits = waits
         self._children = children
-        self._looked_for_time: datetime | None = None
 
     def due_of(self, call: Call) -> datetime | None:
         """Returns when a call that is not at work goes on by itself."""
@@ -102,10 +99,8 @@ class Causes:
         if not causes:
             return False
         times = [cause.source for cause in causes if isinstance(cause.source, datetime)]
-        is_unsure = len(times) == len(causes) and min(times) > self._journal.known_until
-        if is_unsure and not all(map(self._is_tick, causes)):
+        if len(times) == len(causes) and min(times) > self._journal.known_until:
             await self._writer.look()  # a record may have come in time
-            self._looked_for_time = self._records.claim.now()
             return True
         causes = await self._in_order(causes)
         later = (one.call for one in causes[1:] if one.call is not None)
@@ -117,17 +112,6 @@ class Causes:
         else:
             await self._end(machine, causes[0].call, causes)
         return True
-
-    def _is_tick(self, cause: Cause) -> bool:
-        """Returns whether a timer is so brief that it shares the look of the one before it.
-
-        while not export.done():
-            await asyncio.sleep(0.02)  # must not read the store fifty times a second
-        """
-        work = None if cause.call is None else cause.call.work
-        if not isinstance(work, calls.Timer) or self._looked_for_time is None:
-            return False
-        return max(work.delay, self._records.claim.now() - self._looked_for_time) < _TICK
 
     def _find(self, machine: Machine, idle: Sequence[Call]) -> Iterator[Cause]:
         now = self._records.claim.now()
