@@ -97,3 +97,21 @@ async def test_it_raises_the_refusal_of_a_store_in_the_workflow_function(tmp_pat
 
         with pytest.raises(Misconfigured, match="into a step"):
             await crash_everywhere(order, fail_on_io=True)
+
+
+async def test_a_race_of_short_timers_may_end_otherwise_after_a_crash():
+    async def pack() -> None:
+        await asyncio.sleep(0.01)
+
+    async def order(run: Run) -> str:
+        async def after_packing() -> None:
+            await run.step("pack", pack)
+            await asyncio.sleep(0.015)
+
+        packed = asyncio.create_task(after_packing())
+        late = asyncio.create_task(asyncio.sleep(0.02))
+        done, _ = await asyncio.wait([packed, late], return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.gather(packed, late)
+        return "late" if late in done else "in time"
+
+    assert (await crash_everywhere(order)).crashes == 2

@@ -14,6 +14,7 @@ from contextlib import suppress
 
 _TURNS = 100  # of the event loop, in which a pass records a result and delivers it
 _SLACK = 0.05  # seconds
+_TIMER = "durable:timer "  # begins the name of a timer of asyncio
 
 
 class EndingOrder:
@@ -34,6 +35,15 @@ class EndingOrder:
         if is_last_attempt and step in self.names[count:]:
             count = self.names.index(step, count)
         return [name for name in self.names[:count] if name != step]
+
+    def parts_at_timer(self, other: "EndingOrder") -> bool:
+        """Returns whether two runs first differ in which of two timers has fired.
+
+        A short timer takes real time, and starts over after a crash, so either may rightly win.
+        """
+        pairs = zip(self.names, other.names, strict=False)
+        first = next((pair for pair in pairs if pair[0] != pair[1]), None)
+        return first is not None and all(name.startswith(_TIMER) for name in first)
 
     async def wait_for(self, names: Sequence[str], patience: float) -> None:
         """Waits for some endings, until nothing has ended for so many seconds.
