@@ -2,7 +2,7 @@
 
 A record under `life:events:<n>` is a list of events, so that several cost one commit. An event
 stands in the history where its record does. The mark of `_engine_mark` precedes the first such
-record, and a fork copies none.
+record. `reader._fork_events` says which of them a fork copies.
 
 | `event` | Other members | Says |
 | --- | --- | --- |
