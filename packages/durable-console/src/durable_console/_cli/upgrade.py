@@ -41,7 +41,7 @@ async def upgrade(store: Store, code: str, prefix: str, check: bool, as_json: bo
 
     MODULE:ATTRIBUTE is a workflow function, or the dict of functions that the worker gets. PREFIX
     is the id of one workflow, or the beginning of several. The exit status is 1 if a workflow needs
-    a person, and 2 if one has no function.
+    a person, or has no function.
 
     `durable upgrade --check shop.workflows:FUNCTIONS`
     """
