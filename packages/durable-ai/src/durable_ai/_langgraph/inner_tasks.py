@@ -9,7 +9,7 @@ loop, which applies the task's policies. Tests: `test_tasks_in_steps.py`.
 """
 
 # What LangGraph exports is typed in part.
-# pyright: reportMissingTypeStubs=false, reportUnknownMemberType=false
+# pyright: reportMissingTypeStubs=false, reportUnknownMemberType=false, reportUnknownVariableType=false
 
 from __future__ import annotations
 
