@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from services import CANCELLED, HOUR, Services
+from services import CANCELLED, HOUR, ID, Services
 
 from durable_core import Finished
 
@@ -217,6 +217,26 @@ def test_a_program_has_its_result_in_each_replay(runner, program, value, caplog)
     runner.run(check())
     assert results == [value, value]
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
+
+
+@pytest.mark.parametrize("wrap", [lambda one: one, asyncio.create_task, asyncio.gather])
+async def test_wait_for_records_what_a_timeout_does_so_that_python_may_be_upgraded(wrap):
+    async def in_timeout(awaited, seconds):
+        async with asyncio.timeout(seconds):
+            await awaited
+
+    async def records_under(limit):
+        w = Services()
+
+        async def main(run):
+            sibling = asyncio.create_task(run.awaiting("other", bool))
+            await limit(wrap(run.awaiting("paid", bool)), SECONDS)
+            await sibling
+
+        await w.start(main)
+        return await w.store.checkpointer.load(ID)
+
+    assert await records_under(asyncio.wait_for) == await records_under(in_timeout)
 
 
 def test_a_cancellation_spares_a_shield_and_a_cleanup(runner):

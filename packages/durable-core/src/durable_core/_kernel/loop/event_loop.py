@@ -75,9 +75,10 @@ class Handle:
 class TimerHandle(Handle):
     """A callback that waits until its owner has the loop `fire` it."""
 
-    __slots__ = ("due", "on_cancel")
+    __slots__ = ("due", "on_cancel", "setter")
 
     due: float
+    setter: str  # the name of the function that has set it
     on_cancel: Callable[[], object] | None
 
     def when(self) -> float:
@@ -413,6 +414,7 @@ class WorkflowLoop(_AbstractEventLoop):
         timer = TimerHandle(callback, args, context)
         timer.due = self._time + delay
         timer.on_cancel = None
+        timer.setter = caller_at(1).f_code.co_name
         self._owner.open_timer(delay, timer)
         return timer
 

@@ -62,7 +62,7 @@ class TimerNames:
 
     def name(self, new: Sequence[Call]) -> Iterator[Call]:
         """Names the timers among and around new calls, and yields each that has got a name."""
-        waits = {call.branch: call for call in new if _callback_of(call) == "_release_waiter"}
+        waits = {call.branch: call for call in new if _setter_of(call) == "_wait"}
         for call in new:
             if isinstance(call.work, Timer | Patch):
                 continue
@@ -75,7 +75,7 @@ class TimerNames:
         for call in new:
             if call.key.startswith(_UNNAMED) and call in self._calls:
                 digest = hashlib.sha256(self.epoch.encode()).hexdigest()[:12]
-                kind = "sleep " if _callback_of(call) == "_set_result_unless_cancelled" else ""
+                kind = "sleep " if _setter_of(call) == "sleep" else ""
                 yield self._rename(call, self._next_name(f"durable:timer {kind}{digest} "))
 
     def _name_around(self, call: Call, timers: list[Call]) -> Iterator[Call]:
@@ -121,7 +121,9 @@ class TimerNames:
         return [timer for timer in timers if timer in self._calls]
 
 
-def _callback_of(call: Call) -> str:
-    """Tells the timers of `asyncio.wait` and of `asyncio.sleep` from the others."""
-    work = call.work
-    return getattr(work.handle.callback, "__name__", "") if isinstance(work, Timer) else ""
+def _setter_of(call: Call) -> str:
+    """Tells the timers of `asyncio.wait` and of `asyncio.sleep` from the others.
+
+    Their callbacks would not: in Python 3.11, and only there, `wait_for` has that of `wait`.
+    """
+    return call.work.handle.setter if isinstance(call.work, Timer) else ""
