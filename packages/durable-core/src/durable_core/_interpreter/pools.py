@@ -31,15 +31,19 @@ class PoolCall(NamedTuple):
 
 
 def calls_in_pools() -> list[PoolCall]:
-    """Returns the calls of all threads."""
-    innermost = sys._current_frames().values()  # pyright: ignore[reportPrivateUsage]
-    return [call for frame in innermost for call in _calls_below(frame)]
+    """Returns the calls of all threads, or none if an audit hook refuses the frames."""
+    with suppress(Exception):
+        innermost = sys._current_frames().values()  # pyright: ignore[reportPrivateUsage]
+        return [call for frame in innermost for call in _calls_below(frame)]
+    return []
 
 
 def is_unawaited_here() -> bool:
-    """Returns whether this thread runs a call whose future was cancelled."""
-    here = sys._getframe()  # pyright: ignore[reportPrivateUsage]
-    return any(call.awaited.cancelled() for call in _calls_below(here))
+    """Returns whether this thread runs a call whose future was cancelled; `False` if unknown."""
+    with suppress(Exception):
+        here = sys._getframe()  # pyright: ignore[reportPrivateUsage]
+        return any(call.awaited.cancelled() for call in _calls_below(here))
+    return False
 
 
 def _calls_below(innermost: FrameType) -> Iterator[PoolCall]:
