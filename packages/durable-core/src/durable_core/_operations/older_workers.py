@@ -7,11 +7,11 @@ without its cleanup, or fails it and its parent. One of 0.15 leaves it to others
 from collections.abc import Collection, Sequence
 from datetime import timedelta
 
-from durable_core._failure_report import list_names
 from durable_core.contract import Catalog, Durable, Roster, WorkerProfile, WorkerSeen
 from durable_core.history._profiles import minor_version_in, respects_mark
 
 _SILENT = timedelta(minutes=2)  # the store may note a worker's poll a minute late
+_MOST_NAMED = 5
 _FIRST_ON_ROSTER = 4  # the minor version
 
 
@@ -40,8 +40,11 @@ def _is_ancient(seen: WorkerSeen) -> bool:
 
 def describe_older_workers(names: Sequence[str]) -> str:
     """Returns what is wrong with such workers, and what to do."""
+    shown = ", ".join(map(repr, names[:_MOST_NAMED]))
+    if len(names) > _MOST_NAMED:
+        shown += f" and {len(names) - _MOST_NAMED} more"
     said = (
-        f"{list_names(names)} may be of release 0.14 or older, which would cancel the workflows of "
+        f"{shown} may be of release 0.14 or older, which would cancel the workflows of "
         "this release without their cleanup. Stop each such worker, or upgrade it to 0.15 first. "
         "One that was killed counts for another minute or two"
     )

@@ -18,6 +18,7 @@ A *position* is the index of a record. An event of the earlier engine stands bet
 | `retries` | the failures that stand, and those that wait for a retry |
 | `uses` | how each use of a name has ended |
 | `reading` | all of these, for one history |
+| `added` | whether a step that a deploy has added comes first |
 | `timer_names` | the names that the earlier engine gave to timers of asyncio |
 | `timers` | fires the timers that have fired, and restores the deadlines of the others |
 | `repeated_waits` | the waits that 0.5 has ended without a record |

@@ -10,6 +10,7 @@ from durable_core._kernel.journal import Placed
 from durable_core._kernel.loop.sites import Protection
 from durable_core._kernel.machine.machine import Machine
 from durable_core._kernel.machine.order import Delivery, Hold
+from durable_core._translation.added import waits_for_added_call
 from durable_core._translation.reading import Reading
 from durable_core._translation.repeated_waits import RepeatedWaits
 from durable_core._translation.timers import LoneTimers, OrderedTimers
@@ -17,7 +18,7 @@ from durable_core._translation.uses import End, Failed, Use
 from durable_core.history import _engine_events as events
 from durable_core.history._retries import Caught, attempt_key
 
-_PREFIXES = {Sleep: keys.SLEEP, Clock: keys.CLOCK, Read: keys.READ}
+_PREFIXES: dict[type[object], str] = {Sleep: keys.SLEEP, Clock: keys.CLOCK, Read: keys.READ}
 _AT_ONCE = -1
 
 
@@ -193,7 +194,7 @@ class Guide:
         machine = self._machine
         if machine.order.next_position < position:
             return False
-        return machine.deploys.gap(position) is None or machine.deploys.added_call() is None
+        return not waits_for_added_call(machine, position)
 
     def _interrupt(self, call: Call, position: float) -> None:
         """The order keeps what a failure has cancelled, also after a retry has withdrawn that.

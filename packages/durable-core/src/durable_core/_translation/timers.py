@@ -10,6 +10,7 @@ from durable_core._kernel.journal import Placed, Trace
 from durable_core._kernel.machine.machine import Machine
 from durable_core._kernel.machine.order import Delivery, Hold
 from durable_core._kernel.machine.timers import timers_around
+from durable_core._translation.added import waits_for_added_call
 from durable_core._translation.order import PlacedEntry, PlacedOrder
 from durable_core._translation.timer_names import NamedTimer, TimerNames
 from durable_core.history._engine_events import Returned
@@ -120,7 +121,7 @@ class OrderedTimers:
             return True
         if machine.order.next_position < event.position or not machine.calls.timers:
             return False
-        if machine.deploys.gap(event.position) is not None and machine.deploys.added_call():
+        if waits_for_added_call(machine, event.position):
             return False
         idle = [one for one in self._names.pending() if self._journal.ending_of(one.call) is None]
         if kind == "fired":
