@@ -32,8 +32,8 @@ _AFTER_YIELD = (
 _IN_EXCEPT = "%s: is cancelled, and still runs %r in %s, because that is an `except` block"
 _IF_FALLBACK = ". If it undoes nothing, give it cancellable=True, or give it up"
 _LEFT_SHIELD = (
-    "%s: ends as cancelled, and leaves a shielded branch unfinished at %r. In `except Cancelled`, "
-    "await that branch"
+    "%s: its cancellation leaves a shielded branch unfinished at %r. In `except Cancelled`, await "
+    "that branch, or end its loop"
 )
 _IN_VAIN = "%s: give_up=%r has changed nothing so far: %s"
 
@@ -110,7 +110,7 @@ class CancellationReports:
         self._warn(AFTER_YIELD, _AFTER_YIELD, name, line)
 
     def landed_in_shield(self, name: str) -> None:
-        """Reports one that does so in a shield that nothing has awaited."""
+        """Reports one that does so in a shield that nothing has awaited, or that does not end."""
         log.warning(_LEFT_SHIELD, self._records.workflow, name)
 
     def began_in_except(self, name: str, line: str, *, is_ask: bool) -> None:

@@ -92,7 +92,7 @@ class HoldUps:
         cause = "acted" if stop.refusal else "retried" if stop.calls else "final"
         await self._reports.failure(HoldUp(tuple(failed), cause))
 
-    def note_landing(self, machine: Machine, call: Call) -> None:
+    def note_landing(self, call: Call) -> None:
         """Reports a call that raises `Cancelled` in a place that looks protected."""
         name, site = _name_of(call), call.site
         if call.is_insisted:  # its saga goes on
@@ -101,7 +101,11 @@ class HoldUps:
             self._reports.landed_in_cleanup(name, site.line, is_given_up=call.is_given_up)
         elif site.line and not site.protection:
             self._reports.landed_after_yield(name, site.line)
-        elif machine.main.task.done() and call.branch.is_heartbeat:
+        elif (
+            _is_only_shielded(call)
+            and call.work.needs <= Protection.SHIELD
+            and not call.is_given_up
+        ):
             self._reports.landed_in_shield(name)
 
     def note_begin(self, call: Call) -> None:

@@ -132,7 +132,7 @@ class Stopping:
         if is_action(call.work) and not journal.was_withdrawn(call) and not self._has_run(call):
             await self.refuse_to_hide(machine, call)
         await self._writer.add(WasCancelled(call.name))
-        self.hold_ups.note_landing(machine, call)
+        self.hold_ups.note_landing(call)
         self._note_point(call.key)
 
     async def refuse_to_hide(self, machine: Machine, call: Call, wait: Trace | None = None) -> None:
@@ -185,7 +185,7 @@ class Stopping:
                 continue
             if keys.CANCEL in records and not machine.cancellation.is_protected(call):
                 await self._children.cancel(call, work, cancel_reason(records))
-                has_reported = child_end_key(records, call.key) in records
+                has_reported = (child_end_key(records, call.key) or "") in records
                 if not has_reported and self._children.end_of(call) is None:
                     running.append(self._children.wait_of(call))
             elif call.is_interrupted and work.cancellable:
