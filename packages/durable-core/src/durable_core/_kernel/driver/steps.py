@@ -76,7 +76,9 @@ class Steps:
                 and work.policy is not ORDINARY
                 and call.key not in self._snoozes
             ):
-                self._snoozes[call.key] = await work.policy.snooze_wait(self.journal.records)
+                asking = work.policy.snooze_wait(self.journal.records)
+                context = call.context.copy()  # a job finds the holds around its step there
+                self._snoozes[call.key] = await asyncio.create_task(asking, context=context)
 
     def wait_of(self, call: Call) -> Wait | None:
         """Returns the snooze or the backoff that precedes the next attempt of a step, if any."""
