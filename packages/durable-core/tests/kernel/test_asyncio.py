@@ -1,6 +1,7 @@
 """asyncio's vocabulary gives one result on each Python, on each loop, and in each replay."""
 
 import asyncio
+import gc
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -237,6 +238,21 @@ async def test_wait_for_records_what_a_timeout_does_so_that_python_may_be_upgrad
         return await w.store.checkpointer.load(ID)
 
     assert await records_under(asyncio.wait_for) == await records_under(in_timeout)
+
+
+@pytest.mark.parametrize("wrap", [asyncio.gather, asyncio.shield])
+async def test_an_unread_future_is_reported_once_and_not_when_it_is_collected(wrap, caplog):
+    w = Services()
+
+    async def main(run):
+        _unread = wrap(w.step(run, "mail"))
+        await run.sleep("delivery", 5 * HOUR)
+
+    await w.start(main, mail=9)
+    assert await w.work(6) == Finished(None)
+    gc.collect()
+    assert len(caplog.messages) == 3
+    assert "step 'mail' in a background task failed" in caplog.messages[-1]
 
 
 def test_a_cancellation_spares_a_shield_and_a_cleanup(runner):

@@ -456,8 +456,10 @@ class WorkflowLoop(_AbstractEventLoop):
         return False
 
     def call_exception_handler(self, context: Mapping[str, object]) -> None:
+        """Leaves out the futures of `gather` and `shield`: the driver reports their tasks."""
         error = context.get("exception")
-        if isinstance(error, Exception) and not isinstance(error, DurableError):
+        is_passed_on = type(context.get("future")) not in (type(None), asyncio.Future)
+        if isinstance(error, Exception) and not (is_passed_on or isinstance(error, DurableError)):
             log.error("%s", context["message"], exc_info=error)
 
     def refuse_io(self, *_: object, **__: object) -> NoReturn:
