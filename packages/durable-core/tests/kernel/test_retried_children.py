@@ -246,3 +246,12 @@ async def test_a_child_that_has_caught_an_exception_does_not_repeat_its_step_aft
     w.store.finish = die
     await w.start(main, ship=1)
     assert (await w.work(3), w.tried) == (Finished(None), ["ship", "refund"])
+
+
+async def test_a_cancellation_takes_the_place_of_a_child_that_was_cancelled_before(w):
+    w.functions["ship"] = lambda run: run.awaiting("packed", bool)
+    await w.start(refunding(w, Cancelled))
+    await cancel(w.store, CHILD)
+    assert has_failed(await w.work())
+    await w.cancel()
+    assert (await w.work(), w.done) == (CANCELLED, ["refund"])

@@ -266,7 +266,9 @@ class KernelPass:
             await writer.look()
         is_cancelled = keys.CANCEL in self.records and not machine.cancellation.is_told
         if is_cancelled and verdict.for_cancellation:
-            await writer.add(events.Void(verdict.for_cancellation))
+            # both at once, or the earlier end of a child would fail each replay anew
+            cancellation = events.Cancellation(cancel_reason(self.records), None)
+            await writer.add(cancellation, events.Void(verdict.for_cancellation))
             return ()
         stopping = self._driver.stopping
         if keys.CANCEL in self.records and await stopping.replace_failure(

@@ -45,7 +45,7 @@ def _end_of_child(journal: Journal, call: Call, position: int, end: object) -> P
         return None  # `delete` may have cancelled the child
     if read_child_result(end) is not None:
         return Placed(position, Returned(call.name))
-    if is_child_retried(journal, call, end):
+    if journal.was_withdrawn(call):  # a cancellation may take the place of any failure
         return None
     return Placed(position, FailedWith(call.name, end))
 
