@@ -7,10 +7,9 @@ it may be wrong, so the workflow sees what others write only through an ending.
 
 from collections import deque
 from collections.abc import Container, Iterable, Mapping
-from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from itertools import chain, count
-from typing import NamedTuple, assert_never
+from typing import NamedTuple
 
 from durable_core import history, keys
 from durable_core._kernel.calls import Call, Clock, Mark, Patch, Read, Step, Transaction, Watch
@@ -55,25 +54,21 @@ class Backoff(NamedTuple):
     position: int
 
 
-@dataclass(slots=True)
 class Standing:
     """The events about calls that no `void` has withdrawn, by the names of the calls.
 
     `timeouts` has the timers that a suspension has found around a call, and their delays.
     """
 
-    endings: dict[str, Placed] = field(default_factory=dict[str, Placed])
-    deadlines: dict[str, tuple[int, datetime]] = field(
-        default_factory=dict[str, tuple[int, datetime]]
-    )
-    timeouts: dict[str, dict[str, timedelta]] = field(
-        default_factory=dict[str, dict[str, timedelta]]
-    )
-    kept: set[str] = field(default_factory=set[str])
-    acted: set[str] = field(default_factory=set[str])
-    added: set[str] = field(default_factory=set[str])
-    backoffs: dict[str, Backoff] = field(default_factory=dict[str, Backoff])
-    withdrawn_at: dict[str, int] = field(default_factory=dict[str, int])
+    def __init__(self) -> None:
+        self.endings: dict[str, Placed] = {}
+        self.deadlines: dict[str, tuple[int, datetime]] = {}
+        self.timeouts: dict[str, dict[str, timedelta]] = {}
+        self.kept: set[str] = set()
+        self.acted: set[str] = set()
+        self.added: set[str] = set()
+        self.backoffs: dict[str, Backoff] = {}
+        self.withdrawn_at: dict[str, int] = {}
 
 
 class Journal:
@@ -133,10 +128,12 @@ class Journal:
         """Gives the next position to a record, unless it has one."""
         if key in self.positions:
             return
-        position = self.positions[key] = self._next_position()
+        position = self.positions[key] = self._size
+        self._size += 1
         if not keys.is_reserved(key):
             if key != keys.INPUT:
-                self._add_trace(Trace(position, key, key))
+                self.traces.append(Trace(position, key, key))
+                self.news.append(key)
         elif key.startswith(events.EVENTS):
             for event in events.read_events(self.records[key]):
                 self.add_event(event, key)
@@ -158,7 +155,8 @@ class Journal:
 
     def add_event(self, event: events.Event, record: str) -> None:
         """Gives the next position to an event."""
-        position = self._next_position()
+        position = self._size
+        self._size += 1
         standing = self.standing
         match event:
             case events.Cancellation(before=before):
@@ -178,22 +176,9 @@ class Journal:
             case events.Deadline(call, due, around, delay):
                 standing.deadlines.setdefault(call, (position, due))
                 standing.timeouts.setdefault(around, {})[call] = delay
-            case (
-                events.Returned()
-                | events.FailedWith()
-                | events.Raised()
-                | events.WasCancelled()
-                | events.WasInterrupted()
-                | events.Unknown()
-            ):
+            case _:  # an ending
                 standing.endings.setdefault(event.call, Placed(position, event))
                 self._add_trace(Trace(position, events.key_of(event.call), record))
-            case _:
-                assert_never(event)
-
-    def _next_position(self) -> int:
-        self._size += 1
-        return self._size - 1
 
     def _add_trace(self, trace: Trace) -> None:
         self.traces.append(trace)

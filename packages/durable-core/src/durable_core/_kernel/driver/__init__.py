@@ -6,6 +6,7 @@ The workflow learns of a decision only from its record, so nothing here has to b
 | --- | --- |
 | `driver` | takes turns with the machine, until the workflow waits or ends |
 | `agenda` | the calls that need no attention now |
+| `beginning` | begins calls, unless a test tool holds them back |
 | `causes` | picks the wait that ends next: rule 3 |
 | `stopping` | ends the calls of a cancelled task or workflow |
 | `hold_ups` | what a cancellation waits for, and the calls that are given up |

@@ -58,7 +58,6 @@ class Activities:
         self.news.set()
 
     def raise_error(self) -> None:
-        """Raises the error of the pass, if any."""
         if self.error is not None:
             raise self.error
 
@@ -71,7 +70,4 @@ class Activities:
         if self._tasks:
             await asyncio.wait(self._tasks.values())
         for key in [key for key, task in self._tasks.items() if task.done()]:
-            del (
-                self._tasks[key],
-                self._owners[key],
-            )  # `asyncio.run` has cancelled it before it began
+            del self._tasks[key], self._owners[key]  # `asyncio.run` cancelled it before it began

@@ -8,7 +8,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from datetime import timedelta
 from functools import partial
-from typing import NamedTuple
 
 from durable_core import history, keys
 from durable_core._functions.idle_threads import is_waiting_for_thread
@@ -20,53 +19,23 @@ from durable_core._kernel.driver.outcomes import Outcomes
 from durable_core._kernel.driver.passage import Passage
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.errors import CallInStep
-from durable_core._kernel.journal import Journal
 from durable_core._operations.carrying import Attempting, attempting
 from durable_core._records.probe import run_probed
 from durable_core._step_options import counts_lost, describe_result_type, failures_of
 from durable_core._steps.calling import CallingStep
+from durable_core._steps.checkpoints import StepCheckpoints
 from durable_core._steps.overruns import Overrun, find_threads, running_attempt
 from durable_core._steps.transactional import transactional_call
 from durable_core._steps.transactions import Committed, WriteLock, as_transaction
 from durable_core._steps.wrapping import wrapped
 from durable_core._values.step_functions import function_of, is_async_def
 from durable_core.contract import Recorded
-from durable_core.frozen import AsyncTransparent
 from durable_core.history._engine_events import Unknown
 from durable_core.history._interruptions import Cause, Interrupted
 from durable_core.history._lost_attempts import attempt_marker, begun_key, start_marker
 from durable_core.hooks._policies import ORDINARY, FlowPolicy
 
 _DONE = Recorded(None, False)  # for the locks and gates around an attempt, which pass it on
-
-
-class _Runner(NamedTuple):
-    """A step function with its arguments and step contexts.
-
-    Attributes:
-        blocks: It runs in a thread.
-        commits: It records its result itself, in its own transaction.
-    """
-
-    function: Callable[[], Awaitable[object]]
-    blocks: bool
-    commits: bool
-    write_lock: WriteLock | None
-
-
-def _runner_of(step: Step, calling: CallingStep) -> _Runner:
-    write_lock = None
-    transaction = (
-        None if is_async_def(step.function) else transactional_call(step.function, step.args)
-    )
-    if transaction is None:
-        bound: Callable[[], Awaitable[object]] = partial(as_async(step.function), *step.args)
-    else:
-        bound, write_lock = as_transaction(transaction, calling, step.parse)
-    function = wrapped(calling.notes.workflow, calling.key, step.function, step.options, bound)
-    return _Runner(
-        function, is_blocking(function_of(function)), transaction is not None, write_lock
-    )
 
 
 class Attempt:
@@ -82,19 +51,24 @@ class Attempt:
         cancelled_at: When the workflow's cancellation has stopped it, likewise.
     """
 
-    def __init__(self, journal: Journal, writer: Writer, call: Call, step: Step) -> None:
+    _function: Callable[[], Awaitable[object]]  # with its arguments and step contexts
+    _blocks: bool  # it runs in a thread
+    _commits = False  # it records its result itself, in its own transaction
+    _write_lock: WriteLock | None = None
+
+    def __init__(self, writer: Writer, call: Call, step: Step) -> None:
         self.policy: FlowPolicy = step.policy
         self.has_begun = False
         self.is_running = False
         self.has_raised = False
         self.timeout_at: float = math.inf
         self.cancelled_at: float = math.inf
-        self._journal = journal
+        self.checkpoints: StepCheckpoints | None = None
         self._writer = writer
-        self._records = journal.records
+        self._records = writer.records
         self._call = call
         self._step = step
-        self._outcomes = Outcomes(journal, writer, call, step)
+        self._outcomes = Outcomes(writer, call, step)
         self._task: asyncio.Task[object] | None = None  # while it may be cancelled
         self._timer: asyncio.TimerHandle | None = None
         self._passage: Passage | None = None  # if the step has a limit
@@ -143,59 +117,90 @@ class Attempt:
         if await self._outcomes.settle_lost_attempt() or self._stopped_by is not None:
             return
         try:
-            runner = _runner_of(self._step, calling)
+            self._bind(calling)
         except Exception as error:  # such as a transactional step on the wrong store
             await self._writer.add_raised(self._call, error)
             return
         self._task = asyncio.current_task()
         try:
             if (limit := self._step.options.get("limit")) is None:
-                await self._run_with_lock(runner)
+                await self._run_with_lock()
             else:
-                await gates.run_in_slot(self._call, limit, partial(self._run_with_lock, runner))
+                await gates.run_in_slot(self._call, limit, self._run_with_lock)
         finally:
             self._task = None
-            if calling.checkpoints is not None:
-                await calling.checkpoints.close()
+            if self.checkpoints is not None:
+                await self.checkpoints.close()
 
-    def _run_with_lock(
-        self, runner: _Runner, passage: Passage | None = None
-    ) -> Awaitable[Recorded]:
+    def _bind(self, calling: CallingStep) -> None:
+        step = self._step
+        is_async = is_async_def(step.function)
+        transaction = None if is_async else transactional_call(step.function, step.args)
+        if transaction is None:
+            bound: Callable[[], Awaitable[object]] = partial(as_async(step.function), *step.args)
+        else:
+            bound, self._write_lock = as_transaction(transaction, calling, step.parse)
+            self._commits = True
+        workflow = self._records.workflow
+        self._function = wrapped(workflow, calling.key, step.function, step.options, bound)
+        self._blocks = is_blocking(function_of(self._function))
+
+    def _run_with_lock(self, passage: Passage | None = None) -> Awaitable[Recorded]:
         self._passage = passage
-        work = partial(self._run_in_slot, runner)
-        return work() if runner.write_lock is None else runner.write_lock.run(work)
+        work = self._run_in_thread if self._blocks else self._run_now
+        return work() if self._write_lock is None else self._write_lock.run(work)
 
-    async def _run_in_slot(self, runner: _Runner) -> Recorded:
+    async def _run_in_thread(self) -> Recorded:
         """Waits for a free thread first: until then the step can be left to another worker."""
-        async with (slots.get() if runner.blocks else None) or nullcontext():
-            records = self._records
-            state = Attempting(records.workflow, self._call.key, self._number(), records.context)
-            attempting.set(state)
-            running_attempt.set(self)
+        async with slots.get() or nullcontext():
             try:
-                if await self._begin(runner):
-                    await self._call_and_record(runner, state)
+                return await self._run_now()
             finally:
-                self._leave_pacer(runner)
+                self._leave_pacer()
+
+    async def _run_now(self) -> Recorded:
+        records = self._records
+        key = self._call.key
+        state = Attempting(records.workflow, key, self._number(), records.context)
+        attempting.set(state)
+        running_attempt.set(self)
+        if not await self._begin():
+            return _DONE
+        began = records.claim.monotonic()
+        try:
+            call = self._call_function
+            value = await (self._writer.place(call, key) if self._commits else call())
+        except CallInStep:
+            raise
+        except BaseException as raised:
+            self.has_raised = True
+            await self._fail(raised, began)
+            return _DONE
+        finally:
+            state.has_ended = True
+            state.raised = None
+        if not isinstance(value, Committed):
+            result = None if self.policy.is_undo else value
+            await self._outcomes.record_result(result, records.claim.since(began))
         return _DONE
 
     def _number(self) -> int:
         """Returns the number of this attempt, under the step's policy or else the worker's."""
         if self._step.options.get("retry") is None:
-            return self._journal.attempt_of(self._call)
+            return self._writer.journal.attempt_of(self._call)
         last = history.last_attempt(self._records, self._call.key)
         return 1 if last is None else last.number + 1
 
-    def _leave_pacer(self, runner: _Runner) -> None:
-        if runner.blocks and (pace := pacer.get()) is not None:
+    def _leave_pacer(self) -> None:
+        if self._blocks and (pace := pacer.get()) is not None:
             pace.leave(self)
 
-    async def _begin(self, runner: _Runner) -> bool:
+    async def _begin(self) -> bool:
         """Checks that the function may run now, and returns false if it must not."""
         records = self._records
         options = self._step.options
         await self._extend_claim()
-        if runner.blocks and (pace := pacer.get()) is not None and await pace.admit(self):
+        if self._blocks and (pace := pacer.get()) is not None and await pace.admit(self):
             await self._extend_claim()
         if self._passage is not None and self._passage.before_function is not None:
             await self._passage.before_function()
@@ -215,10 +220,8 @@ class Attempt:
         return True
 
     def _extend_claim(self) -> Awaitable[None]:
-        records = self._records
-        return records.claim.ready(
-            records.checkpointer, self._call.key, self._step.options.get("within")
-        )
+        within = self._step.options.get("within")
+        return self._records.claim.ready(self._records.checkpointer, self._call.key, within)
 
     async def _note_beginning(self) -> bool:
         """Writes the marker which tells a later pass that this attempt may have had an effect.
@@ -236,45 +239,25 @@ class Attempt:
         marker = start_marker(records.claim.holder.token, result_type)
         return (await records.record(keys.START + key, marker)).first
 
-    async def _call_and_record(self, runner: _Runner, state: Attempting) -> None:
-        claim = self._records.claim
-        began = claim.monotonic()
-        try:
-            placing = self._writer.placing(self._call.key) if runner.commits else None
-            async with nullcontext() if placing is None else AsyncTransparent(placing):
-                value = await self._call_function(runner)
-        except CallInStep:
-            raise
-        except BaseException as raised:
-            self.has_raised = True
-            await self._fail(raised, began)
-            return
-        finally:
-            state.has_ended = True
-            state.raised = None
-        if not isinstance(value, Committed):
-            result = None if self.policy.is_undo else value
-            await self._outcomes.record_result(result, claim.since(began))
-
-    async def _call_function(self, runner: _Runner) -> object:
+    async def _call_function(self) -> object:
         records = self._records
         began = time.monotonic()  # a test may move the clock of the claim
         self.has_begun = True
         self.is_running = True
-        self._start_timeout(runner)
+        self._start_timeout()
         if records.events is not None:
             records.events.emit_began(self._call.key)
         try:
             with records.crossings_of_step() if self.policy.is_undo else nullcontext():
-                return await run_probed(records.hooks.probe, self._call.key, runner.function)
+                return await run_probed(records.hooks.probe, self._call.key, self._function)
         except ReturnedLate as late:
-            if late.function is not function_of(runner.function):
+            if late.function is not function_of(self._function):
                 raise
             return late.value
         finally:
             self.is_running = False
             self._task = None
-            self._leave_pacer(runner)  # the write of the result needs no thread
+            self._leave_pacer()  # the write of the result needs no thread
             if self._timer is not None:
                 self._timer.cancel()
                 records.claim._forget_timeout(self._call.key)  # pyright: ignore[reportPrivateUsage]
@@ -299,21 +282,16 @@ class Attempt:
         if shutdown and may_be_excused and await shutdown.excuse(self._call.key, raised):
             self.has_begun = False
             self._note_interruption("shutdown", began)
-            await self._wait_for_shutdown()
+            if self._stopped_by is None:
+                self._task = asyncio.current_task()
+                await shutdown.stop()
         elif not isinstance(raised, asyncio.CancelledError) or not self.is_to_stop:
             await self._outcomes.record_error(raised, records.claim.since(began))
         elif self._overrun is not None:
-            await self._outcomes.record_error(
-                self._overrun.error_for(raised), records.claim.since(began)
-            )
+            timed_out = self._overrun.error_for(raised)
+            await self._outcomes.record_error(timed_out, records.claim.since(began))
         elif self._stopped_by is not None:
             self._note_interruption(self._stopped_by, began)
-
-    async def _wait_for_shutdown(self) -> None:
-        shutdown = self._records.claim.shutdown
-        if shutdown is not None and self._stopped_by is None:
-            self._task = asyncio.current_task()
-            await shutdown.stop()
 
     def _note_interruption(self, cause: Cause, began: float) -> None:
         """Keeps the attempt for the worker's note to operators, unless its end is ordinary."""
@@ -327,29 +305,27 @@ class Attempt:
 
     # The timeout
 
-    def _start_timeout(self, runner: _Runner, extra: timedelta | None = None) -> None:
+    def _start_timeout(self, extra: timedelta | None = None) -> None:
         options = self._step.options
         if (timeout := extra or options.get("timeout")) is None:
             return
         self.timeout_at = time.monotonic() + timeout.total_seconds()
         if options.get("within") is None:
             self._records.claim._cover_timeout(self._call.key, timeout)  # pyright: ignore[reportPrivateUsage]
-        self._timer = asyncio.get_running_loop().call_later(
-            timeout.total_seconds(), self._expire, runner
-        )
+        self._timer = asyncio.get_running_loop().call_later(timeout.total_seconds(), self._expire)
 
-    def _expire(self, runner: _Runner) -> None:
+    def _expire(self) -> None:
         if self._task is None or self._stopped_by is not None:
             return
         if is_waiting_for_thread(self._task):  # a busy worker is no fault of the step
-            self._start_timeout(runner)
+            self._start_timeout()
             return
         if self._passage is not None and (extra := self._passage.take_extra_time()) > 0:
-            self._start_timeout(runner, timedelta(seconds=extra))
+            self._start_timeout(timedelta(seconds=extra))
             return
         timeout = self._step.options.get("timeout")
         self._overrun = Overrun(
-            self._records.workflow, self._call.key, self.policy.label, timeout, blocks=runner.blocks
+            self._records.workflow, self._call.key, self.policy.label, timeout, blocks=self._blocks
         )
         self._timer = self._overrun.report_soon(self._task)
         self.cancel_function()

@@ -11,7 +11,7 @@ first. After an outage, the payment above counts although it has come late.
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
-from typing import NamedTuple, assert_never
+from typing import NamedTuple
 
 from durable_core import keys
 from durable_core._kernel import calls
@@ -21,7 +21,6 @@ from durable_core._kernel.driver.children import Children
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.waits import Waits
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.machine import Machine
 from durable_core._values.wait_types import type_stored
 from durable_core.contract import Wait
@@ -42,34 +41,21 @@ class Cause(NamedTuple):
 class Causes:
     """Ends the waits of one pass."""
 
-    def __init__(
-        self,
-        journal: Journal,
-        writer: Writer,
-        steps: Steps,
-        waits: Waits,
-        children: Children,
-        agenda: Agenda,
-    ) -> None:
-        self._agenda = agenda
-        self._journal = journal
+    def __init__(self, writer: Writer, steps: Steps, waits: Waits, children: Children) -> None:
+        self.agenda = Agenda(writer)
+        self._journal = writer.journal
         self._writer = writer
-        self._records = journal.records
+        self._records = writer.records
         self._steps = steps
         self._waits = waits
         self._children = children
 
-    def due_of(self, call: Call) -> datetime | None:
-        """Returns when a call that is not at work goes on by itself."""
-        if is_step(call.work):
-            wait = self._steps.wait_of(call)
-            return None if wait is None else wait.due
-        return self._waits.deadline_of(call)
-
     def wait_of(self, call: Call, *, is_exposed: bool) -> Wait | None:
-        """Returns what such a call waits for. One that has to be cancelled has no deadline."""
+        """Returns what an idle call waits for. One that has to be cancelled has no deadline."""
         work = call.work
-        due = None if is_exposed else self.due_of(call)
+        if is_step(work):
+            return None if is_exposed else self._steps.wait_of(call)
+        due = None if is_exposed else self._waits.deadline_of(call)
         match work:
             case Child():
                 is_left = call.is_interrupted and not is_exposed
@@ -83,15 +69,9 @@ class Causes:
                 return Wait("message", call.key, due)
             case Watch():
                 return None if is_exposed else self._waits.watches.wait_of(call)
-            case Step() | calls.Transaction():
-                return None if is_exposed else self._steps.wait_of(call)
-            case calls.Sleep() | calls.Timer():
+            case _:  # a sleep or a timer. A question has no deadline
                 shown = events.TIMER_LABEL if call.is_timer else call.key
                 return None if due is None else Wait("time", shown, due)
-            case calls.Clock() | calls.Patch() | calls.Mark():
-                return None
-            case _:
-                assert_never(work)
 
     async def end_first(self, machine: Machine, idle: Sequence[Call]) -> bool:
         """Acts on the earliest cause, and returns whether there is one."""
@@ -104,7 +84,7 @@ class Causes:
             return True
         causes = await self._in_order(causes)
         later = (one.call for one in causes[1:] if one.call is not None)
-        self._agenda.line_up(call for call in later if isinstance(call.work, Child | calls.Sleep))
+        self.agenda.line_up(call for call in later if isinstance(call.work, Child | calls.Sleep))
         if causes[0].call is None:
             lone = machine.calls.only
             waiting = None if lone is None else lone.name
@@ -119,13 +99,11 @@ class Causes:
             is_exposed = machine.cancellation.is_exposed(call)
             if isinstance(call.work, Child):
                 yield from self._end_of_child(call, is_exposed=is_exposed)
-            elif isinstance(call.work, Watch):
-                if not is_exposed and (source := self._waits.watches.cause_of(call)) is not None:
-                    yield Cause(call, source)
             elif not is_exposed:
-                if (record := self._arrival_for(call)) is not None:
-                    yield Cause(call, record)
-                if (due := self.due_of(call)) is not None and due <= now:
+                arrival, due = self._arrival_and_due(call)
+                if arrival is not None:
+                    yield Cause(call, arrival)
+                if due is not None and due <= now:
                     yield Cause(call, due)
         if self._journal.cancellation is None and keys.CANCEL in self._journal.positions:
             yield Cause(None, keys.CANCEL)
@@ -134,17 +112,25 @@ class Causes:
             if (above := self._records.cancelled_above) is not None:
                 yield Cause(None, above)
 
-    def _arrival_for(self, call: Call) -> str | None:
-        match call.work:
-            case Signal() as work:
-                return self._waits.first_answer(call, work, is_busy=bool(self._steps.attempts))
-            case Read(waits=True) as work:
-                return self._waits.first_message(work)
-            case Step(policy=policy) if (wait := self._steps.wait_of(call)) is not None:
-                record, _ = policy.ends_snooze(wait) or (None, None)
-                return record if record in self._journal.positions else None
+    def _arrival_and_due(self, call: Call) -> tuple[str | datetime | None, datetime | None]:
+        """Returns what has come for a call, and when it goes on without that."""
+        arrival = None
+        match work := call.work:
+            case Step() | calls.Transaction():
+                if (wait := self._steps.wait_of(call)) is None:
+                    return None, None
+                snooze = work.policy.ends_snooze(wait) if isinstance(work, Step) else None
+                record, _ = snooze or (None, None)
+                return (record if record in self._journal.positions else None), wait.due
+            case Watch():
+                arrival = self._waits.watches.cause_of(call)
+            case Signal():
+                arrival = self._waits.first_answer(call, work, is_busy=bool(self._steps.attempts))
+            case Read(waits=True):
+                arrival = self._waits.first_message(work)
             case _:
-                return None
+                pass
+        return arrival, self._waits.deadline_of(call)
 
     def _end_of_child(self, call: Call, *, is_exposed: bool) -> Iterator[Cause]:
         """A cancelled parent gets a result, but in place of failures `Cancelled` at the end."""

@@ -9,10 +9,7 @@ from durable_core import history, keys
 from durable_core._children.deletion import forbids_starts
 from durable_core._children.starts import IN_CLEANUP, ChildStarts
 from durable_core._kernel.calls import Call, Child
-from durable_core._kernel.driver.activities import Activities
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
-from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.machine.lone_waits import is_child_retried
 from durable_core._operations.carrying import carried_block
 from durable_core._operations.child_retries import allow_retry, awaits_retry, latest_end
@@ -43,14 +40,11 @@ class Children:
         looks: When to ask again for the end of a retried child, by the key of its call.
     """
 
-    def __init__(
-        self, journal: Journal, writer: Writer, activities: Activities, durable: Durable | None
-    ) -> None:
+    def __init__(self, writer: Writer, durable: Durable | None) -> None:
         self.looks: dict[str, datetime] = {}
-        self._journal = journal
+        self._journal = writer.journal
         self._writer = writer
-        self._activities = activities
-        self._records = journal.records
+        self._records = writer.records
         self._durable = durable
         self._starts = ChildStarts(self._records, durable, carried_block.get())
         self._asked: dict[str, datetime] = {}
@@ -63,8 +57,10 @@ class Children:
         self.looks.clear()
         self._rechecks.clear()
 
-    def has_begun(self, call: Call, work: Child) -> bool:
-        """Returns whether a call has started its child, or a crash has interrupted that."""
+    def has_begun(self, call: Call) -> bool:
+        """Returns whether a call has started a child, or a crash has interrupted that."""
+        if not isinstance(work := call.work, Child):
+            return False
         if keys.CHILD + call.key in self._records:
             return True
         return self._records.get(keys.STARTING + work.start.workflow) == call.key
@@ -106,11 +102,8 @@ class Children:
         is_put_off = self._rechecks.get(call.key, records.claim.holder.at) > records.claim.now()
         return not is_put_off and not forbids_starts(records)
 
-    def start(self, call: Call, work: Child, owner: Branch, holds: Sequence[Held]) -> None:
-        """Begins the start of a child. Nothing stops it."""
-        self._activities.start(call, owner, partial(self._start, call, work, holds))
-
-    async def _start(self, call: Call, work: Child, holds: Sequence[Held]) -> None:
+    async def start(self, call: Call, work: Child, holds: Sequence[Held]) -> None:
+        """Is an activity, which nothing stops."""
         records = self._records
         is_repeat = keys.CHILD + call.key in records
         try:
@@ -183,8 +176,8 @@ class Children:
         with records.crossing():
             is_allowed = await self._ask(call, partial(allow_retry, parent=records.workflow), child)
         attempt = history.Attempt("Failed", "its child is retried", 1, records.claim.now())
-        async with self._writer.placing(history.next_attempt_key(records, call.key)):
-            await records.record_attempt(call.key, attempt)
+        write = partial(records.record_attempt, call.key, attempt)
+        await self._writer.place(write, history.next_attempt_key(records, call.key))
         return is_allowed
 
     def _retried_at(self, call: Call) -> datetime | None:

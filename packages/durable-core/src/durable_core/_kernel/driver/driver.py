@@ -3,17 +3,15 @@
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from datetime import timedelta
-from itertools import takewhile
 
 from durable_core import keys
 from durable_core._kernel import calls
-from durable_core._kernel.calls import Call, Child, Step
-from durable_core._kernel.driver.activities import Activities
-from durable_core._kernel.driver.agenda import NEVER, Agenda
+from durable_core._kernel.calls import Call
+from durable_core._kernel.driver.agenda import NEVER
+from durable_core._kernel.driver.beginning import Beginning
 from durable_core._kernel.driver.causes import Causes
 from durable_core._kernel.driver.children import Children
 from durable_core._kernel.driver.gates import Gates
-from durable_core._kernel.driver.held_calls import HeldCalls
 from durable_core._kernel.driver.listening import Listening
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.stopping import Stopping
@@ -23,13 +21,11 @@ from durable_core._kernel.driver.writer import WorkersPolicy, Writer
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.machine import Machine
 from durable_core._kernel.machine.order import Hold
-from durable_core._records.timer_limit import check_timers
 from durable_core.contract import Durable, Wait
 from durable_core.errors import DurableError, Fenced
 from durable_core.history import _engine_events as events
 from durable_core.history._interruptions import Cause
 
-_TIMES = (calls.Sleep, calls.Timer)
 _TICK = 1e-6  # seconds at least, or a clock that rounds might never get there
 _LINGER = 2.0  # seconds: a pass stays for a timer of asyncio that is due so soon
 
@@ -51,56 +47,23 @@ class Driver:
         self.durable = durable
         self.is_idle = False  # it only waits for steps, timers and news
         self._replay = replay
-        self._activities = journal.at_work = Activities()
-        self.writer = Writer(journal, self, policy)
-        self.gates = Gates(journal, self.writer, self._activities)
-        self.steps = Steps(journal, self.writer, self._activities, self.gates)
-        self.waits = Waits(journal, self.writer)
-        self.children = Children(journal, self.writer, self._activities, durable)
-        self.stopping = Stopping(journal, self.writer, self._activities, self.steps, self.children)
+        writer = self.writer = Writer(journal, policy)
+        self.gates = Gates(writer)
+        self.steps = Steps(writer, self.gates)
+        self.waits = Waits(writer)
+        self.children = Children(writer, durable)
+        self.stopping = Stopping(writer, self.steps, self.children)
         self.withdrawals = Withdrawals(journal)
-        self._agenda = Agenda(journal.records, self._activities)
-        self._causes = Causes(
-            journal, self.writer, self.steps, self.waits, self.children, self._agenda
-        )
+        self._beginning = Beginning(writer, self.steps, self.waits, self.stopping)
+        self._causes = Causes(writer, self.steps, self.waits, self.children)
+        self._listening = Listening(writer)
+        self._activities = writer.activities
+        self._agenda = self._causes.agenda
         self._machines: list[Machine] = []  # an earlier one stays for the steps that it has begun
         self._is_draining = False
         self._lingers_until = 0.0  # by the loop's clock
-        self._listening = Listening(self._records, self.writer, self._activities.news)
-        self._held: HeldCalls | None = None
         if (probe := self._records.hooks.probe) is not None:
-            self._held = HeldCalls(probe, self.steps, self.waits, self.children, self.stopping)
             probe.look_now = self._listening.poll_soon
-
-    # For a test tool
-
-    def _is_held(self, call: Call) -> bool:
-        return self._held is not None and self._held.holds(self.machine, call)
-
-    # For the writer
-
-    @property
-    def has_parallel_calls(self) -> bool:
-        """The workflow cannot see in which order the calls of one batch end."""
-        if not self._machines or len(self.machine.calls) < 2:
-            return False
-        return len({call.batch or call for call in self.machine.calls if not call.is_timer}) > 1
-
-    @property
-    def has_running_steps(self) -> bool:
-        return bool(self.steps.running)
-
-    @property
-    def may_get_result(self) -> bool:
-        """Without a rival, it does not matter when."""
-        if not self._machines or len(self.machine.calls) < 2:
-            return False
-        waiting = self.steps.waiting
-        waiting.update(key for key, one in self.gates.passages.items() if one.is_waiting)
-        waiting.difference_update(
-            [*takewhile(lambda key: not self.machine.calls.get(key), waiting)]
-        )
-        return bool(waiting)
 
     # For the worker
 
@@ -164,6 +127,7 @@ class Driver:
         self._agenda.wake_all()
         self.machine = self._replay(self._activities.news)
         self._machines.append(self.machine)
+        self.writer.calls = self.machine.calls
         await self.machine.start()
 
     async def _advance(self) -> tuple[Wait, ...] | None:
@@ -209,26 +173,27 @@ class Driver:
 
     async def _act(self) -> bool:
         """Does the most urgent thing, and returns whether anything may have changed."""
-        if self._is_time_to_look():
+        machine, records = self.machine, self._records
+        if records.is_stale or (records.is_overdue and keys.CANCEL not in records):
             await self.writer.look()
             return True
-        self.gates.drop_stopped(self.machine)
-        idle = self._agenda.awake(self.machine.calls)
-        if self.machine.cancellation.reason is not None:
-            self.stopping.hold_ups.apply_requests(self.machine.calls)
-            idle = [call for call in idle if not self.machine.cancellation.is_suspended(call)]
-        if self._held is not None:
-            idle = [call for call in idle if not self._is_held(call)]
-        if self.machine.scopes.open:
-            idle = [call for call in idle if not self.machine.scopes.is_halted(call)]
+        self.gates.drop_stopped(machine)
+        idle = self._agenda.awake(machine.calls)
+        if machine.cancellation.reason is not None:
+            self.stopping.hold_ups.apply_requests(machine.calls)
+            idle = [call for call in idle if not machine.cancellation.is_suspended(call)]
+        if records.hooks.probe is not None:
+            idle = [call for call in idle if not self._beginning.is_held(machine, call)]
+        if machine.scopes.open:
+            idle = [call for call in idle if not machine.scopes.is_halted(call)]
         await self.steps.ask_policies(idle)
         return (
-            await self._set_deadlines(idle)
+            await self._beginning.set_deadlines(machine, idle)
             or self._has_news()
-            or await self._look_for_watch(idle)
+            or await self._beginning.look_for_watch(machine, idle)
             or await self._end_a_call(idle)
             or self._agenda.break_line()
-            or await self._begin(idle)
+            or await self._beginning.begin(machine, idle)
             or self._has_news()
             or await self.gates.tidy_up()
             or self._has_news()
@@ -247,17 +212,6 @@ class Driver:
             or (first is not idle and await self._causes.end_first(machine, idle))
         )
 
-    async def _look_for_watch(self, idle: Sequence[Call]) -> bool:
-        watches = self.waits.watches
-        for call in idle:
-            if not isinstance(call.work, calls.Watch) or self.machine.cancellation.is_exposed(call):
-                continue
-            if watches.needs_look(call) and await self.gates.admits(call):
-                self._check_length(call)
-                await watches.look(call, call.work)
-                return True
-        return False
-
     def _has_news(self) -> bool:
         """A call that has its ending must not be taken for idle."""
         return bool(self._journal.news) or self.machine.loop.errands.has_news
@@ -266,8 +220,7 @@ class Driver:
         """Withdraws the uncaught exceptions, or notes that they are caught. Steps run on."""
         machine = self.machine
         gap = machine.deploys.gap(machine.order.next_position)
-        if gap is not None and not self._journal.knows_writer(gap.record):
-            await self.writer.load_written()
+        await self.writer.learn_writers([gap] if gap else [])
         if names := machine.uncaught():
             delay = max(machine.failures.again_in(name) or timedelta(0) for name in names)
             has_failed = machine.end.error is not None
@@ -297,7 +250,7 @@ class Driver:
             await self._activities.news.wait()
         elif machine.cancellation.is_exposed(call):
             await self.stopping.cancel(machine, call)
-        elif self._is_held(call):
+        elif self._beginning.is_held(machine, call):
             return self._wait_of(call)
         elif (
             (wait := self.steps.wait_of(call)) and wait.due and wait.due > self._records.claim.now()
@@ -308,112 +261,12 @@ class Driver:
             await self._activities.wait()
             return self.gates.wait_of(call)
         elif calls.is_question(call.work):
-            await self.waits.answer(call, machine.deploys, lambda: False)
+            await self.waits.answer(call, machine.deploys, is_added=True)
         else:
-            await self._begin_actions([call])
+            await self._beginning.begin_actions(machine, [call])
         return None
 
-    # Beginning calls
-
-    async def _set_deadlines(self, idle: Sequence[Call]) -> bool:
-        has_set = False
-        for call in filter(self.waits.lacks_deadline, idle):
-            if self.machine.cancellation.is_exposed(call) or self._is_paused(call):
-                continue
-            if await self.gates.admits(call):
-                self._check_length(call)
-                await self.waits.set_deadline(call)
-                has_set = True
-        return has_set
-
-    def _is_paused(self, call: Call) -> bool:
-        """A timeout that the worker has withdrawn starts over together with its step."""
-        backoff = self._journal.backoff_of(call) if call.is_timer else None
-        steps = (one for one in self.machine.calls if calls.is_step(one.work))
-        return backoff is not None and backoff.due in map(self._causes.due_of, steps)
-
-    async def _begin(self, idle: Sequence[Call]) -> bool:
-        """Answers the first question, or begins all steps and children that may begin."""
-        machine = self.machine
-        ready: list[Call] = []
-        for call in idle:
-            work = call.work
-            if isinstance(work, Child) and self.children.needs_look(call):
-                await self.children.look(call)
-                return True
-            is_stopped = call.is_interrupted or machine.cancellation.is_exposed(call)
-            if is_stopped and not self.steps.is_doubtful(call):
-                continue
-            if calls.is_question(work) and await self.gates.admits(call):
-                self._check_length(call)
-                await self.waits.answer(call, machine.deploys, self._is_newly_cancelled)
-                return True
-            if self._may_begin(call) and await self._is_admitted(call):
-                ready.append(call)
-        if ready:
-            await self._begin_actions(ready)
-        return False
-
-    def _may_begin(self, call: Call) -> bool:
-        if isinstance(call.work, Child):
-            return self.children.needs_start(call)
-        has_room = calls.is_step(call.work) and self.steps.has_room(call)
-        return has_room and self.steps.wait_of(call) is None
-
-    async def _is_admitted(self, call: Call) -> bool:
-        return self.steps.is_doubtful(call) or await self.gates.admits(call)
-
-    def _is_newly_cancelled(self) -> bool:
-        return keys.CANCEL in self._records and self._journal.cancellation is None
-
-    async def _begin_actions(self, ready: Sequence[Call]) -> None:
-        machine = self.machine
-        for call in ready:
-            self._check_length(call)
-            if call.is_insisted:  # the saga's own records keep a deploy from bypassing it
-                continue
-            machine.deploys.refuse_other_path(call)
-            if machine.cancellation.reason is not None:
-                self.stopping.hold_ups.note_begin(call)
-            is_noted = call.name in self._journal.standing.acted
-            if not is_noted and machine.failures.is_own(call.site.handling):
-                await self.writer.add(events.Acted(call.name))
-        self.stopping.refuse_beside_left_child(machine, ready[0])
-        self.stopping.warn_if_overtaking(machine, ready[0])
-        await self.writer.prepare()
-        self._activities.raise_error()
-        for call in ready:
-            if self._journal.ending_of(call) is not None:  # an operator has just supplied it
-                continue
-            if isinstance(call.work, Child):
-                self.children.start(call, call.work, machine.main, self.gates.holds_around(call))
-            elif self.steps.has_room(call):
-                self.steps.begin(call, machine.main)
-
-    def _check_length(self, call: Call) -> None:
-        if call.is_timer:
-            check_timers(self._records, self.machine.timers.count)
-        else:
-            self._records.check_length(call.key)
-
     # Waiting
-
-    def _listen(self) -> None:
-        """Listens for the news that can change anything before the running steps end."""
-        waits: list[Call] = []
-        is_cancellable = False
-        for call in self.machine.calls:
-            work = call.work
-            if call.key not in self._activities.keys and not isinstance(work, _TIMES):
-                waits.append(call)
-            elif isinstance(work, Step) and work.options.get("cancellable"):
-                is_cancellable = keys.CANCEL not in self._records
-        may_be_given_up = keys.CANCEL in self._records and bool(self.steps.attempts)
-        self._listening.listen(waits, is_cancellable=is_cancellable or may_be_given_up)
-
-    def _is_time_to_look(self) -> bool:
-        records = self._records
-        return records.is_stale or (records.is_overdue and keys.CANCEL not in records)
 
     def _lingers(self) -> bool:
         """For one lease at most, or a loop of short timers would hold its worker forever."""
@@ -439,7 +292,7 @@ class Driver:
     async def _idle(self) -> None:
         """Waits until a step or an errand ends, a wait is due, or a poll has looked for news."""
         self.withdrawals.log()
-        self._listen()
+        self._listening.listen(self.steps)
         loop = self.steps.loop
         delays = list(self._seconds_until_dues())
         if self.machine.loop.errands:
@@ -462,14 +315,14 @@ class Driver:
                 yield seconds
             elif (wait := self._wait_of(call)) is not None:
                 if not isinstance(call.work, calls.Watch) and self.gates.wait_of(call) is None:
-                    self._agenda.rest(call, wait.due)
+                    self._agenda.rest(call, wait)
                 elif wait.due is not None:
                     yield (wait.due - now).total_seconds()
         if self._agenda.next_due is not NEVER:
             yield (self._agenda.next_due - now).total_seconds()
 
     async def _suspend(self) -> tuple[Wait, ...]:
-        waits = self.open_waits()
+        waits = tuple(filter(None, map(self._wait_of, self.machine.calls)))
         if not waits:
             raise DurableError(
                 f"the tasks of workflow {self._journal.workflow!r} wait for each other, or for "
@@ -483,17 +336,16 @@ class Driver:
         return waits
 
     def open_waits(self) -> tuple[Wait, ...]:
-        """Returns what the calls wait for that are not at work."""
-        found = map(self._wait_of, self.machine.calls if self._machines else ())
-        return tuple(wait for wait in found if wait is not None)
+        """Returns the waits for a value, among others. Only an idle driver knows them."""
+        return tuple(filter(None, map(self._wait_of, self._agenda.may_ask(self.machine.calls))))
 
     def _wait_of(self, call: Call) -> Wait | None:
-        if call in self._activities or self.machine.cancellation.is_suspended(call):
+        machine = self.machine
+        if call in self._activities or machine.cancellation.is_suspended(call):
             return None
-        if self.machine.scopes.is_halted(call):
+        if machine.scopes.is_halted(call):
             return None
-        if self._is_held(call):
+        if self._beginning.is_held(machine, call):
             return Wait("value", call.key, None)
-        if (at_gate := self.gates.wait_of(call)) is not None:
-            return at_gate
-        return self._causes.wait_of(call, is_exposed=self.machine.cancellation.is_exposed(call))
+        is_exposed = machine.cancellation.is_exposed(call)
+        return self.gates.wait_of(call) or self._causes.wait_of(call, is_exposed=is_exposed)

@@ -13,10 +13,8 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from durable_core._hold_slots import as_enclosing
 from durable_core._kernel.calls import Call, Step
-from durable_core._kernel.driver.activities import Activities
 from durable_core._kernel.driver.passage import Passage
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.machine import Machine
 from durable_core._wait_lists import WaitLists, lists_of
 from durable_core.contract import Recorded, Wait
@@ -28,14 +26,14 @@ from durable_core.hooks.gate import Entrance, Guard, Limiting
 class Gates:
     """The limits of one pass, and the guard of its latest replay."""
 
-    def __init__(self, journal: Journal, writer: Writer, activities: Activities) -> None:
+    def __init__(self, writer: Writer) -> None:
         self.guard: Guard | None = None
         self.passages: dict[str, Passage] = {}
-        self._records = journal.records
+        self._records = writer.records
         self._writer = writer
-        self._activities = activities
+        self._activities = writer.activities
         self._entrances: dict[Limiting, Entrance] = {}
-        self._lists = WaitLists(journal.records)
+        self._lists = WaitLists(writer.records)
 
     def begin_turn(self) -> None:
         """Has the calls ask again, since the wakeup by a wait list leaves no record."""
@@ -55,7 +53,10 @@ class Gates:
     def wait_of(self, call: Call) -> Wait | None:
         """Returns what a call waits for at a gate, if anything."""
         passage = self.passages.get(call.key)
-        return None if passage is None or passage.is_woken else passage.wait
+        if passage is None or passage.wait is None:
+            return None
+        self._writer.waiting.add(call.key)  # again, since a replay may have outdated the entry
+        return None if passage.is_woken else passage.wait
 
     # The guard
 
@@ -83,6 +84,7 @@ class Gates:
         if self.guard is not None and isinstance(call.work, Step):
             wait = self.guard.before_wait(passage, wait)
         passage.set_wait(wait)
+        self._writer.waiting.add(call.key)
         if call.is_yielding:  # a cancellation may now go on
             self._activities.news.set()
 

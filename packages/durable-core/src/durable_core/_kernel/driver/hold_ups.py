@@ -12,7 +12,6 @@ from collections.abc import Iterable
 from durable_core import keys
 from durable_core._kernel.calls import Call, Child, Step, is_step
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.scopes import is_past_finish
 from durable_core._kernel.loop.sites import Protection
 from durable_core._kernel.machine.machine import Machine
@@ -28,10 +27,10 @@ _MOST_RAISES = 1000  # for a workflow that catches `Cancelled`, and repeats a ca
 class HoldUps:
     """Serves the passes of a cancelled workflow."""
 
-    def __init__(self, journal: Journal, writer: Writer) -> None:
-        self._journal = journal
-        self._records = journal.records
-        self._reports = CancellationReports(journal.records, writer.note_later)
+    def __init__(self, writer: Writer) -> None:
+        self._journal = writer.journal
+        self._records = writer.records
+        self._reports = CancellationReports(writer.records, writer.note_later)
         self._requests: set[str] = set()
         self._read_at = -1  # how many records the refreshes had found then
 

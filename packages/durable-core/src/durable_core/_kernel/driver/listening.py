@@ -7,37 +7,40 @@ bounded cost. A poll runs beside the driver, and one that fails changes nothing.
 """
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import copy_context
 
 from durable_core import keys
 from durable_core._kernel import calls
+from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.writer import Writer
-from durable_core._records.records import Records
 from durable_core._records.watch import Watch, shared_watch
 from durable_core.errors import Fenced
 
 _POLL = 0.5  # seconds
+_TIMES = (calls.Sleep, calls.Timer)
 
 
 class Listening:
     """Implements `Watched`."""
 
-    def __init__(self, records: Records, writer: Writer, news: asyncio.Event) -> None:
-        self._records = records
+    def __init__(self, writer: Writer) -> None:
+        self._records = writer.records
         self._writer = writer
-        self._news = news
         self._context = copy_context()
-        self._waits: Sequence[calls.Call] = ()
+        self._waits: list[calls.Call] = []
         self._watch: Watch | None = None
         self._poll: asyncio.Task[None] | None = None
         self.is_cancellable = False
 
-    def listen(self, waits: Sequence[calls.Call], *, is_cancellable: bool) -> None:
-        """Listens for what may end some calls, and for a cancellation that would stop a step."""
-        self._waits = waits
-        self.is_cancellable = is_cancellable
+    def listen(self, steps: Steps) -> None:
+        """Listens for what may end the idle calls, and for a request that would stop a step."""
+        at_work = self._writer.activities.keys
+        idle = [call for call in self._writer.calls if call.key not in at_work]
+        self._waits = [call for call in idle if type(call.work) not in _TIMES]
+        is_cancelled = keys.CANCEL in self._records  # then an operator may give any step up
+        self.is_cancellable = bool(steps.attempts if is_cancelled else steps.cancellable)
         if self.is_listening:
             checkpointer = self._records.checkpointer
             self._watch = self._watch or shared_watch.get()
@@ -47,7 +50,8 @@ class Listening:
 
     async def stop(self) -> None:
         """Leaves the watch, and ends the poll that is in flight."""
-        self.listen((), is_cancellable=False)
+        self._waits = []
+        self.is_cancellable = False
         watch, self._watch = self._watch, None
         if watch is None:
             return
@@ -64,7 +68,7 @@ class Listening:
 
     @property
     def is_listening(self) -> bool:
-        return self.is_waiting or self.is_cancellable
+        return bool(self._waits) or self.is_cancellable
 
     @property
     def must_poll(self) -> bool:
@@ -94,4 +98,4 @@ class Listening:
     async def _look(self) -> None:
         with suppress(Exception, Fenced):  # the heartbeat or the next write meets it too
             await self._writer.look()
-        self._news.set()
+        self._writer.activities.news.set()

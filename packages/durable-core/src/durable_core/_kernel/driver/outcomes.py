@@ -2,6 +2,7 @@
 
 import asyncio
 from datetime import timedelta
+from functools import partial
 
 from durable_core import history, keys
 from durable_core._backoff import Retry, is_retryable
@@ -10,19 +11,12 @@ from durable_core._functions.groups import final_member
 from durable_core._functions.step_contexts import bound_at, bound_for
 from durable_core._kernel.calls import Call, Step
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
 from durable_core._marks import is_of_killed_attempt, mark_out_of_group
 from durable_core._operations.details import store_details
 from durable_core._records.attempts import record_failed_attempt
 from durable_core._step_options import counts_lost, failures_of
 from durable_core._steps.results import Planned, record_result
-from durable_core.errors import (
-    AttemptLost,
-    DurableError,
-    Interruption,
-    NotEncodable,
-    TooLarge,
-)
+from durable_core.errors import AttemptLost, DurableError, Interruption, NotEncodable, TooLarge
 from durable_core.history._details import as_field
 from durable_core.history._engine_events import FailedWith, Unknown
 from durable_core.history._lost_attempts import begun_key
@@ -37,10 +31,10 @@ _ADVICE_ON_EXIT = (
 class Outcomes:
     """Writes the one record or event with which an attempt ends."""
 
-    def __init__(self, journal: Journal, writer: Writer, call: Call, step: Step) -> None:
-        self._journal = journal
+    def __init__(self, writer: Writer, call: Call, step: Step) -> None:
+        self._journal = writer.journal
         self._writer = writer
-        self._records = journal.records
+        self._records = writer.records
         self._call = call
         self._key = call.key
         self._step = step
@@ -71,15 +65,16 @@ class Outcomes:
 
     async def record_result(self, value: object, took: timedelta) -> None:
         """Records a result, or why it cannot be stored."""
+
+        async def write() -> None:
+            recorded = await record_result(self._records, self._key, value, self._step.parse, took)
+            if recorded.first and type(recorded) is not Planned:
+                self._journal.fresh.add(self._key)
+
         try:
-            async with self._writer.placing(self._key):
-                recorded = await record_result(
-                    self._records, self._key, value, self._step.parse, took
-                )
-                if recorded.first and type(recorded) is not Planned:
-                    self._journal.fresh.add(self._key)
+            await self._writer.place(write, self._key)
         except TooLarge as refused:
-            await record_too_large(self._journal, self._writer, self._call, refused)
+            await self._writer.add_too_large(self._call, refused)
         except NotEncodable as refused:
             await self._writer.add_raised(self._call, refused)
 
@@ -110,7 +105,7 @@ class Outcomes:
             return
         own = (records.workflow, self._key)
         if isinstance(error, TooLarge) and (error.workflow, error.key) == own:
-            await record_too_large(self._journal, self._writer, self._call, error)
+            await self._writer.add_too_large(self._call, error)
         elif isinstance(error, failures_of(options)):
             if await self._step.policy.is_overruled(records):
                 return
@@ -129,15 +124,14 @@ class Outcomes:
         key = keys.FAILED + self._key
         if key in self._records:  # a cancellation has withdrawn that one
             await self._writer.add(FailedWith(self._call.name, failure))
-            return
-        async with self._writer.placing(key):
-            await self._records.record(key, failure, took)
+        else:
+            await self._writer.record(key, failure, took)
 
     async def _record_attempt(self, retry: Retry, error: Exception, took: timedelta | None) -> None:
-        records = self._records
+        records, key = self._records, self._key
         self._journal.originals[self._call.name] = error
-        async with self._writer.placing(history.next_attempt_key(records, self._key), self._key):
-            await record_failed_attempt(records, self._key, self._step.policy, retry, error, took)
+        write = partial(record_failed_attempt, records, key, self._step.policy, retry, error, took)
+        await self._writer.place(write, history.next_attempt_key(records, key), key)
 
     def _as_exception(self, raised: BaseException) -> Exception:
         """Returns what a step's exception means for the workflow. Raises what ends the pass.
@@ -172,10 +166,3 @@ class Outcomes:
         if has_retry and not counts_lost(options) and not self._step.policy.label:
             what += f". {_ADVICE_ON_EXIT}"
         return DurableError(what)
-
-
-async def record_too_large(journal: Journal, writer: Writer, call: Call, refused: TooLarge) -> None:
-    """Records a refused result as the failure of its step, which must not run again."""
-    journal.originals[call.name] = refused
-    async with writer.placing(keys.FAILED + call.key):
-        await journal.records.record_too_large(call.key, refused)

@@ -7,14 +7,11 @@ from functools import partial
 
 from durable_core import history, keys
 from durable_core._functions.step_contexts import bound_at
-from durable_core._functions.streams import Stream
 from durable_core._kernel.calls import Batch, Call, Step, Transaction
-from durable_core._kernel.driver.activities import Activities
 from durable_core._kernel.driver.attempt import Attempt
 from durable_core._kernel.driver.gates import Gates
 from durable_core._kernel.driver.transaction import transact
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.branch import Branch
 from durable_core._operations.carrying import attempting
 from durable_core._seam import WatchedStep
@@ -23,7 +20,6 @@ from durable_core.contract import Recorded, Wait
 from durable_core.errors import StepFailed, TooLarge
 from durable_core.history._interruptions import Cause
 from durable_core.hooks._policies import ORDINARY, FlowPolicy, StepPolicies
-from durable_core.hooks.note import Notes
 
 
 class Steps:
@@ -31,21 +27,18 @@ class Steps:
 
     Attributes:
         attempts: Those that are in flight, by the keys of their steps.
-        waiting: The keys of the steps that have had to wait for another attempt.
+        cancellable: The keys of those among them that a cancellation stops.
     """
 
-    def __init__(
-        self, journal: Journal, writer: Writer, activities: Activities, gates: Gates
-    ) -> None:
+    def __init__(self, writer: Writer, gates: Gates) -> None:
         self.attempts: dict[str, Attempt] = {}
-        self.checkpoints: dict[str, StepCheckpoints] = {}
+        self.cancellable: set[str] = set()
         self.policies = StepPolicies()
-        self.waiting: set[str] = set()
         self.loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
-        self.journal = journal
+        self.records = writer.records
         self._writer = writer
-        self._activities = activities
-        self._gates = gates
+        self._activities = writer.activities
+        self.gates = gates
         self._transactions: dict[str, asyncio.Task[None]] = {}
         self._snoozes: dict[str, Wait | None] = {}  # as the policies have answered
         self._released: set[str] = set()  # whose wait is over
@@ -54,7 +47,7 @@ class Steps:
     @property
     def running(self) -> tuple[str, ...]:
         """The keys of the steps that have begun, and whose ends are not recorded yet."""
-        functions = (key for key, attempt in self.attempts.items() if attempt.has_begun)
+        functions = [key for key, attempt in self.attempts.items() if attempt.has_begun]
         return (*functions, *self._transactions)
 
     def named(self, key: str) -> "RunningStep":
@@ -71,27 +64,25 @@ class Steps:
         """Learns which steps snooze before their next attempt."""
         for call in idle if self.policies else ():
             work = call.work
-            if (
-                isinstance(work, Step)
-                and work.policy is not ORDINARY
-                and call.key not in self._snoozes
-            ):
-                asking = work.policy.snooze_wait(self.journal.records)
+            is_new = call.key not in self._snoozes
+            if is_new and isinstance(work, Step) and work.policy is not ORDINARY:
+                asking = work.policy.snooze_wait(self.records)
                 context = call.context.copy()  # a job finds the holds around its step there
                 self._snoozes[call.key] = await asyncio.create_task(asking, context=context)
 
     def wait_of(self, call: Call) -> Wait | None:
         """Returns the snooze or the backoff that precedes the next attempt of a step, if any."""
-        wait = self._snoozes.get(call.key) or self._backoff_of(call)
-        if wait is None:
+        if call.key in self._released:
             return None
-        self.waiting.add(call.key)
-        return None if call.key in self._released or call.is_interrupted else wait
+        wait = self._snoozes.get(call.key) or self._backoff_of(call)
+        if wait is not None:
+            self._writer.waiting.add(call.key)
+        return None if call.is_interrupted else wait
 
     def _backoff_of(self, call: Call) -> Wait | None:
-        records = self.journal.records
+        records = self.records
         due = history.next_attempt_due(records, call.key) if records.has_failures else None
-        if (backoff := self.journal.backoff_of(call)) is not None:
+        if (backoff := self._writer.journal.backoff_of(call)) is not None:
             due = backoff.due if due is None else max(due, backoff.due)
         return None if due is None else Wait("time", call.key, due)
 
@@ -101,7 +92,7 @@ class Steps:
 
     def is_doubtful(self, call: Call) -> bool:
         """Returns whether an `at_most_once` step has begun, so that nothing may say it has not."""
-        return keys.START + call.key in self.journal.records
+        return keys.START + call.key in self.records
 
     # Attempts
 
@@ -120,20 +111,22 @@ class Steps:
             return
         assert isinstance(work, Step)
         if work.policy.label:
-            self.journal.records.stream.labels[call.key] = work.policy.label
-        attempt = self.attempts[call.key] = Attempt(self.journal, self._writer, call, work)
+            self.records.stream.labels[call.key] = work.policy.label
+        attempt = self.attempts[call.key] = Attempt(self._writer, call, work)
+        if work.options.get("cancellable"):
+            self.cancellable.add(call.key)
         if (batch := call.batch) is not None:
             self._busy[batch] += 1
         self._activities.start(call, owner, partial(self._attempt, call, attempt))
 
     async def _attempt(self, call: Call, attempt: Attempt) -> None:
-        records = self.journal.records
+        records = self.records
         name = records.stream.name_of(call.key)
         try:
-            await attempt.run(self.named(call.key), self._gates)
+            await attempt.run(RunningStep(self, call.key), self.gates)
         finally:
             del self.attempts[call.key]
-            self.checkpoints.pop(call.key, None)
+            self.cancellable.discard(call.key)
             if attempt.has_begun and call.key not in records:
                 records.stream.leave_name(call.key, name)
             if (batch := call.batch) is not None:
@@ -145,7 +138,7 @@ class Steps:
         self._activities.raise_error()
         self._transactions[call.key] = task
         try:
-            await transact(self.journal, self._writer, call, work)
+            await transact(self._writer, call, work)
         finally:
             del self._transactions[call.key]
 
@@ -165,16 +158,9 @@ class RunningStep(WatchedStep):
         self.key: str = key
         self.loop: asyncio.AbstractEventLoop = steps.loop
         self.policy: FlowPolicy = steps.policies.get(key, ORDINARY)
+        self.notes = self._records = steps.records
+        self.stream = steps.records.stream
         self._steps = steps
-        self._records = steps.journal.records
-
-    @property
-    def notes(self) -> Notes:
-        return self._records
-
-    @property
-    def stream(self) -> Stream:
-        return self._records.stream
 
     @property
     def attempt(self) -> Attempt | None:
@@ -193,13 +179,13 @@ class RunningStep(WatchedStep):
 
     @property
     def checkpoints(self) -> StepCheckpoints | None:
-        return self._steps.checkpoints.get(self.key)
+        return None if self.attempt is None else self.attempt.checkpoints
 
     def open_checkpoints(self) -> StepCheckpoints | None:
         if self._is_superseded:  # it must not move the checkpoint of the retry
             return None
         if self.attempt is not None and self.checkpoints is None:
-            self._steps.checkpoints[self.key] = StepCheckpoints(self._records, self.key)
+            self.attempt.checkpoints = StepCheckpoints(self._records, self.key)
         return self.checkpoints
 
     def keep_bound(self, error: BaseException) -> None:

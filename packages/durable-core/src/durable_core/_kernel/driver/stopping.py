@@ -9,12 +9,11 @@ from collections.abc import Sequence
 from durable_core import keys
 from durable_core._failure_report import failed_steps_in
 from durable_core._kernel.calls import Call, Child, Step, is_action, is_step
-from durable_core._kernel.driver.activities import Activities
 from durable_core._kernel.driver.children import Children
 from durable_core._kernel.driver.hold_ups import HoldUps
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal, Trace
+from durable_core._kernel.journal import Trace
 from durable_core._kernel.machine.machine import Machine
 from durable_core._log import log
 from durable_core._marks import step_of
@@ -35,22 +34,14 @@ _OVERTAKES = (
 class Stopping:
     """Stops the calls of one pass."""
 
-    def __init__(
-        self,
-        journal: Journal,
-        writer: Writer,
-        activities: Activities,
-        steps: Steps,
-        children: Children,
-    ) -> None:
-        self._journal = journal
+    def __init__(self, writer: Writer, steps: Steps, children: Children) -> None:
+        self._journal = writer.journal
         self._writer = writer
-        self._activities = activities
         self._steps = steps
-        self._children = children
+        self.children = children
         self._has_warned = False
-        self._has_noted_point = keys.CANCELLED in journal.records
-        self.hold_ups = HoldUps(journal, writer)
+        self._has_noted_point = keys.CANCELLED in writer.records
+        self.hold_ups = HoldUps(writer)
 
     async def notice_before_ending(self, machine: Machine) -> None:
         """Looks for a cancellation after a long step, before the workflow sees its ending.
@@ -71,15 +62,14 @@ class Stopping:
         """Stops what has to stop. Returns whether the machine may have news."""
         self.stop_functions(machine)
         for call in idle:
-            is_stopped = call.is_interrupted or machine.cancellation.is_exposed(call)
-            if (is_stopped or call in machine.calls.dropped) and await self._stop_idle(
-                machine, call
-            ):
+            is_dropped = call.is_interrupted or call in machine.calls.dropped
+            is_stopped = is_dropped or machine.cancellation.is_exposed(call)
+            if is_stopped and await self._stop_idle(machine, call):
                 return True
         if machine.cancellation.reason is None:
             return False
         await self.hold_ups.note_spared_children(machine, idle)
-        if self._activities:
+        if self._writer.activities:
             return False
         if any(self._holds_cancellation_up(machine, call) for call in idle):
             return False
@@ -91,23 +81,25 @@ class Stopping:
 
     def stop_functions(self, machine: Machine) -> None:
         """The function may have been replayed since an attempt began, so its call is looked up."""
-        for key, attempt in self._steps.attempts.items():
-            call = machine.calls.get(key)
-            if call is None or not isinstance(call.work, Step):
+        attempts = self._steps.attempts
+        is_cancelled = machine.cancellation.reason is not None
+        for call in machine.calls if attempts else ():
+            is_concerned = (is_cancelled or call.is_interrupted) and call.key in attempts
+            if not is_concerned or not isinstance(call.work, Step):
                 continue
             may_stop = call.is_given_up or call.work.options.get("cancellable")
             if call.is_interrupted:
-                attempt.stop("workflow", may_spare=True)
+                attempts[call.key].stop("workflow", may_spare=True)
             elif may_stop and machine.cancellation.is_exposed(call):
-                attempt.stop("cancel", may_spare=True)
+                attempts[call.key].stop("cancel", may_spare=True)
 
     async def _stop_idle(self, machine: Machine, call: Call) -> bool:
         work = call.work
-        if isinstance(work, Child) and self._children.has_begun(call, work):
+        if isinstance(work, Child) and self.children.has_begun(call):
             if not work.cancellable and not machine.cancellation.is_exposed(call):
                 return False
             reason = machine.cancellation.reason
-            return await self._children.cancel(call, work, DROPPED if reason is None else reason)
+            return await self.children.cancel(call, work, DROPPED if reason is None else reason)
         if call.is_interrupted and not self._steps.is_doubtful(call):
             await self._writer.add(WasInterrupted(call.name))
             return True
@@ -117,9 +109,9 @@ class Stopping:
         """Returns whether a call has to end before any raises `Cancelled`."""
         work = call.work
         is_told = call.branch.awareness.is_told
-        if isinstance(work, Child) and self._children.has_begun(call, work):
+        if self.children.has_begun(call):
             if machine.cancellation.is_exposed(call):
-                return self._children.end_of(call) is None
+                return self.children.end_of(call) is None
             return not is_told and not call.branch.is_heartbeat
         if self._steps.is_doubtful(call):
             return True
@@ -129,7 +121,11 @@ class Stopping:
     async def cancel(self, machine: Machine, call: Call) -> None:
         """Has a call raise `Cancelled`. Readers of the history learn of the first such call."""
         journal = self._journal
-        if is_action(call.work) and not journal.was_withdrawn(call) and not self._has_run(call):
+        if (
+            is_action(call.work)
+            and not journal.was_withdrawn(call)
+            and not self.children.has_begun(call)
+        ):
             await self.refuse_to_hide(machine, call)
         await self._writer.add(WasCancelled(call.name))
         self.hold_ups.note_landing(call)
@@ -137,8 +133,7 @@ class Stopping:
 
     async def refuse_to_hide(self, machine: Machine, call: Call, wait: Trace | None = None) -> None:
         """Refuses to cancel a call that a deploy has put before recorded work, or before a wait."""
-        if not all(self._journal.knows_writer(one.record) for one in machine.deploys.work_ahead()):
-            await self._writer.load_written()
+        await self._writer.learn_writers(machine.deploys.work_ahead())
         machine.deploys.refuse_to_hide(call, "a cancellation there", wait)
 
     def _note_point(self, key: str) -> None:
@@ -168,9 +163,6 @@ class Stopping:
         self._note_point(key)
         return True
 
-    def _has_run(self, call: Call) -> bool:
-        return isinstance(call.work, Child) and self._children.has_begun(call, call.work)
-
     async def cancel_dropped_children(self, machine: Machine) -> tuple[Wait, ...]:
         """Cancels the children that a failed workflow has no use for, even if it is retried.
 
@@ -181,13 +173,13 @@ class Stopping:
         running: list[Wait] = []
         for call in list(machine.calls):
             work = call.work
-            if not isinstance(work, Child) or not self._has_run(call):
+            if not isinstance(work, Child) or not self.children.has_begun(call):
                 continue
             if keys.CANCEL in records and not machine.cancellation.is_protected(call):
-                await self._children.cancel(call, work, cancel_reason(records))
+                await self.children.cancel(call, work, cancel_reason(records))
                 has_reported = (child_end_key(records, call.key) or "") in records
-                if not has_reported and self._children.end_of(call) is None:
-                    running.append(self._children.wait_of(call))
+                if not has_reported and self.children.end_of(call) is None:
+                    running.append(self.children.wait_of(call))
             elif call.is_interrupted and work.cancellable:
                 await self._stop_idle(machine, call)
         return () if DISMISSED in records else tuple(running)
@@ -221,7 +213,7 @@ class Stopping:
         """
         for call in machine.calls:
             is_unsaid = isinstance(call.work, Child) and call.work.cancellable is None
-            is_left = is_unsaid and call.is_interrupted and self._has_run(call)
+            is_left = is_unsaid and call.is_interrupted and self.children.has_begun(call)
             if is_left and not machine.cancellation.is_exposed(call):
                 raise Misconfigured(
                     f"the task that waited for child {call.key!r} was cancelled, and the "

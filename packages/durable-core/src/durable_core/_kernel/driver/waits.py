@@ -1,7 +1,7 @@
 """`Waits`: records the deadlines of waits, and the answers of waits and questions."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from datetime import datetime, timedelta
 from itertools import takewhile
 from typing import NamedTuple
@@ -10,7 +10,6 @@ from durable_core import keys
 from durable_core._kernel.calls import Call, Clock, Mark, Patch, Read, Signal, Sleep, Timer
 from durable_core._kernel.driver.watches import Watches
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.deploys import Deploys
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.timers import timers_around
@@ -36,15 +35,15 @@ class _Countdown(NamedTuple):
 class Waits:
     """Serves the sleeps, timers, signals, reads and questions of one pass."""
 
-    def __init__(self, journal: Journal, writer: Writer) -> None:
-        self._journal = journal
+    def __init__(self, writer: Writer) -> None:
+        self._journal = writer.journal
         self._writer = writer
-        self._records = journal.records
+        self._records = writer.records
         self._early = EarlyAnswers(self._records)
         self._loop = asyncio.get_running_loop()
         self._countdowns: dict[tuple[str, int], _Countdown] = {}
         self.refusals = Refusals(self._records)
-        self.watches = Watches(journal, writer)
+        self.watches = Watches(writer)
 
     # Deadlines
 
@@ -178,32 +177,30 @@ class Waits:
 
     # Questions
 
-    async def answer(self, call: Call, deploys: Deploys, is_stopped: Callable[[], bool]) -> None:
-        """Answers a question. `is_stopped` says whether a cancellation that it finds is first."""
+    async def answer(self, call: Call, deploys: Deploys, *, is_added: bool = False) -> None:
+        """Answers a question. A cancellation that it finds comes first, unless it `is_added`."""
+        writer = self._writer
         match call.work:
             case Clock():
-                now = self._records.claim.now()
-                await self._writer.record(keys.CLOCK + call.key, now.isoformat())
+                await writer.record(keys.CLOCK + call.key, self._records.claim.now().isoformat())
             case Patch():
-                await self._writer.record(call.key, not await self._is_past_patch(deploys))
+                await writer.learn_writers(deploys.unmade())
+                is_past = any(not trace.call.startswith(keys.PATCH) for trace in deploys.unmade())
+                await writer.record(call.key, not is_past)
             case Mark() as work:
-                await self._writer.look()
-                if not is_stopped():
-                    await self._writer.record(call.key, work.value())
+                if not await self._finds_cancellation() or is_added:
+                    await writer.record(call.key, work.value())
             case Read() as work:
-                if self._writer.has_unrecorded_reads:  # or a loop of reads would record nothing
-                    await self._writer.flush()
-                await self._writer.look()
-                if not is_stopped():
+                if writer.has_unrecorded_reads:  # or a loop of reads would record nothing
+                    await writer.flush()
+                if not await self._finds_cancellation() or is_added:
                     await self.read(call, work, self.unread(work), is_last=True)
             case _:
                 raise AssertionError(call)
 
-    async def _is_past_patch(self, deploys: Deploys) -> bool:
-        """Returns whether an earlier pass has made a call that this replay has not."""
-        if not all(self._journal.knows_writer(trace.record) for trace in deploys.unmade()):
-            await self._writer.load_written()
-        return any(not trace.call.startswith(keys.PATCH) for trace in deploys.unmade())
+    async def _finds_cancellation(self) -> bool:
+        await self._writer.look()
+        return keys.CANCEL in self._records and self._journal.cancellation is None
 
 
 def _deadline_key(call: Call) -> str | None:

@@ -11,7 +11,6 @@ from datetime import datetime
 
 from durable_core._kernel.calls import Call, Watch
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
 from durable_core.backend import _sizes
 from durable_core.contract import Wait
 from durable_core.errors import Misconfigured, NotParsed
@@ -21,10 +20,10 @@ from durable_core.hooks.wait import Found, Pause
 class Watches:
     """Remembers the last look of each call in one pass."""
 
-    def __init__(self, journal: Journal, writer: Writer) -> None:
-        self._journal = journal
+    def __init__(self, writer: Writer) -> None:
+        self._journal = writer.journal
         self._writer = writer
-        self._records = journal.records
+        self._records = writer.records
         self._seen: dict[Call, Found | Pause] = {}
 
     def begin_turn(self) -> None:

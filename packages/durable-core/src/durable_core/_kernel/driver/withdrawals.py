@@ -34,7 +34,6 @@ class Withdrawals:
             self._left_function = next(iter(self._unlogged)), error
 
     def log(self) -> None:
-        """Logs the exceptions that are left."""
         for name, error in self._unlogged.items():
             if (backoff := self._journal.standing.backoffs.get(name)) is not None:
                 key = key_of(name)
