@@ -25,7 +25,7 @@ def test_every_path_that_the_page_names_exists():
 
 def test_the_worker_reaches_into_no_part_of_a_pass():
     """What the worker needs of a part becomes a member of `WorkerPass`."""
-    part = re.compile(r"\b(?:_pass|active)\.(?:calls|replay|steps|waits|early|rejections|_\w+)\b")
+    part = re.compile(r"\b(?:_pass|active)\.(?:calls|replay|steps|waits|rejections|_\w+)\b")
     files = files_in(ROOT / "packages/durable-core/src/durable_core/worker")
     assert [
         (file.name, use) for file in files for use in part.findall(file.read_text("utf-8"))

@@ -126,7 +126,7 @@ class Patterns:
             cancellable=cancellable,
             refusals=refusals,
         )
-        return await fan_out.results(returns)
+        return await self._children.as_batch(fan_out.results(returns))
 
     def _may_have_started(self, prefix: str, first_group: str) -> bool:
         """Returns whether an earlier pass has noted the start of the first child or group."""
@@ -151,7 +151,8 @@ class Patterns:
     async def group(self) -> list[object]:
         """Runs the children of a group, whose input is a batch, and returns their ends."""
         batch = Batch.from_input(self._records[keys.INPUT])
-        return await FanOut(self._workflow, self._children, self.child_id, batch).ends()
+        fan_out = FanOut(self._workflow, self._children, self.child_id, batch)
+        return await self._children.as_batch(fan_out.ends())
 
     async def reply(self, entry: Entry[object], value: object) -> None:
         """Implements `Run.reply`. [RUN-ASK]"""

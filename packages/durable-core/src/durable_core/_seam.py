@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from durable_core._children.fan_out import ChildCalls
     from durable_core._functions.unawaited import NotAwaited
     from durable_core._patterns import Patterns
+    from durable_core._records.early_answers import EarlyAnswers
     from durable_core._records.kept import Policy
     from durable_core._records.records import Records
     from durable_core._records.telling import Telling
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
     from durable_core._steps.overruns import RunningAttempt
     from durable_core.contract import Durable, Entry, Finished, Pass, T, Wait
     from durable_core.errors import Fenced
-    from durable_core.history.signals import Signal
     from durable_core.hooks._policies import StepPolicies
     from durable_core.hooks._scopes import Scopes
     from durable_core.hooks._turn import FlowHooks
@@ -170,9 +170,6 @@ class RunCalls(Protocol):
         """The value of `scope` in the workflow function and its tasks."""
         ...
 
-    def refuse_unless_old(self, feature: str) -> None:
-        """Raises in the new engine, for a feature that needs an `ActivePass`."""
-
 
 # For the worker and `resume`
 
@@ -231,9 +228,19 @@ class TurnPass(EndedPass, Protocol):
     @property
     def retrying(self) -> tuple[str, str] | None: ...
 
-    async def tell_listeners(self, *, is_waiting: bool) -> None: ...
+    @property
+    def is_cancellation_delivered(self) -> bool: ...
+
+    @property
+    def failure(self) -> PassFailure: ...
 
     # Its inbox
+
+    @property
+    def early(self) -> EarlyAnswers: ...
+
+    @property
+    def called(self) -> Collection[str]: ...
 
     @property
     def seen(self) -> str | None: ...
@@ -241,29 +248,11 @@ class TurnPass(EndedPass, Protocol):
     @property
     def has_unrecorded_reads(self) -> bool: ...
 
-    @property
-    def has_answers(self) -> bool: ...
-
-    @property
-    def unanswered_waits(self) -> tuple[str, ...]: ...
-
     async def record_read_answers(self) -> None: ...
 
-    async def record_answer_positions(self, *, has_failed: bool) -> None: ...
 
-    def note_pause(self, waits: Collection[Wait]) -> None: ...
-
-    def discard_signals(self, seen: str | None) -> str | None: ...
-
-    def log_cancelled_signals(self) -> None: ...
-
-    async def prepare_again(self, seen: str | None) -> tuple[str | None, list[str]]: ...
-
-    async def carry_over(
-        self, seen: str | None, *, used: Collection[Signal] = (), added: Collection[Signal] = ()
-    ) -> str | None: ...
-
-    # Its failure
+class PassFailure(Protocol):
+    """What a worker learns of a pass that has raised. `WorkerPass` describes each member."""
 
     @property
     def has_final_failure(self) -> bool: ...
@@ -397,10 +386,6 @@ class Engine(Protocol):
         cache: Policy | None = None,
     ) -> NewPass:
         """Returns a pass. Without `retries` no worker runs it."""
-        ...
-
-    def not_built(self, feature: str) -> Exception:
-        """Returns the error for something that the engine cannot do yet."""
         ...
 
 

@@ -11,7 +11,7 @@ group is a child workflow that every worker can run, and which does the same.
 """
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from math import ceil
 from typing import Protocol, TypedDict, cast
@@ -54,6 +54,10 @@ class ChildCalls(Protocol):
 
     def read_result(self, key: str, returns: Parser[T], stored: object) -> T:
         """Parses a child's result."""
+        ...
+
+    def as_batch(self, calls: Awaitable[T]) -> Awaitable[T]:
+        """Keeps the next child of `calls` from counting as an answer to the last one's failure."""
         ...
 
     def note_failures(self, calls: Iterable[str]) -> None:

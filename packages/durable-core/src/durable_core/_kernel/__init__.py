@@ -30,11 +30,11 @@ Read in this order. A module imports only from those above it:
 | `journal` | the records in their order |
 | `machine/` | the half that reads |
 | `driver/` | the half that writes |
-| `api/`, `verdict` | what `Run` calls; what a retry may withdraw |
-| `keeping` | which replays the cache keeps |
+| `api/` | what `Run` calls |
+| `verdict`, `retries` | what a retry may withdraw, and whether a pass is one |
+| `results`, `failing`, `keeping` | what follows when the function returns, raises or waits |
 | `passes` | one pass, for the worker and `resume`. Only it knows of `_translation` |
 | `engine` | what `durable_core._seam.new_engine` is set to |
 
-What is not built raises `NotBuilt`, which no workflow can catch. In the repository,
-`kernel_failures/` lists the promises that this engine does not keep.
+In the repository, `kernel_failures/` lists the promises that this engine does not keep.
 """

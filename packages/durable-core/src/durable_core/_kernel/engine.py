@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from durable_core._kernel.errors import NotBuilt
 from durable_core._kernel.loop.event_loop import Handle, WorkflowLoop
 from durable_core._kernel.passes import KernelPass
 from durable_core.errors import Misconfigured
@@ -17,7 +16,6 @@ class Kernel:
     task_creator = WorkflowLoop.create_task.__code__
     callback_runner = Handle.run.__code__
     new_pass = KernelPass
-    not_built = NotBuilt
 
     @staticmethod
     def refusal_of(records: Mapping[str, object]) -> Exception | None:

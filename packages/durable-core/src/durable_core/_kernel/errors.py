@@ -13,17 +13,6 @@ from durable_core.errors import (
 )
 
 
-class NotBuilt(Misconfigured):
-    """The workflow needs something that this engine cannot do yet. No `except` can hide it."""
-
-    def __init__(self, what: str) -> None:
-        super().__init__(what)
-        self.what = what
-
-    def __str__(self) -> str:
-        return f"this engine does not support {self.what} yet"
-
-
 class NotRetried(Misconfigured):
     """A workflow stays failed in spite of a retry or a cancellation. Its error is the cause."""
 

@@ -28,8 +28,8 @@ class Keeping:
         self._state = state
         self._policy = policy
 
-    def may_keep(self, machine: Machine, waits: Collection[Wait]) -> bool:
-        """Returns whether that pays, and whether the workflow would not notice it."""
+    async def keep(self, machine: Machine, waits: Collection[Wait]) -> bool:
+        """Keeps a replay if that pays, and the workflow would not notice. Returns whether so."""
         kept = self.records
         if not kept.is_long or self._state.is_never_cached or not _is_at_rest(machine):
             return False
@@ -37,7 +37,9 @@ class Keeping:
             return False
         if (obstacle := self._find_obstacle(machine)) is not None:
             kept.report(obstacle)
-        return obstacle is None
+            return False
+        await kept.mark_history()
+        return True
 
     def _find_obstacle(self, machine: Machine) -> Obstacle | None:
         if (find_in_thread := self._state.find_obstacle) is not None:

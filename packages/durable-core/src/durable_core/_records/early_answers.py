@@ -58,6 +58,11 @@ class EarlyAnswers:
         if key in self.asked:
             self.asked[key] = True
 
+    @property
+    def unanswered(self) -> tuple[str, ...]:
+        """The names of the waits that had no answer when the turn began."""
+        return tuple(name for name in self.asked if name not in self._records.loaded)
+
     def signal_for(self, key: str, returns: Parser[object]) -> Signal | None:
         """Returns the oldest signal that the wait can read, if any.
 

@@ -90,7 +90,7 @@ async def dry_run(
         is_decided=error is not None and all(map(_is_decided, leaves(error))),
         has_timed_out=deadline.expired(),
         stopped=tuple(wait.key for wait in waits if wait.kind == "value"),
-        signals=frozenset(active.unanswered_waits),
+        signals=frozenset(active.early.unanswered),
         reached=frozenset(active.reached),
         unread=await active.unreached(),
         has_new_patch=any(records[key] for key in patches),

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import cast
 
+from durable_core._engine.passes.worker_pass import as_old_pass
 from durable_core._records.unasked import log_unasked
 from durable_core._seam import TurnPass
 from durable_core.contract import Wait
@@ -25,20 +26,28 @@ async def decide_finish(
     Clauses: [RUN-SIGNAL] [RUN-EARLY]
     """
     workflow = active.records.workflow
+    early = active.early
     if not isinstance(value, Again):
         log_unasked(workflow, unasked, active.records)
-        return Finish(value, active.discard_signals(active.seen)), []
-    seen, discarded = await active.prepare_again(active.seen)
+        early.log_unread_signals()
+        return Finish(value, early.skip_signals(active.seen)), []
+    await active.records.refresh()  # an answer may have come during the last step
+    if (old_pass := as_old_pass(active)) is not None:
+        old_pass.prepare_again()
+    discarded = await early.discarded(active.called)
+    early.log_late_signals()
     unasked = tuple(key for key in unasked if key not in discarded)
     log_unasked(workflow, unasked, active.records)
     again = cast("Again[object]", value)  # its value may be anything
-    return Finish(again, await active.carry_over(seen), "began again"), discarded
+    return Finish(again, await early.carry_over(active.seen), "began again"), discarded
 
 
 def decide_pause(
     active: TurnPass, waits: tuple[Wait, ...], sealer: Sealer, traces: Mapping[str, str]
 ) -> Pause:
     """Decides for a workflow that waits. `traces` are those of the steps that are retried."""
+    if active.records.has_signals and any(wait.kind == "message" for wait in waits):
+        active.early.report_unasked_signal()  # [RUN-SIGNAL-STRAY]
     due = min((wait.due for wait in waits if wait.due is not None), default=None)
     ending = "waiting" if due is None else "sleeping"
     if looks := active.looks:  # [RUN-REVIVED-LOOK]

@@ -62,10 +62,10 @@ class Retries:
         """Returns the decision for a failure. [RUN-WORK-RETRY]"""
         failures = self._count_failures()
         again_in = backoff_after(self._settings, failures, error, self._workflow)
-        if self.active is not None and self.active.has_final_failure:  # [RUN-CAUGHT-FINAL]
-            if again_in is not None and (advice := self.active.advice):
+        if self.active is not None and self.active.failure.has_final_failure:  # [RUN-CAUGHT-FINAL]
+            if again_in is not None and (advice := self.active.failure.advice):
                 reason = f"{reason[: MAX_REASON - len(advice) - 2]}. {advice}"
-            self._log.caution = self.active.caution
+            self._log.caution = self.active.failure.caution
             again_in = None
         waived = again_in is not None and is_waived(error)
         for feature in *pick_at_end(self._turn, "failed"), *self._features:
@@ -123,7 +123,7 @@ class Retries:
     def _note_lost_attempt(self, reason: str, error: BaseException | None) -> None:
         if self.active is None or error is None:
             return
-        failed = {*failed_steps_in(error), *self.active.just_failed}
+        failed = {*failed_steps_in(error), *self.active.failure.just_failed}
         if fails_with_lost_attempt(self.active.records, reason, failed):
             self._log.caution = "; ".join(filter(None, [LOST_CAUTION, self._log.caution]))
 
@@ -137,7 +137,7 @@ class Retries:
             failures = 1
         elif self.is_early:
             failures -= 1
-        return max(failures, self.active.rejected_results)
+        return max(failures, self.active.failure.rejected_results)
 
 
 def backoff_after(

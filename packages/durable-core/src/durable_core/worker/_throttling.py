@@ -80,7 +80,7 @@ async def note_throttle(
     if not is_counted and (backoff := last_backoff(records)) is not None:
         due = min(due, backoff.due)  # or the retries would last longer than the policy says
     early_passes = (0 if last is None else last.early_passes) + is_early
-    open_waits = active.unanswered_waits if early_passes >= _MAX_EARLY_PASSES else ()
+    open_waits = active.early.unanswered if early_passes >= _MAX_EARLY_PASSES else ()
     throttle = Throttle(failures, early_passes, now, due, len(records.loaded), open_waits)
     await _try_to_note(records, next_throttle_key(records), throttle.as_record())
 

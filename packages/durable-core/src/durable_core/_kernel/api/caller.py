@@ -1,13 +1,12 @@
 """`Caller`: the way of every call from `Run` to the machine."""
 
-from collections.abc import Callable, Generator
-from typing import NoReturn
+from collections.abc import Callable, Collection, Generator
 
 from durable_core import keys
 from durable_core._functions.scope import scope
 from durable_core._functions.unawaited import NotAwaited
 from durable_core._kernel.calls import Batch, Work, current_batch
-from durable_core._kernel.errors import CallInStep, NotBuilt, cancellation_in
+from durable_core._kernel.errors import CallInStep, cancellation_in
 from durable_core._kernel.machine.machine import Machine
 from durable_core._records.failures import is_refused_result
 from durable_core._records.rejections import Rejections
@@ -49,7 +48,7 @@ class Caller:
                 f"{self.workflow!r}: use the run that is passed to each workflow function, and "
                 "do not keep it in a shared object"
             )
-        if self.machine.loop.is_current and not isinstance(place, str):
+        if self.machine.loop.is_current and (place is self.mark or not isinstance(place, str)):
             return
         if self.machine.is_closed:
             raise Ended(f"the pass of workflow {self.workflow!r} is over")
@@ -77,9 +76,9 @@ class Caller:
         if events is not None and record in self.records and record not in self.records.written:
             events.emit_replayed(record)
 
-    def refuse(self, feature: str) -> NoReturn:
-        """Ends the pass, because the workflow needs something that is not built."""
-        self.machine.loop.refuse(NotBuilt(feature))
+    async def find_calls(self, _called: Collection[str], /) -> Collection[str]:
+        """Returns the recorded calls that this replay has not made, for `Telling`."""
+        return {trace.call for trace in self.machine.deploys.unmade()}
 
     @contextmanager
     def batch(

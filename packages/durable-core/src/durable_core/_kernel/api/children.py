@@ -1,19 +1,16 @@
-"""Implements `child`, and gives the calls of `children` their batch."""
+"""`ChildCalls`: implements `child`."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from typing import cast
 
 from durable_core import history, keys
 from durable_core._children.options import ChildOptions
 from durable_core._kernel.api.caller import Caller
-from durable_core._kernel.api.steps import StepCalls
 from durable_core._kernel.calls import Child
-from durable_core._patterns import Patterns
 from durable_core._records.failures import parse_child_result
-from durable_core.contract import Durable, Start, T
+from durable_core.contract import Start, T
 from durable_core.errors import NotEncodable
 from durable_core.history._children import is_start_requested, read_child_result
-from durable_core.history.starts import StartOptions
 from durable_core.parsing import Parser, check_parser
 
 
@@ -55,36 +52,9 @@ class ChildCalls:
         with self._caller.parsing(stored):
             return parse_child_result(self._caller.workflow, key, returns, stored)
 
+    async def as_batch(self, calls: Awaitable[T]) -> T:
+        with self._caller.batch():
+            return await calls
+
     def note_failures(self, calls: Iterable[str]) -> None:
         """Does nothing: the end of the batch reveals them."""
-
-
-class BatchedPatterns(Patterns):
-    """Keeps the next child of a `children` from counting as an answer to the last one's failure."""
-
-    def __init__(
-        self, caller: Caller, steps: StepCalls, children: ChildCalls, durable: Durable | None
-    ) -> None:
-        super().__init__(caller.records, caller.not_awaited, steps, children, durable)
-        self._caller = caller
-
-    async def children(
-        self,
-        key: str,
-        workflow: object,
-        items: Iterable[object],
-        returns: Parser[object],
-        at_once: int,
-        queue: str | None,
-        return_failures: bool,
-        cancellable: bool | None,
-        options: StartOptions,
-    ) -> list[object]:
-        with self._caller.batch():
-            return await super().children(
-                key, workflow, items, returns, at_once, queue, return_failures, cancellable, options
-            )
-
-    async def group(self) -> list[object]:
-        with self._caller.batch():
-            return await super().group()

@@ -1,7 +1,7 @@
 """`Replay`: one call of the workflow function, with all that its `Run` needs."""
 
-from collections.abc import Awaitable, Callable, Collection
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 from weakref import ref
 
 from durable_core import keys
@@ -9,7 +9,7 @@ from durable_core._functions.scope import running, scope
 from durable_core._functions.streams import current
 from durable_core._functions.workflow_functions import call_workflow_function, result_as_declared
 from durable_core._kernel.api.caller import Caller
-from durable_core._kernel.api.children import BatchedPatterns, ChildCalls
+from durable_core._kernel.api.children import ChildCalls
 from durable_core._kernel.api.gates import ReplayGates
 from durable_core._kernel.api.hooks import Hooks, Turns, TurnState
 from durable_core._kernel.api.scopes import ScopeCalls
@@ -19,13 +19,9 @@ from durable_core._kernel.calls import current_batch
 from durable_core._kernel.driver.driver import Driver
 from durable_core._kernel.loop.scopes import current_scope
 from durable_core._kernel.machine.machine import Machine
+from durable_core._patterns import Patterns
 from durable_core._records.telling import Telling
 from durable_core.errors import DurableError
-
-if TYPE_CHECKING:  # for pyright, a `cached_property` does not satisfy a property of a protocol
-    from builtins import property as cached_property
-else:
-    from functools import cached_property
 
 R = TypeVar("R")  # `Run`
 
@@ -34,19 +30,25 @@ class Replay:
     """Implements `RunCalls`."""
 
     def __init__(self, machine: Machine, driver: Driver, state: TurnState) -> None:
-        caller = self._caller = Caller(machine)
+        caller = Caller(machine)
         self._machine = machine
-        self._driver = driver
-        self._state = state
         self._run: object = None  # its steps have only a weak reference
+        self.state = state
         self.records = caller.records
         self.not_awaited = caller.not_awaited
         self.mark = caller.mark
-        self.steps = StepCalls(caller, driver.steps)
-        self.waits = WaitCalls(caller, driver.waits.refusals)
-        self.children = ChildCalls(caller)
         self.rejections = caller.rejections
-        self.has_told = False
+        self.called = machine.calls.named
+        steps = self.steps = StepCalls(caller, driver.steps)
+        self.waits = self.patches = WaitCalls(caller, driver.waits.refusals)
+        self.children = ChildCalls(caller)
+        self.patterns = Patterns(
+            self.records, self.not_awaited, steps, self.children, driver.durable
+        )
+        self.scopes = ScopeCalls(caller)
+        self.telling = Telling(self.records, caller, machine.calls.made)
+        turns = Turns(caller, steps, self.waits, state)
+        self.hooks = Hooks(caller, steps, ReplayGates(machine, driver), turns)
 
     async def call_function(self, function: Callable[[R], Awaitable[object]], run: R) -> object:
         """Calls the workflow function, in the main task. `sys.exit()` there only fails it."""
@@ -73,44 +75,10 @@ class Replay:
     async def _end_sagas(self, error: BaseException | None) -> None:
         listener = self._machine.scopes.listener
         if listener is not None and not self._machine.is_closed:
-            await listener.before_end(error, is_cancelled=self._state.is_cancelling_failure)
-
-    @cached_property
-    def scopes(self) -> ScopeCalls:
-        return ScopeCalls(self._caller)
-
-    @property
-    def patches(self) -> WaitCalls:
-        return self.waits
-
-    @property
-    def patterns(self) -> BatchedPatterns:
-        return BatchedPatterns(self._caller, self.steps, self.children, self._driver.durable)
-
-    @cached_property
-    def telling(self) -> Telling:
-        self.has_told = True
-        return Telling(self.records, self, self._machine.calls.made)
-
-    async def find_calls(self, _called: Collection[str], /) -> Collection[str]:
-        """Returns the recorded calls that this replay has not made, for `telling`."""
-        return {trace.call for trace in self._machine.deploys.unmade()}
-
-    @cached_property
-    def hooks(self) -> Hooks:
-        gates = ReplayGates(self._machine, self._driver)
-        turns = Turns(self._caller, self.steps, self.waits, self._state)
-        return Hooks(self._caller, self.steps, gates, turns)
-
-    @property
-    def called(self) -> Collection[str]:
-        return self._machine.calls.named
+            await listener.before_end(error, is_cancelled=self.state.is_cancelling_failure)
 
     @property
     def unasked(self) -> tuple[str, ...]:
         made = self._machine.calls.made
         stored = (key for key in self.records.loaded_without_backlog if key not in made)
         return tuple(key for key in stored if key != keys.INPUT and not keys.is_reserved(key))
-
-    def refuse_unless_old(self, feature: str) -> None:
-        self._caller.refuse(feature)

@@ -20,11 +20,11 @@ class ScopeCalls:
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
         self._machine = caller.machine
-        self._scopes = caller.machine.scopes
 
     def listener(self, create: Callable[[], hook.L], /) -> hook.L:
-        self._scopes.listener = self._scopes.listener or create()
-        return cast("hook.L", self._scopes.listener)  # flow always creates the same class
+        scopes = self._machine.scopes
+        scopes.listener = scopes.listener or create()
+        return cast("hook.L", scopes.listener)  # flow always creates the same class
 
     @property
     def _branch(self) -> Branch:
@@ -53,12 +53,13 @@ class ScopeCalls:
             await sleep(0)  # until the task shows all its frames
         entry = self._machine.loop.own_site().within(branch.site)
         scope = Scope(current_scope.get(), entry, branch.task)
-        self._scopes.open.append(scope)
+        self._machine.scopes.open.append(scope)
         current_scope.set(scope)
         return scope
 
     def close(self, scope: hook.Scope, /) -> None:
-        self._scopes.open = [one for one in self._scopes.open if one is not scope]
+        scopes = self._machine.scopes
+        scopes.open = [one for one in scopes.open if one is not scope]
 
     @contextmanager
     def sparing(self, *, is_insisted: bool) -> Generator[None]:

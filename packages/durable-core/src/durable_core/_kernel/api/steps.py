@@ -84,20 +84,21 @@ class StepCalls:
         returns: Returns,
         options: Options,
     ) -> object:
-        default = None if options.get("at_most_once") else self._default_retry
-        if (retry := options.pop("retry", default)) is not None:
-            options["retry"] = retry
+        if options or self._default_retry is not None:
+            default = None if options.get("at_most_once") else self._default_retry
+            if (retry := options.pop("retry", default)) is not None:
+                options["retry"] = retry
         parse = self.parser_for(key, function, returns)
-        self._caller.begin(key)
-        if key not in self._records:  # a record may be older than a mistake
-            if options:
-                check_options(key, options)
-            check_result_type(self._records.checkpointer, self._workflow, key, parse)
-        policy = self._steps.policies.get(key, ORDINARY)
-        step = Step(function, args, parse, options, policy)
-        if self._records.events or not self._caller.machine.replay_at_once(key, step):
-            await self._caller.call(key, step, key)
-        return self._result(key, parse)
+        caller = self._caller
+        caller.begin(key)
+        step = Step(function, args, parse, options, self._steps.policies.get(key, ORDINARY))
+        if self._records.events or not caller.machine.replay_at_once(key, step):
+            if key not in self._records:  # a record may be older than a mistake
+                if options:
+                    check_options(key, options)
+                check_result_type(self._records.checkpointer, self._workflow, key, parse)
+            await caller.call(key, step, key)
+        return self._result(key, parse, _SAVED)
 
     def parser_for(
         self, key: str, function: Callable[..., object], returns: Returns
@@ -109,22 +110,18 @@ class StepCalls:
             last = self._last = _Lookup(unbound, returns, parse)
         return last.parse
 
-    def _result(self, key: str, parse: Parser[T]) -> T:
+    def _result(self, key: str, parse: Parser[T], advice: str = "") -> T:
         """Parsing comes after recording: without a record the step function would run again."""
         try:
-            return self._parsed(key, parse)
+            stored = self._records[key]
+            if type(stored) is Torn:
+                raise EffectTorn(self._workflow, key, stored.reason)
+            return parsed(self._workflow, key, parse, stored, key in self._caller.journal.fresh)
         except NotParsed as refused:
-            if (refused.workflow, refused.key) == (self._workflow, key):
-                refused.advice = _SAVED.format(
-                    example=_FOR_NONE if refused.stored == "None" else ""
-                )
+            if advice and (refused.workflow, refused.key) == (self._workflow, key):
+                example = _FOR_NONE if refused.stored == "None" else ""
+                refused.advice = advice.format(example=example)
             raise
-
-    def _parsed(self, key: str, parse: Parser[T]) -> T:
-        stored = self._records[key]
-        if type(stored) is Torn:
-            raise EffectTorn(self._workflow, key, stored.reason)
-        return parsed(self._workflow, key, parse, stored, key in self._caller.journal.fresh)
 
     async def transact(
         self, key: str, effect: object, returns: Parser[T], within: timedelta | None
@@ -136,7 +133,7 @@ class StepCalls:
         if key not in self._records:
             check_result_type(self._records.checkpointer, self._workflow, key, parse)
         await self._caller.call(key, Transaction(effect, parse, within), key)
-        return self._parsed(key, parse)
+        return self._result(key, parse)
 
     async def each(
         self,

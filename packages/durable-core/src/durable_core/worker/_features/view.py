@@ -119,7 +119,7 @@ class TurnView:
     async def reset_attempts(self, error: BaseException | None) -> None:
         """Lets a revival run the calls again that have failed the workflow with this error."""
         if self._pass is not None:
-            await self._pass.reset_attempts(error)
+            await self._pass.failure.reset_attempts(error)
 
     def has_left(self, held: Held) -> bool:
         """Returns whether the function has left the block of a hold without an exception."""
