@@ -1,7 +1,7 @@
 """What a workflow can ask for. These are descriptions: the driver does the work.
 
-Each kind of work says what protection it `needs` from a cancellation, and has a `signature` by
-which a retry loop that repeats a call is told from two calls with one name.
+Each kind of work says what protection it `needs` from a cancellation, and equals the work that
+repeats it. That tells a retry loop from two calls with one name.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 from typing import ClassVar, TypeAlias
 
 from durable_core._kernel.loop.branch import Branch
-from durable_core._kernel.loop.event_loop import TimerHandle
+from durable_core._kernel.loop.runner import TimerHandle
 from durable_core._kernel.loop.scopes import Scope
 from durable_core._kernel.loop.sites import Protection, Site
 from durable_core._kernel.loop.tasks import PatientFuture
@@ -35,17 +35,13 @@ class Step:
 
     function: Callable[..., object]
     args: tuple[object, ...]
-    parse: Parser[object]
-    options: Options
-    policy: FlowPolicy = ORDINARY
+    parse: Parser[object] = field(compare=False)
+    options: Options = field(compare=False)
+    policy: FlowPolicy = field(default=ORDINARY, compare=False)
 
     @property
     def needs(self) -> Protection:
         return Protection.UNREACHABLE if self.options.get("cancellable") else Protection.EXCEPT
-
-    @property
-    def signature(self) -> object:
-        return self.function, self.args
 
 
 @dataclass(slots=True)
@@ -53,16 +49,12 @@ class Transaction:
     """An operation that the store commits together with its result."""
 
     effect: object
-    parse: Parser[object]
+    parse: Parser[object] = field(compare=False)
     within: timedelta | None
     needs: ClassVar[Protection] = Protection.EXCEPT
 
-    @property
-    def signature(self) -> object:
-        return self.effect, self.within
 
-
-@dataclass(slots=True)
+@dataclass(eq=False, slots=True)
 class Child:
     """Another workflow, which is started and waited for.
 
@@ -76,9 +68,10 @@ class Child:
     refusals: Sequence[NotEncodable] = ()
     needs: ClassVar[Protection] = Protection.EXCEPT
 
-    @property
-    def signature(self) -> object:
-        return self.start.workflow, self.start.value
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Child):
+            return NotImplemented
+        return (self.start.workflow, self.start.value) == (other.start.workflow, other.start.value)
 
 
 @dataclass(slots=True)
@@ -91,10 +84,6 @@ class Sleep:
     def needs(self) -> Protection:
         return Protection.SHIELD if self.end else Protection.EXCEPT
 
-    @property
-    def signature(self) -> object:
-        return self.end
-
 
 @dataclass(slots=True)
 class Timer:
@@ -104,7 +93,6 @@ class Timer:
     handle: TimerHandle
     has_waited: bool = False
     needs: ClassVar[Protection] = Protection.SHIELD
-    signature: ClassVar[None] = None
 
 
 @dataclass(slots=True)
@@ -113,22 +101,18 @@ class Signal:
 
     parse: Parser[object]
     timeout: timedelta | None
-    default: object = None
+    default: object = field(default=None, compare=False)
 
     @property
     def needs(self) -> Protection:
         return Protection.EXCEPT if self.timeout == _ZERO else Protection.FINALLY
-
-    @property
-    def signature(self) -> object:
-        return self.parse, self.timeout
 
 
 @dataclass(slots=True)
 class Read:
     """A read of the messages after one. Unless it `waits`, it may find none."""
 
-    parse: Parser[object]
+    parse: Parser[object] = field(compare=False)
     after: str | None
     limit: int | None
     timeout: timedelta | None
@@ -138,45 +122,36 @@ class Read:
     def needs(self) -> Protection:
         return Protection.FINALLY if self.waits and self.timeout != _ZERO else Protection.EXCEPT
 
-    @property
-    def signature(self) -> object:
-        return self.after, self.limit, self.timeout, self.waits
-
 
 @dataclass(slots=True)
 class Watch:
     """A library's wait for something in the store. `other` is the workflow that it looks at."""
 
-    look: Callable[[], Awaitable[Found | Pause]]
+    look: Callable[[], Awaitable[Found | Pause]] = field(compare=False)
     other: str
     needs: ClassVar[Protection] = Protection.UNREACHABLE
 
-    @property
-    def signature(self) -> object:
-        return self.other
 
-
+@dataclass(slots=True)
 class Clock:
     """A look at the time."""
 
     needs = Protection.EXCEPT
-    signature = None
 
 
+@dataclass(slots=True)
 class Patch:
     """The question whether the history is past this point. No cancellation stops it."""
 
     needs = Protection.NONE
-    signature = None
 
 
 @dataclass(slots=True)
 class Mark:
     """A record of a saga's progress. A cancellation that is stored by then comes first."""
 
-    value: Callable[[], object]
+    value: Callable[[], object] = field(compare=False)
     needs: ClassVar[Protection] = Protection.SHIELD
-    signature: ClassVar[None] = None
 
 
 Work: TypeAlias = (
@@ -186,17 +161,17 @@ Work: TypeAlias = (
 
 def is_step(work: Work) -> bool:
     """Returns whether work runs in this worker, and so has to end before anything overtakes it."""
-    return isinstance(work, Step | Transaction)
+    return type(work) in (Step, Transaction)
 
 
 def is_action(work: Work) -> bool:
     """Returns whether work has effects outside the workflow."""
-    return isinstance(work, Step | Transaction | Child)
+    return type(work) in (Step, Transaction, Child)
 
 
 def is_question(work: Work) -> bool:
     """Returns whether work is answered at once."""
-    return isinstance(work, Clock | Patch | Mark) or (isinstance(work, Read) and not work.waits)
+    return type(work) in (Clock, Patch, Mark) or (type(work) is Read and not work.waits)
 
 
 def is_wait(work: Work) -> bool:
@@ -251,6 +226,12 @@ class Call:
     is_stopped: bool = False
     is_given_up: bool = False
     is_yielding: bool = False
+    is_timer: bool = field(init=False)
+    batch: Batch | None = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.is_timer = type(self.work) is Timer
+        self.batch = self.context.get(current_batch)
 
     @property
     def protection(self) -> Protection:
@@ -262,14 +243,6 @@ class Call:
         return self.scope is not None and self.scope.is_insisted
 
     @property
-    def is_timer(self) -> bool:
-        return isinstance(self.work, Timer)
-
-    @property
     def is_patient(self) -> bool:
         """Whether its task was cancelled, and waits for the call's ending all the same."""
         return isinstance(self.future, PatientFuture)
-
-    @property
-    def batch(self) -> Batch | None:
-        return self.context.get(current_batch)

@@ -9,9 +9,10 @@ from collections import Counter
 from dataclasses import dataclass
 from types import FrameType
 
+from durable_core._interpreter.callers import package_of
 from durable_core._kernel.calls import Call, Timer
 from durable_core._kernel.loop.branch import Branch
-from durable_core._kernel.loop.tasks import caller_at
+from durable_core._kernel.loop.sites import caller_at
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.timers import timers_around
 
@@ -88,15 +89,11 @@ def _kind_of(work: Timer, setter: str) -> str:
 
 def _setters(frame: FrameType | None) -> tuple[str, str]:
     """Returns the innermost function of asyncio on the stack, and that of the application."""
-    while frame is not None and _package_of(frame) == "durable_core":
+    while frame is not None and package_of(frame) == "durable_core":
         frame = frame.f_back
-    inner = frame.f_code.co_name if frame is not None and _package_of(frame) in _LOOPS else ""
-    while frame is not None and _package_of(frame) in (*_LOOPS, "contextlib"):
+    inner = frame.f_code.co_name if frame is not None and package_of(frame) in _LOOPS else ""
+    while frame is not None and package_of(frame) in (*_LOOPS, "contextlib"):
         frame = frame.f_back
-    if frame is None or _package_of(frame) == "durable_core":
+    if frame is None or package_of(frame) == "durable_core":
         return inner, ""
     return inner, frame.f_code.co_name
-
-
-def _package_of(frame: FrameType) -> str:
-    return str(frame.f_globals.get("__name__")).partition(".")[0]

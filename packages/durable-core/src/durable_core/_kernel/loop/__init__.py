@@ -2,9 +2,11 @@
 
 | module | job |
 | --- | --- |
-| `event_loop` | runs the workflow's callbacks until it is quiet |
+| `runner` | runs the workflow's callbacks until it is quiet, and knows which task is running |
+| `event_loop` | makes its tasks, futures and timers |
 | `tasks` | the tasks and futures that the loop makes, which note how they are awaited |
 | `branch` | what is known of a task |
+| `scopes` | the block of a saga in which code stands |
 | `errands` | threads and other outside work, for which the workflow stands still |
 | `sites` | whether running code stands in a cleanup |
 | `unwinding` | whether a waiting task stands in a block with a cleanup |

@@ -150,5 +150,11 @@ class Branch:
         is_shielded = self.is_shielded(only_if_awaited=False)
         return is_shielded and not self.is_shielded(only_if_awaited=True)
 
+    def cancel_again(self) -> None:
+        """Repeats the cancellation that a cleanup has put off."""
+        if self.task.cancelling() and not self.task.done():
+            self.task.uncancel()
+            PlainTask.cancel(self.task)  # which keeps the note that a timer has asked for it
+
     def _shielded_scopes(self) -> list[Shield]:
         return [shield for scope, shield in self.scopes_of_anyio.items() if scope.shield]

@@ -14,6 +14,7 @@ from typing import NamedTuple, Protocol, cast
 
 from durable_core.errors import Misconfigured
 
+_START = "PUSH_EXC_INFO"  # of a handler
 _RESTORES = ["COPY", "POP_EXCEPT", "RERAISE"]
 _MATCHES = ("CHECK_EXC_MATCH", "CHECK_EG_MATCH")
 _OF_CLAUSE = (
@@ -58,12 +59,18 @@ class Blocks:
     """The handlers of one function, by the offset of an instruction."""
 
     def __init__(self, code: CodeType) -> None:
-        self._code = code
-        self._guards: dict[int, tuple[Block, ...]] = {}
-        self._running = list(_running_handlers(code))
+        bytecode = dis.Bytecode(code)
+        instructions = list(bytecode)
+        entries = cast("_Table", bytecode).exception_entries  # which the stubs leave out
+        self._names = {one.offset: one.opname for one in instructions}
+        # where an exception leads, by the offset from which it is raised
+        self._targets = {at: one.target for one in entries for at in range(one.start, one.end)}
+        self._blocks = _blocks_by_target(self._names, self._targets)
+        starts = (at for at, name in self._names.items() if name == _START)
+        self._selective = {at for at in starts if not _may_catch_all(instructions, at)}
         best: dict[object, Block] = {}
-        for position, handlers in zip(code.co_positions(), self._running, strict=True):
-            blocks = [handler.block for handler in handlers]
+        for unit, position in enumerate(code.co_positions()):
+            blocks = [handler.block for handler in self.running_at(unit * _UNIT)]
             best[position] = max([best.get(position, Block.WITH), *blocks])
         self._written = [best[position] for position in code.co_positions()]
 
@@ -71,42 +78,38 @@ class Blocks:
         """Returns the best block around an instruction in the source, or else `WITH`."""
         return self._written[offset // _UNIT]
 
-    def running_at(self, offset: int) -> tuple[Handler, ...]:
+    def running_at(self, offset: int) -> list[Handler]:
         """Returns the handlers that an exception has entered there, innermost first."""
-        return self._running[offset // _UNIT]
+        return [handler for handler, start in self._way_out(offset) if start is None]
 
-    def guards_at(self, offset: int) -> tuple[Block, ...]:
-        """Returns the handlers that a `CancelledError` from an instruction may enter."""
-        if offset not in self._guards:
-            self._guards[offset] = tuple(_guards_at(self._code, offset))
-        return self._guards[offset]
+    def guards_at(self, offset: int) -> Iterator[Block]:
+        """Yields the handlers that a `CancelledError` from an instruction may enter."""
+        for (_, block), start in self._way_out(offset):
+            if start is not None and not (block is Block.EXCEPT and start in self._selective):
+                yield block
+
+    def _way_out(self, at: int) -> Iterator[tuple[Handler, int | None]]:
+        """Yields the handlers that an exception leaves, and where it enters each, if it has to."""
+        while at in self._targets:
+            at = self._targets[at]
+            start = at if self._names[at] == _START else None
+            if start is not None:
+                at = self._targets[start]
+            if at in self._blocks:
+                yield Handler(at, self._blocks[at]), start
+
+    def is_at_yield(self, offset: int) -> bool:
+        """Returns whether an instruction is of a `yield`. An `await` has it too, after `SEND`."""
+        names = [name for at, name in self._names.items() if at <= offset]
+        if names[-1] == "RESUME" and len(names) > 2:  # where Python 3.13 and later raise
+            names.pop()
+        return names[-1] == "YIELD_VALUE" and names[-2] != "SEND"
 
 
 @lru_cache(maxsize=4096)
 def blocks_of(code: CodeType) -> Blocks:
     """Returns the handlers of a function."""
     return Blocks(code)
-
-
-def _targets_in(bytecode: dis.Bytecode) -> dict[int, int]:
-    """Returns where an exception leads, by the offset from which it is raised."""
-    entries = cast("_Table", bytecode).exception_entries  # which the stubs leave out
-    return {at: one.target for one in entries for at in range(one.start, one.end, _UNIT)}
-
-
-def _guards_at(code: CodeType, offset: int) -> Iterator[Block]:
-    bytecode = dis.Bytecode(code)
-    instructions = list(bytecode)
-    names = {instruction.offset: instruction.opname for instruction in instructions}
-    targets = _targets_in(bytecode)
-    blocks = _blocks_by_target(names, targets)
-    at = offset
-    while at in targets:
-        at = targets[at]
-        if names[at] == "PUSH_EXC_INFO":
-            block = blocks[targets[at]]
-            if block is not Block.EXCEPT or _may_catch_all(instructions, at):
-                yield block
 
 
 def _may_catch_all(instructions: Sequence[dis.Instruction], handler: int) -> bool:
@@ -122,42 +125,15 @@ def _may_catch_all(instructions: Sequence[dis.Instruction], handler: int) -> boo
     return True
 
 
-def is_at_yield(code: CodeType, offset: int) -> bool:
-    """Returns whether an instruction is of a `yield`. An `await` has the same one, after `SEND`."""
-    names = [one.opname for one in dis.get_instructions(code) if one.offset <= offset]
-    if names[-1] == "RESUME" and len(names) > 2:  # where Python 3.13 and later raise
-        names.pop()
-    return names[-1] == "YIELD_VALUE" and names[-2] != "SEND"
-
-
-def _running_handlers(code: CodeType) -> Iterator[tuple[Handler, ...]]:
-    """Yields the handlers around each code unit."""
-    bytecode = dis.Bytecode(code)
-    names = {instruction.offset: instruction.opname for instruction in bytecode}
-    targets = _targets_in(bytecode)
-    blocks = _blocks_by_target(names, targets)
-    for offset in range(0, len(code.co_code), _UNIT):
-        handlers: list[Handler] = []
-        at = offset
-        while at in targets:
-            at = targets[at]
-            if names[at] == "PUSH_EXC_INFO":  # in the body of a `try`, and not in its handler
-                at = targets[at]
-            elif at in blocks:
-                handlers.append(Handler(at, blocks[at]))
-        yield tuple(handlers)
-
-
 def _blocks_by_target(names: Mapping[int, str], targets: Mapping[int, int]) -> dict[int, Block]:
     """Returns the kind of each handler, by the offset that restores the previous exception."""
     offsets = list(names)
     opnames = list(names.values())
-    indexes = {offset: index for index, offset in enumerate(offsets)}
     by_first_instruction = {"WITH_EXCEPT_START": Block.WITH, "POP_TOP": Block.EXCEPT}
     blocks: dict[int, Block] = {}
     for index, offset in enumerate(offsets):
-        if opnames[index] == "PUSH_EXC_INFO":
-            restoring = indexes[targets[offset]]
+        if opnames[index] == _START:
+            restoring = offsets.index(targets[offset])
             if opnames[restoring : restoring + len(_RESTORES)] != _RESTORES:
                 raise Misconfigured("this version of Python compiles `finally` in an unknown way")
             blocks[targets[offset]] = by_first_instruction.get(opnames[index + 1], Block.FINALLY)

@@ -12,11 +12,16 @@ import asyncio
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, TypeAlias, cast
+
+from durable_core._kernel.loop.branch import Branch
+from durable_core._kernel.loop.sites import Site
+
+Origin: TypeAlias = tuple[Branch, Site]  # where a thread was begun
 
 
 class _Limiter(Protocol):
@@ -72,6 +77,7 @@ class PoolFuture(asyncio.Future[object]):
 
 class _ThisThread(threading.local):
     awaited: asyncio.Future[object] | None = None  # of the errand that runs in it
+    origin: Origin | None = None
 
 
 _this_thread = _ThisThread()
@@ -80,8 +86,9 @@ _this_thread = _ThisThread()
 class Errands:
     """The errands of one workflow, and the callbacks that threads and steps have posted to it."""
 
-    def __init__(self, on_news: Callable[[], object]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, on_news: Callable[[], object]) -> None:
         self.outer: asyncio.AbstractEventLoop = asyncio.get_running_loop()
+        self._loop = loop
         self._on_news = on_news
         self._open: deque[_Errand] = deque()
         self._posted: deque[tuple[Callable[[], object], object]] = deque()
@@ -90,51 +97,61 @@ class Errands:
     def __bool__(self) -> bool:
         return bool(self._open)
 
-    def follow(self, awaited: asyncio.Future[object], work: asyncio.Future[object]) -> None:
-        """Has a future of the workflow's loop end as one of the application's loop does."""
+    def follow(self, work: asyncio.Future[object]) -> asyncio.Future[object]:
+        """Returns a future of the workflow's loop that ends as one of the application's does."""
+        awaited = asyncio.Future[object](loop=self._loop)
+        self._begin(awaited, work)
+        return awaited
+
+    def _begin(self, awaited: asyncio.Future[object], work: asyncio.Future[object]) -> None:
         self._open.append(_Errand(awaited, work))
         work.add_done_callback(lambda _: self._on_news())
 
+    def adopt(self, awaited: object) -> object:
+        """Makes an errand of a future of the application's loop, such as a task from a step."""
+        if getattr(awaited, "_loop", None) is not self.outer:
+            return awaited
+        work = cast("asyncio.Future[object]", awaited)  # nothing else has a `_loop`
+        own = self.follow(work)
+        work._asyncio_future_blocking = False
+        own._asyncio_future_blocking = True
+        return own
+
     def run_in_thread(
-        self, awaited: asyncio.Future[object], pool: Executor | None, function: Callable[[], object]
-    ) -> None:
-        """Has a future of the workflow's loop end as a function does."""
+        self, pool: Executor | None, function: Callable[[], object], origin: Origin | None
+    ) -> asyncio.Future[object]:
+        """Returns a future of the workflow's loop that ends as a function does."""
+        awaited = asyncio.Future[object](loop=self._loop)
 
         def work() -> object:
             _this_thread.awaited = awaited
+            _this_thread.origin = origin
             try:
                 return function()
             finally:
                 _this_thread.awaited = None
 
         vars(work)["errand"] = function  # for a tool that watches what threads are given
-        self.follow(awaited, self.outer.run_in_executor(pool, work))
-
-    def run_in_task(
-        self, awaited: asyncio.Future[object], work: Coroutine[object, object, object]
-    ) -> None:
-        """Has a future of the workflow's loop end as a coroutine does.
-
-        The task is created directly, since a task factory might start it here and now.
-        """
-        self.follow(awaited, asyncio.Task(work, loop=self.outer))
+        self._begin(awaited, self.outer.run_in_executor(pool, work))
+        return awaited
 
     def set_free(self, awaited: object) -> None:
         """Lets an errand last as long as it likes, while the workflow goes on."""
         for errand in self._open:
             errand.is_free |= errand.awaited is awaited
 
-    def follow_pool(self, loop: asyncio.AbstractEventLoop) -> PoolFuture:
+    def follow_pool(self) -> PoolFuture:
         """Returns a future of the workflow's loop, for what it has submitted to a pool itself."""
-        awaited = PoolFuture(loop=loop)
+        awaited = PoolFuture(loop=self._loop)
         awaited.work = self.outer.create_future()
-        self.follow(awaited, awaited.work)
+        self._begin(awaited, awaited.work)
         return awaited
 
-    @property
-    def of_this_thread(self) -> object:
-        """What the workflow awaits for the errand that asks, if one does."""
-        return _this_thread.awaited
+    def origin_of_thread(self) -> Origin | None:
+        """Returns where the caller's thread was begun, if this workflow still waits for it."""
+        awaited = _this_thread.awaited
+        is_open = awaited is not None and awaited.get_loop() is self._loop and not awaited.done()
+        return _this_thread.origin if is_open else None
 
     def hand_in(self, callback: Callable[[], object]) -> None:
         """Has the workflow's loop run a callback. Any thread may call this."""
@@ -150,6 +167,11 @@ class Errands:
             self._anyio = limiter
 
     @property
+    def is_idle(self) -> bool:
+        """Whether nothing is open, and nothing is posted."""
+        return not (self._open or self._posted)
+
+    @property
     def holds_workflow(self) -> bool:
         """Whether the workflow has to stand still."""
         return self._is_anyio_busy or any(not errand.is_free for errand in self._open)
@@ -157,7 +179,7 @@ class Errands:
     @property
     def has_news(self) -> bool:
         """Whether a thread has posted a callback, or an errand has ended."""
-        return bool(self._posted) or any(errand.work.done() for errand in self._open)
+        return bool(self._posted or (self._open and any(one.work.done() for one in self._open)))
 
     @property
     def _is_anyio_busy(self) -> bool:

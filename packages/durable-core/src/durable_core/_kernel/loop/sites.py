@@ -1,16 +1,21 @@
 """`Site`: where a call or a task is made, as far as cleanups are concerned."""
 
-from collections.abc import Iterator
+import contextlib
+import sys
+from collections.abc import Callable, Iterator
 from enum import IntEnum
 from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
-from types import CodeType, CoroutineType, FrameType
+from types import CodeType, FrameType
 from typing import NamedTuple
 
 from durable_core._frameworks import is_of_framework
-from durable_core._kernel.loop.bytecode import Block, blocks_of, is_at_yield
+from durable_core._kernel.loop.bytecode import Block, blocks_of
 
 _EXITS = ("__aexit__", "__exit__")
+_CONTEXTLIB: object = contextlib.__dict__
 _GENERATORS = CO_GENERATOR | CO_ASYNC_GENERATOR
+
+caller_at: Callable[[int], FrameType] = sys._getframe  # pyright: ignore[reportPrivateUsage]
 
 
 class Protection(IntEnum):
@@ -23,11 +28,7 @@ class Protection(IntEnum):
     UNREACHABLE = 4  # no place has it
 
 
-_PROTECTIONS = {
-    Block.WITH: Protection.NONE,
-    Block.EXCEPT: Protection.EXCEPT,
-    Block.FINALLY: Protection.FINALLY,
-}
+_PROTECTIONS = {Block.EXCEPT: Protection.EXCEPT, Block.FINALLY: Protection.FINALLY}
 
 
 class Cleanup(NamedTuple):
@@ -53,6 +54,11 @@ class Site(NamedTuple):
     handlers: tuple[Cleanup | None, ...] = ()
     line: str = ""
 
+    @property
+    def cleanup(self) -> Cleanup | None:
+        """The innermost handler, unless that is an `except`."""
+        return self.handlers[0] if self.handlers else None
+
     def within(self, outer: "Site") -> "Site":
         """Returns this site as a part of a task that was created at another."""
         if outer is PLAIN:
@@ -71,10 +77,11 @@ def site_of(frame: FrameType | None, outermost: CodeType, handling: BaseExceptio
     if handling is None and decisive is None:
         return PLAIN
     handlers = () if handling is None else tuple(_handlers_of(frame, outermost))
-    return Site(protection, handling, handlers, "" if decisive is None else _line_of(decisive))
+    return Site(protection, handling, handlers, "" if decisive is None else line_of(decisive))
 
 
-def _line_of(frame: FrameType) -> str:
+def line_of(frame: FrameType) -> str:
+    """Returns how messages name the place of a frame."""
     return f"{frame.f_code.co_name} ({frame.f_code.co_filename}:{frame.f_lineno})"
 
 
@@ -90,32 +97,25 @@ def _protection_of(
 
     So only its own blocks protect a generator. Also returns the frame for `Site.line`.
     """
-    protection = Protection.NONE
-    found = Protection.NONE
+    protection = found = Protection.NONE
     decisive = generator = None
     while frame is not None and (code := frame.f_code) is not outermost:
-        if frame.f_globals.get("__name__") != "contextlib":
-            found = max(found, _protection_in(frame))
+        is_of_contextlib = frame.f_globals is _CONTEXTLIB
+        if is_of_contextlib and generator is not None:
+            if decisive is None and code.co_name in _EXITS and not is_of_framework(generator):
+                decisive = generator
+        elif code.co_name in _EXITS:
+            found = Protection.FINALLY
+        elif code.co_exceptiontable and (block := blocks_of(code).written_in(frame.f_lasti)):
+            found = max(found, _PROTECTIONS[block])
+        if not is_of_contextlib:
             if found > protection and not is_of_framework(frame):
                 protection = found
                 decisive = frame
             found = Protection.NONE
             generator = frame if code.co_flags & _GENERATORS else None
-        elif generator is None:
-            found = max(found, _protection_in(frame))
-        elif decisive is None and code.co_name in _EXITS and not is_of_framework(generator):
-            decisive = generator
         frame = frame.f_back
     return protection, decisive
-
-
-def _protection_in(frame: FrameType) -> Protection:
-    code = frame.f_code
-    if code.co_name in _EXITS:
-        return Protection.FINALLY
-    if not code.co_exceptiontable:
-        return Protection.NONE
-    return _PROTECTIONS[blocks_of(code).written_in(frame.f_lasti)]
 
 
 def _handlers_of(frame: FrameType | None, outermost: CodeType) -> Iterator[Cleanup | None]:
@@ -123,19 +123,3 @@ def _handlers_of(frame: FrameType | None, outermost: CodeType) -> Iterator[Clean
         for offset, block in blocks_of(frame.f_code).running_at(frame.f_lasti):
             yield None if block is Block.EXCEPT else Cleanup(frame, offset)
         frame = frame.f_back
-
-
-def waits_in_cleanup(coroutine: object, around: Site) -> bool:
-    """Returns whether an exception is on its way through a suspended coroutine, or its thread."""
-    innermost = Block.FINALLY if around.handlers and around.handlers[0] is not None else None
-    while isinstance(coroutine, CoroutineType) and (frame := coroutine.cr_frame) is not None:
-        if handlers := blocks_of(frame.f_code).running_at(frame.f_lasti):
-            innermost = handlers[0].block
-        coroutine = coroutine.cr_await
-    return innermost not in (None, Block.EXCEPT)
-
-
-def is_caught_at_yield(error: BaseException | None) -> bool:
-    """Returns whether an exception has got no further than the generator of a context manager."""
-    last = None if error is None else error.__traceback__
-    return last is not None and is_at_yield(last.tb_frame.f_code, last.tb_lasti)

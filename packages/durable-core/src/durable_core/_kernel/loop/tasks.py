@@ -3,19 +3,19 @@
 asyncio tells nobody of a shield, a group or a `gather`. So these classes look at who calls them.
 """
 
-from __future__ import annotations
-
 import asyncio
-import sys
-from collections.abc import Callable, Coroutine, Generator, Iterator, Mapping
+from collections.abc import Callable, Coroutine, Generator, Iterator
 from contextvars import Context
 from types import FrameType
-from typing import Protocol, Self, cast
+from typing import Self, cast
 
 from durable_core._frameworks import is_of_framework
+from durable_core._interpreter.callers import package_of
 from durable_core._kernel.errors import cancellation_in
 from durable_core._kernel.loop.branch import Branch, Shield
-from durable_core._kernel.loop.sites import Protection
+from durable_core._kernel.loop.errands import Errands
+from durable_core._kernel.loop.runner import Runner
+from durable_core._kernel.loop.sites import caller_at
 from durable_core.contract import T
 
 SHIELD_CODE = asyncio.shield.__code__
@@ -25,45 +25,18 @@ _GROUP_CODE = asyncio.TaskGroup.create_task.__code__
 _OF_SCOPE = frozenset(["CancelScope.__enter__", "CancelScope.__exit__"])
 _ONLOOKERS = ("durable_core._kernel.", "asyncio.taskgroups")
 
-caller_at: Callable[[int], FrameType] = sys._getframe  # pyright: ignore[reportPrivateUsage]
-
-
-class Home(Protocol):
-    """What a task needs of its loop."""
-
-    firing: Protection | None
-
-    def current_branch(self) -> Branch | None:
-        """Returns the branch of the running task."""
-        ...
-
-    def may_shield(self) -> bool:
-        """Returns whether a shield that opens now protects."""
-        ...
-
-    def passing_error(self) -> BaseException | None:
-        """Returns the running task's exception, or in a callback that of the last task to end."""
-
-    def before_task_runs(self) -> None:
-        """Is called in a task, each time that it goes on."""
-
-    def adopt(self, awaited: object) -> object:
-        """Returns what a task has to wait for in place of what it has awaited."""
-
 
 class ShieldFuture(asyncio.Future[object]):
     """The future that `asyncio.shield` returns. It protects the tasks behind its inner future."""
 
-    def __init__(
-        self, caller: FrameType, branches: Mapping[asyncio.Task[object], Branch], home: Home
-    ) -> None:
+    def __init__(self, caller: FrameType, home: Runner) -> None:
         """`caller` is the frame of `asyncio.shield`."""
-        super().__init__(loop=cast("asyncio.AbstractEventLoop", home))  # which it is, at run time
+        super().__init__(loop=home.as_asyncio)
         self.inner: object = caller.f_locals["inner"]
         self._shield = Shield()
-        if not is_of_framework(caller.f_back or caller) and home.may_shield():
+        if not is_of_framework(caller.f_back or caller) and home.owner.may_shield():
             for task in _tasks_behind(self.inner):
-                if (branch := branches.get(task)) is not None:
+                if (branch := home.branches.get(task)) is not None:
                     branch.readers.shields.append(self._shield)
 
     def add_done_callback(
@@ -88,7 +61,7 @@ class PatientFuture(asyncio.Future[T]):
     """Wakes its task for a timeout, but not for another `cancel`, which anyio repeats forever."""
 
     def cancel(self, msg: object = None) -> bool:
-        home = cast("Home", self.get_loop())  # only a machine makes such futures
+        home = cast("Runner", self.get_loop())  # only a machine makes such futures
         return home.firing is not None and super().cancel(msg)
 
     def end_patience(self) -> None:
@@ -107,7 +80,7 @@ class WorkflowTask(asyncio.Task[object]):
         self,
         coroutine: Coroutine[object, object, object],
         branch: Branch,
-        home: Home,
+        home: Runner,
         number: int,
         name: str | None,
         context: Context | None,
@@ -115,8 +88,8 @@ class WorkflowTask(asyncio.Task[object]):
         self.branch = branch
         self._home = home
         self._number = number
-        loop = cast("asyncio.AbstractEventLoop", home)  # which it is, at run time
-        super().__init__(_Watched(coroutine, branch, home), loop=loop, name=name, context=context)
+        watched = _Watched(coroutine, branch, home.errands)
+        super().__init__(watched, loop=home.as_asyncio, name=name, context=context)
 
     def __hash__(self) -> int:
         if (caller := caller_at(1)).f_code.co_qualname in _OF_SCOPE:
@@ -129,9 +102,9 @@ class WorkflowTask(asyncio.Task[object]):
         if caller.f_code.co_name == "__exit__":
             self.branch.scopes_of_anyio.pop(scope, Shield()).is_awaited = False
             return
-        while caller.f_back is not None and _package_of(caller) in ("anyio", "contextlib"):
+        while caller.f_back is not None and package_of(caller) in ("anyio", "contextlib"):
             caller = caller.f_back
-        if not is_of_framework(caller) and self._home.may_shield():
+        if not is_of_framework(caller) and self._home.owner.may_shield():
             self.branch.scopes_of_anyio.setdefault(scope, Shield(is_awaited=True))
 
     def __await__(self) -> Generator[object, None, object]:
@@ -177,7 +150,7 @@ class WorkflowTask(asyncio.Task[object]):
     def _note_reader(self, caller: FrameType, error: BaseException) -> None:
         """Notes who gets the exception as a value, or the future that it is passed on to."""
         function = caller.f_code.co_qualname
-        is_asyncio = _package_of(caller) == "asyncio"
+        is_asyncio = package_of(caller) == "asyncio"
         reader = None if is_asyncio else self._home.current_branch()
         if is_asyncio and function.startswith(("gather.", "shield.")):
             self.branch.readers.heir = caller.f_locals.get("outer")
@@ -225,19 +198,15 @@ class WaitTask(WorkflowTask):
         return super().cancel(msg)
 
 
-def _package_of(frame: FrameType) -> str:
-    return str(frame.f_globals.get("__name__")).partition(".")[0]
-
-
 class _Watched(Coroutine[object, object, object]):
     """Stands between a task and its coroutine, to see what is raised there and what is awaited."""
 
     def __init__(
-        self, inner: Coroutine[object, object, object], branch: Branch, home: Home
+        self, inner: Coroutine[object, object, object], branch: Branch, errands: Errands
     ) -> None:
         self._inner = inner
         self._branch = branch
-        self._home = home
+        self._errands = errands
 
     def __getattr__(self, name: str) -> object:  # `cr_frame` and the like, for anyio and debuggers
         return getattr(self._inner, name)
@@ -247,8 +216,8 @@ class _Watched(Coroutine[object, object, object]):
 
     def send(self, value: object, /) -> object:
         self._branch.is_in_throw = False
-        self._home.before_task_runs()
-        return self._home.adopt(self._inner.send(value))
+        self._errands.watch_anyio()
+        return self._errands.adopt(self._inner.send(value))
 
     def throw(self, error: BaseException, /) -> object:  # type: ignore[override]  # pyright: ignore[reportIncompatibleMethodOverride]
         self._branch.is_in_throw = True
@@ -259,7 +228,7 @@ class _Watched(Coroutine[object, object, object]):
             self._branch.task.uncancel()
         if cancellation_in(error) is not None:
             awareness.is_told = True
-        return self._home.adopt(self._inner.throw(error))
+        return self._errands.adopt(self._inner.throw(error))
 
     def close(self) -> None:
         self._inner.close()

@@ -1,14 +1,11 @@
-"""Finds the cleanups that would run if the tasks of a waiting workflow were disposed of.
-
-async with lock:  # the end of the pass releases it, and the cache would not
-    await run.awaiting("approved", bool)
-"""
+"""Finds the cleanups in which a suspended task stands, or which it would run at its disposal."""
 
 import asyncio
 from collections.abc import Iterable, Iterator
 from types import AsyncGeneratorType, CoroutineType, FrameType
 
 from durable_core._kernel.loop.bytecode import Block, blocks_of
+from durable_core._kernel.loop.sites import Site, line_of
 
 _PASSING_ON = ("asyncio.", "durable_core.")  # the handlers of these modules release nothing
 
@@ -25,18 +22,21 @@ def frames_of(waiting: object) -> Iterator[FrameType]:
 
 
 def guarded_line(frames: Iterable[FrameType], passed_on_by: str = "") -> str | None:
-    """Returns the first line around which a cleanup stands, outside the module `passed_on_by`."""
+    """Returns the first line around which a cleanup stands, outside the module `passed_on_by`.
+
+    async with lock:  # the end of the pass releases it, and the cache would not
+        await run.awaiting("approved", bool)
+    """
     for frame in frames:
         module = str(frame.f_globals.get("__name__"))
         if module != passed_on_by and not module.startswith(_PASSING_ON) and _is_guarded(frame):
-            code = frame.f_code
-            return f"{code.co_name} ({code.co_filename}:{frame.f_lineno})"
+            return line_of(frame)
     return None
 
 
 def _is_guarded(frame: FrameType) -> bool:
     """The `with` of a `TaskGroup` only cancels its tasks."""
-    guards = blocks_of(frame.f_code).guards_at(frame.f_lasti)
+    guards = list(blocks_of(frame.f_code).guards_at(frame.f_lasti))
     if not guards or any(guard is not Block.WITH for guard in guards):
         return bool(guards)
     return len(guards) > sum(map(_is_open_group, frame.f_locals.values()))
@@ -47,3 +47,17 @@ def _is_open_group(value: object) -> bool:
         return False
     state = vars(value)
     return state.get("_entered") is True and state.get("_exiting") is False
+
+
+def waits_in_cleanup(coroutine: object, around: Site) -> bool:
+    """Returns whether an exception is on its way through a suspended coroutine, or its thread."""
+    for frame in reversed(list(frames_of(coroutine))):
+        if handlers := blocks_of(frame.f_code).running_at(frame.f_lasti):
+            return handlers[0].block is not Block.EXCEPT
+    return around.cleanup is not None
+
+
+def is_caught_at_yield(error: BaseException | None) -> bool:
+    """Returns whether an exception has got no further than the generator of a context manager."""
+    last = None if error is None else error.__traceback__
+    return last is not None and blocks_of(last.tb_frame.f_code).is_at_yield(last.tb_lasti)

@@ -44,13 +44,13 @@ class Cancellation:
         has_had_chance: The workflow has made a call that a cancellation would not leave alone.
     """
 
-    def __init__(self, workflow: str, calls: OpenCalls, main: Branch) -> None:
+    def __init__(self, calls: OpenCalls, main: Branch) -> None:
         self.reason: str | None = None
         self.is_unheard = False
         self.has_had_chance = False
         self._spared = 0
         self._beyond_limit: set[Call] = set()
-        self._workflow = workflow
+        self._workflow = calls.workflow
         self._calls = calls
         self._main = main
         self._has_ended_awaited_task = False
@@ -109,10 +109,21 @@ class Cancellation:
             return True
         return not call.is_interrupted and self.is_protected(call)
 
-    def may_shield(self, branch: Branch | None, site: Site) -> bool:
-        """A shield that opens after the event protects only a cleanup, or nothing would stop."""
-        is_told = branch is not None and branch.awareness.is_told
-        return self.reason is None or is_told or site.protection > Protection.NONE
+    def puts_off(self, call: Call, own: Site) -> bool:
+        """Returns whether a call is of a cleanup that its task's cancellation has to wait for.
+
+        A timeout inside the cleanup ends any call. One around it waits for steps.
+        """
+        branch = call.branch
+        is_told = own.protection > Protection.NONE and branch.awareness.is_told
+        if own.protection is not Protection.FINALLY and not is_told:
+            return False
+        is_around = branch.timed_out is Protection.NONE and is_step(call.work)
+        return (branch.timed_out is None or is_around) and self.is_owed(call)
+
+    def begin(self, reason: str) -> None:
+        """Notes that the replay has come to the event."""
+        self.reason = reason
 
     def note_call(self, call: Call) -> None:
         """Notes that a task which makes a call in a handler of `Cancelled` knows of it."""
@@ -131,13 +142,12 @@ class Cancellation:
         return Cancelled(self._workflow, call.key, self.reason or "")
 
     def refuse_if_swallowed(self, action: Call) -> None:
-        """Refuses a step or a child that may be the refund as well as the shipment.
+        """Refuses an exposed step or child that may be the refund as well as the shipment.
 
         await asyncio.gather(*bookings, return_exceptions=True)  # returns `Cancelled`
         await run.step("confirm", confirm)
         """
-        has_swallowed = action.branch.awareness.has_swallowed
-        if has_swallowed and self.is_exposed(action) and not action.is_interrupted:
+        if action.branch.awareness.has_swallowed:
             raise CancellationSwallowed(self._workflow, (action.key,))
 
     def note_end(self, branch: Branch) -> None:

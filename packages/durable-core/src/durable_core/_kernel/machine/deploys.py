@@ -12,11 +12,7 @@ from durable_core.errors import Nondeterministic
 from durable_core.history._engine_events import EVENTS, key_of
 
 _WORK_PREFIXES = (keys.CHILD, keys.FAILED, keys.START)
-
-
-def _is_users_patch(call: str) -> bool:
-    """That of `@workflow(limit=)` goes with its limit, which a deploy may remove."""
-    return call.startswith(keys.PATCH) and not call.startswith(keys.PATCH + "durable:")
+_OWN_PATCH = keys.PATCH + "durable:"  # that of `@workflow(limit=)`, which a deploy may remove
 
 
 class Deploys:
@@ -33,19 +29,16 @@ class Deploys:
         self._passed_at_lock: set[str] = set()
         self._first = 0  # the traces before it are reached
         self._end = len(journal.traces)
-        self._patches = [trace for trace in journal.traces if _is_users_patch(trace.call)]
+        self._patches = [trace for trace in journal.traces if trace.call.startswith(keys.PATCH)]
 
     def gap(self, before: float) -> Trace | None:
         """Returns the next trace, if it precedes a position and the code has not made its call."""
         while self._first < self._end:
             trace = self._journal.traces[self._first]
-            if self._is_ahead(trace):
+            if trace.position > self.reached and self._is_unmade(trace):
                 return trace if trace.position < before else None
             self._first += 1
         return None
-
-    def _is_ahead(self, trace: Trace) -> bool:
-        return trace.position > self.reached and self._is_unmade(trace)
 
     def _is_unmade(self, trace: Trace) -> bool:
         made = self._calls.made  # in format 1, a reserved key may be the name of a step
@@ -81,7 +74,7 @@ class Deploys:
         """Yields the traces of the steps and children that lie ahead of the code."""
         for trace in islice(self._journal.traces, self._first, self._end):
             is_work = not keys.is_reserved(trace.record) or trace.record.startswith(_WORK_PREFIXES)
-            if is_work and self._is_ahead(trace):
+            if is_work and trace.position > self.reached and self._is_unmade(trace):
                 yield trace
 
     def added_call(self, is_halted: Callable[[Call], bool]) -> Call | None:
@@ -136,6 +129,7 @@ class Deploys:
                     raise Nondeterministic(self._journal.workflow, call.key, reason)
         for patch in self._patches:
             is_unasked = patch.call not in made and not patch.record.startswith(EVENTS)
-            if is_unasked and self._journal.records[patch.record] is True:
+            is_users = not patch.call.startswith(_OWN_PATCH)
+            if is_users and is_unasked and self._journal.records[patch.record] is True:
                 name = patch.call.removeprefix(keys.PATCH)
                 self.refuse_to_hide(call, f"code without the patch {name!r}")

@@ -24,36 +24,23 @@ from durable_core.hooks._scopes import Stopped
 
 
 class End:
-    """How the workflow function of one replay has ended, and what is left to do."""
+    """How the workflow function of one replay has ended, and what is left to do.
+
+    Attributes:
+        has_returned: The function has ended, with a value or not.
+        error: The exception with which the workflow has failed. `Cancelled` is none.
+    """
 
     def __init__(
-        self,
-        workflow: str,
-        loop: WorkflowLoop,
-        calls: OpenCalls,
-        cancellation: Cancellation,
-        main: Branch,
+        self, loop: WorkflowLoop, calls: OpenCalls, cancellation: Cancellation, main: Branch
     ) -> None:
-        self._workflow = workflow
+        self.has_returned = False
+        self.error: BaseException | None = None
         self._loop = loop
         self._calls = calls
         self._cancellation = cancellation
         self._main = main
-        self._other_error: BaseException | None = None
         self._has_cancelled_tasks = False
-
-    @property
-    def error(self) -> BaseException | None:
-        """The exception with which the workflow has failed. `Cancelled` is none."""
-        task = self._main.task
-        if not task.done():
-            return self._other_error
-        if task.cancelled() and self._cancellation.reason is None:
-            self.fail(
-                DurableError(f"the function of workflow {self._workflow!r} was cancelled by itself")
-            )
-        failure = failure_in(self._main.error)
-        return self._other_error if failure is None else failure
 
     @property
     def is_cancelled(self) -> bool:
@@ -64,15 +51,24 @@ class End:
     @property
     def is_over(self) -> bool:
         """Whether the workflow has failed, or has nothing left to wait for."""
-        return self.error is not None or (self._main.task.done() and not self._owes_call())
+        return self.error is not None or (self.has_returned and not self._owes_call())
 
     def _owes_call(self) -> bool:
         return any(map(self._cancellation.is_owed, self._calls))
 
-    def fail(self, error: BaseException | None) -> None:
+    def fail(self, error: BaseException) -> None:
         """Fails the workflow with an error that its function has not raised."""
-        if self._other_error is None:
-            self._other_error = error
+        if self.error is None:
+            self.error = error
+
+    def note_return(self) -> None:
+        """Notes that the function has ended. Its own exception comes before any other."""
+        self.has_returned = True
+        if (failure := failure_in(self._main.error)) is not None:
+            self.error = failure
+        elif self._main.task.cancelled() and self._cancellation.reason is None:
+            what = f"the function of workflow {self._calls.workflow!r}"
+            self.fail(DurableError(f"{what} was cancelled by itself"))
 
     def note_end(self, branch: Branch) -> None:
         """Notes the failure of a task that has outlived the function and its own parent."""
@@ -84,7 +80,7 @@ class End:
     def refuse_if_late(self, action: Call) -> None:
         """Refuses a step or a child that a task begins after the function's end, but no cleanup."""
         if not self._cancellation.is_protected(action):
-            raise TaskSwallowed(self._workflow, (action.key,))
+            raise TaskSwallowed(self._calls.workflow, (action.key,))
 
     def next_cancellation(self) -> Callable[[], object] | None:
         """Returns what cancels the waits that are not owed, and in the end all tasks."""

@@ -35,7 +35,8 @@ from durable_core._kernel.calls import Call, Child, Timer
 from durable_core._kernel.errors import stems_from
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.branch import Branch
-from durable_core._kernel.loop.sites import PLAIN, Cleanup, is_caught_at_yield, waits_in_cleanup
+from durable_core._kernel.loop.sites import PLAIN, Cleanup
+from durable_core._kernel.loop.unwinding import is_caught_at_yield, waits_in_cleanup
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.timers import timers_around
 from durable_core.errors import DurableError
@@ -66,12 +67,14 @@ class Failures:
         unanswered: Those that no step or child has followed, by the names of their calls.
         outwaited: Those since which a wait has begun. Only an operator withdraws them.
         has_stopped_child: A cancellable child was interrupted since the first of `unanswered`.
+        has_skipped: A call was skipped, so that this replay can only show who catches.
     """
 
     def __init__(self, journal: Journal, calls: OpenCalls, *, has_worker: bool) -> None:
         self.unanswered: dict[str, Failure] = {}
         self.outwaited: set[str] = set()
         self.has_stopped_child = False
+        self.has_skipped = False
         self._journal = journal
         self._calls = calls
         self._has_worker = has_worker
@@ -120,6 +123,8 @@ class Failures:
         """Notes that the workflow begins a step or a child, and so answers all failures."""
         if action.site.handling is not None:
             self._answers.append(Answer(action.site.handling, action))
+        if not self.unanswered:
+            return
         failed = [one.call for one in self.unanswered.values()]
         errors = (one.error for one in self.unanswered.values())
         self._answers += (Answer(error, action, failed) for error in errors if error is not None)
@@ -181,7 +186,7 @@ class Failures:
         self, error: BaseException | None, is_final: Callable[[BaseException], bool]
     ) -> list[str]:
         """Returns those whose exception has failed the function, lies unread, or is held up."""
-        names = self.withdrawable() if self.unanswered else []
+        names = self.withdrawable()
         if not names:
             return []
         if error is not None:
@@ -221,32 +226,26 @@ class Failures:
 
     # Skipping cleanups
 
-    @property
-    def has_skipped(self) -> bool:
-        """Whether a call was skipped, so that this replay can only show who catches."""
-        return bool(self._skipped)
-
     def next_to_skip(self) -> Call | None:
         """Returns a call that holds a withdrawable exception up."""
-        may_skip = self._has_worker and len(self._skipped) < _MOST_SKIPS
-        if not self.unanswered or not may_skip or not self.withdrawable():
+        may_skip = self.unanswered and self._has_worker and len(self._skipped) < _MOST_SKIPS
+        if not may_skip or not self.withdrawable():
             return None
         calls = [call for call in self._calls if call.is_interrupted or call.is_patient]
         calls += (call for call in self._calls.new if call in self._calls and self._cleans_up(call))
         if not calls:
             return None
         call = min(calls, key=lambda one: one.is_timer)  # a timeout ends with what is inside it
-        self._skipped.append(next(iter(call.site.handlers), None))
+        self._skipped.append(call.site.cleanup)
+        self.has_skipped = True
         return call
 
     def _cleans_up(self, call: Call) -> bool:
         """An `except` inside a cleanup that is being skipped belongs to that cleanup."""
-        handlers = call.site.handlers
-        if isinstance(call.site.handling, asyncio.CancelledError):
+        site = call.site
+        if isinstance(site.handling, asyncio.CancelledError) or site.cleanup is not None:
             return True
-        if handlers and handlers[0] is not None:
-            return True
-        return any(handler is not None and handler in self._skipped for handler in handlers)
+        return any(handler is not None and handler in self._skipped for handler in site.handlers)
 
     def note_quiet(self, branches: Iterable[Branch]) -> None:
         """Notes that the workflow has made no call after the skips.

@@ -32,10 +32,11 @@ from durable_core._kernel.calls import (
 )
 from durable_core._kernel.errors import added_step_failed, is_permanent
 from durable_core._kernel.journal import Journal
-from durable_core._kernel.loop.branch import Branch, PlainTask
-from durable_core._kernel.loop.event_loop import TimerHandle, WorkflowLoop
+from durable_core._kernel.loop.branch import Branch
+from durable_core._kernel.loop.event_loop import WorkflowLoop
+from durable_core._kernel.loop.runner import TimerHandle
 from durable_core._kernel.loop.scopes import current_scope
-from durable_core._kernel.loop.sites import PLAIN, Protection, Site
+from durable_core._kernel.loop.sites import Protection, Site
 from durable_core._kernel.loop.tasks import PatientFuture
 from durable_core._kernel.machine.cancellation import Cancellation
 from durable_core._kernel.machine.deploys import Deploys
@@ -83,13 +84,13 @@ class Machine:
         self.journal = journal
         self.calls = OpenCalls(workflow)
         self.loop = WorkflowLoop(workflow, self, news, journal.records.claim.alive)
-        self.main: Branch = self.loop.create_main_task(function(self))
-        self.cancellation = Cancellation(workflow, self.calls, self.main)
+        self.main: Branch = self.loop.create_task(function(self)).branch
+        self.cancellation = Cancellation(self.calls, self.main)
         self.deploys = Deploys(journal, self.calls)
         self.scopes = Scopes(journal, self.calls, self.loop)
         self.order = Order(journal, self.calls, self.deploys, self.cancellation, self.scopes)
         self.failures = Failures(journal, self.calls, has_worker=has_worker)
-        self.end = End(workflow, self.loop, self.calls, self.cancellation, self.main)
+        self.end = End(self.loop, self.calls, self.cancellation, self.main)
         self.hold: Hold | None = None
         self.is_void = False
         self.is_closed = False
@@ -184,7 +185,7 @@ class Machine:
                 if isinstance(future, PatientFuture) and not future.cancelled():
                     ending = future.result()  # asyncio has kept back what it ignored
                     break
-                if interruption is None and self._outlasts_cancel(call, own):
+                if interruption is None and self.cancellation.puts_off(call, own):
                     is_put_off = True
                 elif interruption is None:
                     interruption = error
@@ -200,7 +201,7 @@ class Machine:
             self.calls.free(call)
             raise interruption
         if is_put_off:
-            self.loop.call_soon(_cancel_again, call.branch)
+            self.loop.call_soon(call.branch.cancel_again)
         return ending
 
     async def _look_again(self, call: Call) -> Site:
@@ -210,18 +211,6 @@ class Machine:
         call.site = own.within(call.branch.site)
         self.cancellation.note_call(call)
         return own
-
-    def _outlasts_cancel(self, call: Call, own: Site) -> bool:
-        """Returns whether a call is of a cleanup that its task's cancellation has to wait for.
-
-        A timeout inside the cleanup ends any call. One around it waits for steps.
-        """
-        branch = call.branch
-        is_told = own.protection > Protection.NONE and branch.awareness.is_told
-        if own.protection is not Protection.FINALLY and not is_told:
-            return False
-        is_around = branch.timed_out is Protection.NONE and is_step(call.work)
-        return (branch.timed_out is None or is_around) and self.cancellation.is_owed(call)
 
     def _interrupt(self, call: Call) -> None:
         """A step stays open until it has stopped, and a child because it may have to be stopped."""
@@ -238,28 +227,25 @@ class Machine:
         """Returns what a call raises that has no value."""
         workflow = self.journal.workflow
         original = self.journal.originals.get(call.name)
+        if not isinstance(ending, events.FailedWith):
+            self.calls.free(call)
         error: Exception
         match ending:
             case None:
-                self.calls.free(call)
                 passing = call.site.handling
                 return asyncio.CancelledError() if passing is None else passing
             case events.WasCancelled():
-                self.calls.free(call)
                 return self.cancellation.error_for(call)
             case events.WasInterrupted() if call.is_stopped:
-                self.calls.free(call)
                 return Stopped(workflow, call.key)
             case events.WasInterrupted() | events.Returned():
                 reason = "an earlier pass has cancelled that step here, and this code does not"
                 self.loop.refuse(Nondeterministic(workflow, call.key, reason))
             case events.Unknown():
-                self.calls.free(call)
                 error = OutcomeUnknown(workflow, call.key)
             case events.FailedWith(failure=failure):
                 error = step_failed(workflow, call.key, failure)
             case events.Raised(error=caught):
-                self.calls.free(call)
                 error = rebuild(workflow, call.key, caught.form) if original is None else original
                 mark_step(error, call.key)
             case _:
@@ -282,16 +268,23 @@ class Machine:
         self.past.note_call(call)
 
     def may_shield(self) -> bool:
+        """A shield that opens after `cancel` protects only a cleanup, or nothing would stop."""
+        if self.cancellation.reason is None:
+            return True
         branch = self.loop.current_branch()
-        site = PLAIN if branch is None else self.loop.own_site().within(branch.site)
-        return self.cancellation.may_shield(branch, site)
+        if branch is None:
+            return False
+        site = self.loop.own_site().within(branch.site)
+        return branch.awareness.is_told or site.protection > Protection.NONE
 
     def note_end(self, branch: Branch) -> None:
-        if branch is not self.main and not branch.task.cancelled() and not self.is_closed:
-            self.failures.note_end(branch)
-            self.scopes.note_end(branch)
-            self.end.note_end(branch)
-            self.cancellation.note_end(branch)
+        if self.is_closed:
+            return
+        if branch is self.main:
+            self.end.note_return()
+        elif not branch.task.cancelled():
+            for part in self.failures, self.scopes, self.end, self.cancellation:
+                part.note_end(branch)
 
     # For the driver
 
@@ -313,9 +306,6 @@ class Machine:
             match following := self.past.take_next() or self.order.take_next():
                 case Delivery():
                     await self._take(following)
-                case events.Cancellation(reason):
-                    self.cancellation.reason = reason
-                    await self._react(None)
                 case Hold() | None:
                     self.hold = following
                     return
@@ -355,9 +345,9 @@ class Machine:
 
     async def _react(self, event: Callable[[], object] | None) -> None:
         """Lets the workflow react to one event, and then to what follows from its new state."""
-        had_returned = self.main.task.done()
+        had_returned = self.end.has_returned
         await self.loop.settle(event)
-        if self.main.task.done() and not had_returned:
+        if self.end.has_returned and not had_returned:
             self.cancellation.note_return()
         while self.end.error is None and (follow_up := self._follow_up()) is not None:
             await self.loop.settle(follow_up)
@@ -369,7 +359,7 @@ class Machine:
             self.order.notice(timer)
         if self.failures.has_skipped and not any(call in self.calls for call in new):
             self.failures.note_quiet(self.loop.branches.values())
-        has_moved = bool(new) or self.main.task.done() or self.end.error is not None
+        has_moved = bool(new) or self.end.has_returned or self.end.error is not None
         self.is_void = self.failures.has_skipped or (has_moved and bool(self.uncaught()))
         if self.end.error is None and not self.is_void:
             for call in new:
@@ -382,7 +372,7 @@ class Machine:
             return partial(self._deliver, call, None)
         if (stop := self.scopes.next_stop()) is not None:
             return stop
-        if self.main.task.done():
+        if self.end.has_returned:
             return self.end.next_cancellation()
         if self.cancellation.finds_function_idle() and not self.loop.errands:
             return partial(self.cancellation.raise_in_function, self.loop.branches.values())
@@ -397,13 +387,14 @@ class Machine:
         self.deploys.refuse_if_held_up(call)
         if is_wait(call.work):
             self.failures.note_wait()
-        if not is_action(call.work):
+        if not is_action(call.work) or call.is_interrupted:
             return
-        self.cancellation.refuse_if_swallowed(call)
-        if not call.is_interrupted and not self.cancellation.is_exposed(call):
-            if is_late:
-                self.end.refuse_if_late(call)
-            self.failures.note_action(call)
+        if self.cancellation.is_exposed(call):
+            self.cancellation.refuse_if_swallowed(call)
+            return
+        if is_late:
+            self.end.refuse_if_late(call)
+        self.failures.note_action(call)
 
     def uncaught(self) -> list[str]:
         """Returns the calls whose exceptions the worker has to withdraw now."""
@@ -411,12 +402,12 @@ class Machine:
             return []
         names = self.failures.uncaught(self.end.error, self._is_hopeless)
         is_added = not self.journal.standing.added.isdisjoint(names)
-        return names if is_added or not names or not self.has_gone_on() else []
+        return names if is_added or not names or not self._has_gone_on() else []
 
     def _is_hopeless(self, error: BaseException) -> bool:
         return is_permanent(error) or self._is_final(error)
 
-    def has_gone_on(self) -> bool:
+    def _has_gone_on(self) -> bool:
         """Returns whether older code has gone on from here, as with a handler that is removed."""
         gap = self.deploys.gap(self.order.next_position)
         return gap is not None and self.journal.knows_writer(gap.record)
@@ -440,7 +431,7 @@ class Machine:
                 async with asyncio.timeout(_TEARDOWN_SECONDS):
                     await self.loop.settle(self._cancel_all)
             except TimeoutError:
-                if not self.loop.is_lent:  # the thread of a `def` workflow has a limit of its own
+                if self.loop.loan is None:  # the thread of a `def` workflow has a limit of its own
                     return
 
     def _cancel_all(self) -> None:
@@ -451,10 +442,3 @@ class Machine:
         while self.loop.generators and not any(cancelled):
             generator, _ = self.loop.generators.popitem()
             _ = self.loop.create_task(generator.aclose())  # the loop keeps it
-
-
-def _cancel_again(branch: Branch) -> None:
-    """Repeats the cancellation that a cleanup has put off."""
-    if branch.task.cancelling() and not branch.task.done():
-        branch.task.uncancel()
-        PlainTask.cancel(branch.task)  # which keeps the note that a timer has asked for it

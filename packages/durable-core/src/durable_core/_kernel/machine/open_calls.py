@@ -19,7 +19,7 @@ class _Use:
     """
 
     number: int
-    signature: object
+    work: Work
     setbacks: int
     is_free: bool = False
 
@@ -38,7 +38,7 @@ class OpenCalls:
     """
 
     def __init__(self, workflow: str) -> None:
-        self._workflow = workflow
+        self.workflow = workflow
         self._open: dict[str, Call] = {}
         self._uses: dict[str, _Use] = {}
         self._setbacks = 0
@@ -80,14 +80,16 @@ class OpenCalls:
 
         Raises: `DuplicateStep`.
         """
-        earlier = self._uses.get(key)
-        if earlier is not None and not self.may_repeat(key, work):
-            raise DuplicateStep(self._workflow, key)
-        number = 1 if earlier is None else earlier.number + 1
-        self._uses[key] = _Use(number, work.signature, self._setbacks)
-        if not isinstance(work, Timer | Patch):
+        if key not in self._uses:
+            number = 1
+        elif self.may_repeat(key, work):
+            number = self._uses[key].number + 1
+        else:
+            raise DuplicateStep(self.workflow, key)
+        self._uses[key] = _Use(number, work, self._setbacks)
+        if type(work) not in (Timer, Patch):
             self.named[key] = None
-            self.has_begun_work |= not isinstance(work, Sleep | Clock)
+            self.has_begun_work |= type(work) not in (Sleep, Clock)
         return repeat_name(key, number)
 
     def may_repeat(self, key: str, work: Work) -> bool:
@@ -98,7 +100,7 @@ class OpenCalls:
         if key in self._open or earlier.setbacks == self._setbacks:
             return False
         try:
-            return bool(earlier.signature == work.signature)
+            return bool(earlier.work == work)
         except Exception:  # an array of numpy compares each of its elements
             return False
 

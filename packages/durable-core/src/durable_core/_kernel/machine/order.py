@@ -15,6 +15,7 @@ call that the code has not made, an added step runs first, and it may only succe
 import heapq
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf
 from typing import NamedTuple, TypeAlias
 
@@ -46,7 +47,7 @@ class Hold(NamedTuple):
 
 
 Reaction: TypeAlias = Callable[[], object]
-Next: TypeAlias = Delivery | events.Cancellation | Reaction | Hold | None
+Next: TypeAlias = Delivery | Reaction | Hold | None
 
 
 @dataclass(order=True, slots=True)
@@ -98,11 +99,10 @@ class Order:
         if (stop := self._scopes.next_stop()) is not None:  # an attempt has failed meanwhile
             return stop
         position = self.next_position
-        first = self._first_ready()
-        recorded = self._upcoming_cancellation
+        first = self._ready[0] if self._ready else None
         gap = self._deploys.gap(position)
         lone = self._calls.only if first is None else None
-        if lone is not None and (placed := self.lone_ending(lone, gap)) is not None:
+        if lone and not is_step(lone.work) and (placed := self.lone_ending(lone, gap)):
             return self._deliver(lone, placed)
         if gap is None and first is not None and first.position == position:
             gap = self._unexplained_interruption(first)
@@ -110,26 +110,24 @@ class Order:
             return at_gap
         if (stop := self._scopes.next_stop(position)) is not None:
             return stop
-        if recorded is not None and recorded[0] == position:
-            return recorded[1]
+        recorded = self._journal.cancellation
+        if recorded is not None and recorded[0] == position and self._cancellation.reason is None:
+            return partial(self._cancellation.begin, recorded[1].reason)
         return None if first is None else self._take_ready()
 
     @property
     def next_position(self) -> float:
         """Where the next event for the workflow stands, if there is any."""
         first = self._first_ready()
-        recorded = self._upcoming_cancellation
-        return min(inf if first is None else first.position, recorded[0] if recorded else inf)
+        position = inf if first is None else first.position
+        recorded = self._journal.cancellation if self._cancellation.reason is None else None
+        return position if recorded is None else min(position, recorded[0])
 
     @property
     def next_call(self) -> Call | None:
         """The open call with the earliest ending."""
         first = self._first_ready()
         return None if first is None or first.ending is None else first.call
-
-    @property
-    def _upcoming_cancellation(self) -> tuple[float, events.Cancellation] | None:
-        return self._journal.cancellation if self._cancellation.reason is None else None
 
     def _first_ready(self) -> _Ready | None:
         news = self._journal.news
@@ -151,7 +149,7 @@ class Order:
             return self._deliver(ready.call, Placed(ready.position, ready.ending))
         batch = ready.call.batch
         assert batch is not None
-        return lambda: batch.on_backoff(ready.call.key)
+        return partial(batch.on_backoff, ready.call.key)
 
     def _deliver(self, call: Call, placed: Placed) -> Delivery:
         if not isinstance(call.work, Patch):  # an added one has its record at the end
