@@ -66,7 +66,6 @@ class Activities:
         return owner in self._owners.values()
 
     async def wait(self) -> None:
-        """Waits until all tasks have ended."""
         if self._tasks:
             await asyncio.wait(self._tasks.values())
         for key in [key for key, task in self._tasks.items() if task.done()]:

@@ -67,6 +67,7 @@ class Attempt:
         self._writer = writer
         self._records = writer.records
         self._call = call
+        self._options = step.options
         self._step = step
         self._outcomes = Outcomes(writer, call, step)
         self._task: asyncio.Task[object] | None = None  # while it may be cancelled
@@ -106,9 +107,10 @@ class Attempt:
         return shutdown.would_excuse(self._call.key, error)
 
     def _may_be_excused(self, error: BaseException) -> bool:
-        options = self._step.options
-        always_counts = self._is_committed or counts_lost(options) or self._overrun is not None
-        return not always_counts and not isinstance(error, failures_of(options))
+        always_counts = (
+            self._is_committed or counts_lost(self._options) or self._overrun is not None
+        )
+        return not always_counts and not isinstance(error, failures_of(self._options))
 
     # Running
 
@@ -123,7 +125,7 @@ class Attempt:
             return
         self._task = asyncio.current_task()
         try:
-            if (limit := self._step.options.get("limit")) is None:
+            if (limit := self._options.get("limit")) is None:
                 await self._run_with_lock()
             else:
                 await gates.run_in_slot(self._call, limit, self._run_with_lock)
@@ -186,7 +188,7 @@ class Attempt:
 
     def _number(self) -> int:
         """Returns the number of this attempt, under the step's policy or else the worker's."""
-        if self._step.options.get("retry") is None:
+        if self._options.get("retry") is None:
             return self._writer.journal.attempt_of(self._call)
         last = history.last_attempt(self._records, self._call.key)
         return 1 if last is None else last.number + 1
@@ -198,7 +200,6 @@ class Attempt:
     async def _begin(self) -> bool:
         """Checks that the function may run now, and returns false if it must not."""
         records = self._records
-        options = self._step.options
         await self._extend_claim()
         if self._blocks and (pace := pacer.get()) is not None and await pace.admit(self):
             await self._extend_claim()
@@ -206,13 +207,13 @@ class Attempt:
             await self._passage.before_function()
             await self._extend_claim()
         shutdown = records.claim.shutdown
-        if shutdown is not None and not shutdown.admits(options.get("within")):
+        if shutdown is not None and not shutdown.admits(self._options.get("within")):
             await shutdown.stop()
         if self.policy is not ORDINARY:
             if not await self.policy.before_attempt(records):
                 return False
             await self._extend_claim()
-        if options.get("at_most_once") or counts_lost(options):
+        if self._options.get("at_most_once") or counts_lost(self._options):
             if not await self._note_beginning():
                 await self._writer.add(Unknown(self._call.name))
                 return False
@@ -220,7 +221,7 @@ class Attempt:
         return True
 
     def _extend_claim(self) -> Awaitable[None]:
-        within = self._step.options.get("within")
+        within = self._options.get("within")
         return self._records.claim.ready(self._records.checkpointer, self._call.key, within)
 
     async def _note_beginning(self) -> bool:
@@ -232,7 +233,7 @@ class Attempt:
         key = self._call.key
         result_type = describe_result_type(self._step.parse)
         self.has_begun = True  # or a shutdown would lose an attempt that has never run
-        if not self._step.options.get("at_most_once"):
+        if not self._options.get("at_most_once"):
             await records.note(begun_key(records, key), attempt_marker(result_type))
             return True
         self._is_committed = True
@@ -296,7 +297,7 @@ class Attempt:
     def _note_interruption(self, cause: Cause, began: float) -> None:
         """Keeps the attempt for the worker's note to operators, unless its end is ordinary."""
         records = self._records
-        if cause != "workflow" or counts_lost(self._step.options):
+        if cause != "workflow" or counts_lost(self._options):
             key = self._call.key
             now = records.claim.now()
             position = history.attempt_count(records, key) + 1
@@ -306,11 +307,10 @@ class Attempt:
     # The timeout
 
     def _start_timeout(self, extra: timedelta | None = None) -> None:
-        options = self._step.options
-        if (timeout := extra or options.get("timeout")) is None:
+        if (timeout := extra or self._options.get("timeout")) is None:
             return
         self.timeout_at = time.monotonic() + timeout.total_seconds()
-        if options.get("within") is None:
+        if self._options.get("within") is None:
             self._records.claim._cover_timeout(self._call.key, timeout)  # pyright: ignore[reportPrivateUsage]
         self._timer = asyncio.get_running_loop().call_later(timeout.total_seconds(), self._expire)
 
@@ -323,7 +323,7 @@ class Attempt:
         if self._passage is not None and (extra := self._passage.take_extra_time()) > 0:
             self._start_timeout(timedelta(seconds=extra))
             return
-        timeout = self._step.options.get("timeout")
+        timeout = self._options.get("timeout")
         self._overrun = Overrun(
             self._records.workflow, self._call.key, self.policy.label, timeout, blocks=self._blocks
         )

@@ -85,7 +85,6 @@ class Children:
         return keys.DELETING in self._records and keys.CANCEL not in self._records
 
     def wait_of(self, call: Call) -> Wait:
-        """Returns what a call waits for."""
         if self._is_being_deleted:
             return Wait("time", keys.DELETING, None)
         if (due := self._rechecks.get(call.key)) is not None:
@@ -148,11 +147,10 @@ class Children:
         retried_at = self._retried_at(call)
         is_due = False
         if not call.is_interrupted and call.key not in self._cancelled:
-            is_due = await (
-                self._allow_retry(call, child)
-                if retried_at is None
-                else self._ask(call, awaits_retry, child)
-            )
+            if retried_at is None:
+                is_due = await self._allow_retry(call, child)
+            else:
+                is_due = await self._ask(call, awaits_retry, child)
         if is_due:
             with records.crossing():
                 await self._ask(call, revive_failed, child)

@@ -244,6 +244,7 @@ class Driver:
         if is_cancelled and call not in self._activities:
             wait = hold.gap if self._journal.cancellation is None else None  # where it may land
             await self.stopping.refuse_to_hide(machine, call, wait)
+        now = self._records.claim.now()
         if call.name not in self._journal.standing.added and not is_lone_patch:
             await self.writer.add(events.Added(call.name))
         elif call in self._activities:
@@ -252,9 +253,7 @@ class Driver:
             await self.stopping.cancel(machine, call)
         elif self._beginning.is_held(machine, call):
             return self._wait_of(call)
-        elif (
-            (wait := self.steps.wait_of(call)) and wait.due and wait.due > self._records.claim.now()
-        ):
+        elif (wait := self.steps.wait_of(call)) and wait.due and wait.due > now:
             await self._activities.wait()
             return wait
         elif not await self.gates.admits(call):
@@ -293,12 +292,11 @@ class Driver:
         """Waits until a step or an errand ends, a wait is due, or a poll has looked for news."""
         self.withdrawals.log()
         self._listening.listen(self.steps)
-        loop = self.steps.loop
         delays = list(self._seconds_until_dues())
         if self.machine.loop.errands:
             delays.append(_LINGER)
         news = self._activities.news
-        timer = loop.call_later(max(min(delays), _TICK), news.set) if delays else None
+        timer = self.steps.loop.call_later(max(min(delays), _TICK), news.set) if delays else None
         self.is_idle = True
         try:
             await news.wait()

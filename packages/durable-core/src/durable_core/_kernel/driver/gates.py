@@ -51,7 +51,6 @@ class Gates:
         return self.passages[call.key]
 
     def wait_of(self, call: Call) -> Wait | None:
-        """Returns what a call waits for at a gate, if anything."""
         passage = self.passages.get(call.key)
         if passage is None or passage.wait is None:
             return None
@@ -95,13 +94,6 @@ class Gates:
 
     # Limits
 
-    def _entrance_of(self, call: Call, limit: Limiting) -> Entrance:
-        if limit not in self._entrances:
-            records = self._records
-            new = call.context.run(limit.entrance, records.claim, records.checkpointer)
-            self._entrances[limit] = new
-        return self._entrances[limit]
-
     async def run_in_slot(
         self, call: Call, limit: Limiting, attempt: Callable[[Passage], Awaitable[Recorded]]
     ) -> None:
@@ -118,7 +110,11 @@ class Gates:
             return await attempt(passage)
 
         try:
-            entrance = passage.entrance = self._entrance_of(call, limit)
+            if limit not in self._entrances:
+                store = self._records.checkpointer
+                new = call.context.run(limit.entrance, self._records.claim, store)
+                self._entrances[limit] = new
+            entrance = passage.entrance = self._entrances[limit]
             ended = await entrance.run(passage, in_slot)
         except Exception as error:
             if has_slot:

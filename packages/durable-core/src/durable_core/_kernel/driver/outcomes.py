@@ -38,6 +38,8 @@ class Outcomes:
         self._call = call
         self._key = call.key
         self._step = step
+        self._options = step.options
+        self._retry = step.options.get("retry")
 
     async def settle_lost_attempt(self) -> bool:
         """Ends an earlier attempt that has left only its marker. Returns whether there is one."""
@@ -47,9 +49,8 @@ class Outcomes:
             return True
         if self._has_withdrawn_attempts():
             await records.note(history.next_attempt_key(records, self._key), dict(NEW_ROUND))
-        retry = self._step.options.get("retry")
-        if retry and counts_lost(self._step.options) and begun_key(records, self._key) in records:
-            await self._record_attempt(retry, AttemptLost(_LOST), None)
+        if self._retry and counts_lost(self._options) and begun_key(records, self._key) in records:
+            await self._record_attempt(self._retry, AttemptLost(_LOST), None)
             return True
         return False
 
@@ -80,10 +81,9 @@ class Outcomes:
 
     def out_of_group(self, raised: BaseException) -> BaseException:
         """Returns the final answer in an exception group that `retry=` would retry, if any."""
-        options = self._step.options
-        if not is_exception_group(raised) or options.get("retry") is None:
+        if not is_exception_group(raised) or self._retry is None:
             return raised
-        member = final_member(raised, failures_of(options))
+        member = final_member(raised, failures_of(self._options))
         if member is None or not self._step.policy.accepts_group(self._records.workflow, raised):
             return raised
         bound_for(member, raised)
@@ -94,7 +94,6 @@ class Outcomes:
     async def record_error(self, raised: BaseException, took: timedelta) -> None:
         """Records an exception as a failure, a failed attempt, or the step's own exception."""
         records = self._records
-        options = self._step.options
         error = self._as_exception(raised)
         if records.hooks.on_raised is not None:
             records.hooks.on_raised(error, bound_at(raised))
@@ -106,26 +105,21 @@ class Outcomes:
         own = (records.workflow, self._key)
         if isinstance(error, TooLarge) and (error.workflow, error.key) == own:
             await self._writer.add_too_large(self._call, error)
-        elif isinstance(error, failures_of(options)):
+        elif isinstance(error, failures_of(self._options)):
             if await self._step.policy.is_overruled(records):
                 return
             failure = history.RecordedFailure(type(error).__name__, message_of(error))
-            await self._record_failure(failure.as_record() | as_field(details), duration)
-        elif options.get("at_most_once"):
+            record = failure.as_record() | as_field(details)
+            if keys.FAILED + self._key in records:  # a cancellation has withdrawn that one
+                await self._writer.add(FailedWith(self._call.name, record))
+            else:
+                await self._writer.record(keys.FAILED + self._key, record, duration)
+        elif self._options.get("at_most_once"):
             await self._writer.add(Unknown(self._call.name))
-        elif (retry := options.get("retry")) is not None and is_retryable(
-            error, even_own=self._step.policy.is_undo
-        ):
-            await self._record_attempt(retry, error, duration)
+        elif self._retry and is_retryable(error, even_own=self._step.policy.is_undo):
+            await self._record_attempt(self._retry, error, duration)
         else:
             await self._writer.add_raised(self._call, error)
-
-    async def _record_failure(self, failure: object, took: timedelta | None) -> None:
-        key = keys.FAILED + self._key
-        if key in self._records:  # a cancellation has withdrawn that one
-            await self._writer.add(FailedWith(self._call.name, failure))
-        else:
-            await self._writer.record(key, failure, took)
 
     async def _record_attempt(self, retry: Retry, error: Exception, took: timedelta | None) -> None:
         records, key = self._records, self._key
@@ -145,9 +139,8 @@ class Outcomes:
             case Exception():
                 return raised
             case asyncio.CancelledError():
-                error = self._uncounted(
-                    f"the function of {step} was cancelled, and not by this library"
-                )
+                what = f"the function of {step} was cancelled, and not by this library"
+                error = self._uncounted(what)
             case KeyboardInterrupt():
                 raise raised
             case Interruption() if getattr(raised, "workflow", None) == workflow:
@@ -161,8 +154,6 @@ class Outcomes:
         return error
 
     def _uncounted(self, what: str) -> DurableError:
-        options = self._step.options
-        has_retry = options.get("retry") is not None
-        if has_retry and not counts_lost(options) and not self._step.policy.label:
+        if self._retry and not counts_lost(self._options) and not self._step.policy.label:
             what += f". {_ADVICE_ON_EXIT}"
         return DurableError(what)

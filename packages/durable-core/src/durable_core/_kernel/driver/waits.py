@@ -145,8 +145,7 @@ class Waits:
 
     def unread(self, work: Read) -> list[str]:
         """Returns the messages that a read would look at."""
-        positions = self._journal.positions
-        return [entry for entry in self._of_this_run(work) if entry in positions]
+        return [entry for entry in self._of_this_run(work) if entry in self._journal.positions]
 
     def _of_this_run(self, work: Read) -> Iterable[str]:
         """A cancellation covers the earlier messages with `start=`, and later ones start a run."""

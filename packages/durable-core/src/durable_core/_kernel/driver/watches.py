@@ -63,12 +63,10 @@ class Watches:
         return seen.cause if seen.cause in self._journal.positions else self._journal.known_until
 
     def wait_of(self, call: Call) -> Wait | None:
-        """Returns the pause of a call, if it is in one."""
         seen = self._seen.get(call)
         return seen.wait if isinstance(seen, Pause) else None
 
     async def record(self, call: Call, work: Watch) -> None:
-        """Records what a call has found."""
         seen = self._seen.pop(call)
         assert isinstance(seen, Found)
         with _sizes.copying() if work.other else nullcontext():

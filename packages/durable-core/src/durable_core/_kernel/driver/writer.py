@@ -209,7 +209,6 @@ class Writer:
         self._queue.setdefault(key, value)
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> None:
-        """Records a value of a call."""
         await self.place(partial(self.records.record, key, value, took), key)
 
     async def flush(self) -> None:
