@@ -19,8 +19,7 @@ async def apply_retry(journal: Journal, writer: Writer, *, is_redelivered: bool)
         return False
     position, stop = journal.stop
     later = [trace for trace in journal.traces if trace.position > position]
-    if not all(journal.knows_writer(trace.record) for trace in later):
-        await writer.load_written()
+    await writer.learn_writers(later)
     if not all(journal.is_supplied(trace.record) for trace in later):  # it has gone on since
         return False
     calls = calls_to_retry(journal.records, stop)

@@ -107,10 +107,9 @@ class Attempt:
         return shutdown.would_excuse(self._call.key, error)
 
     def _may_be_excused(self, error: BaseException) -> bool:
-        always_counts = (
-            self._is_committed or counts_lost(self._options) or self._overrun is not None
-        )
-        return not always_counts and not isinstance(error, failures_of(self._options))
+        if self._is_committed or counts_lost(self._options) or self._overrun is not None:
+            return False
+        return not isinstance(error, failures_of(self._options))
 
     # Running
 
@@ -131,8 +130,14 @@ class Attempt:
                 await gates.run_in_slot(self._call, limit, self._run_with_lock)
         finally:
             self._task = None
+            del self._function  # see `close`
             if self.checkpoints is not None:
                 await self.checkpoints.close()
+
+    def close(self) -> None:
+        """Lets go of the pass, since a task that the function has left keeps `running_attempt`."""
+        del self._writer, self._records, self._outcomes, self._call, self._step
+        self._passage = self._write_lock = self.checkpoints = None
 
     def _bind(self, calling: CallingStep) -> None:
         step = self._step

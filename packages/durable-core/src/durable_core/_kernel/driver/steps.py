@@ -125,7 +125,7 @@ class Steps:
         try:
             await attempt.run(RunningStep(self, call.key), self.gates)
         finally:
-            del self.attempts[call.key]
+            self.attempts.pop(call.key).close()
             self.cancellable.discard(call.key)
             if attempt.has_begun and call.key not in records:
                 records.stream.leave_name(call.key, name)
