@@ -174,11 +174,6 @@ def is_question(work: Work) -> bool:
     return type(work) in (Clock, Patch, Mark) or (type(work) is Read and not work.waits)
 
 
-def is_wait(work: Work) -> bool:
-    """Returns whether work waits for a time, a signal or a message."""
-    return not is_action(work) and not is_question(work)
-
-
 @dataclass(eq=False, slots=True)
 class Batch:
     """The calls of one `each` or `children`.

@@ -2,15 +2,7 @@
 
 from durable_core._failure_report import is_exception_group, leaves, reason_of
 from durable_core._marks import mark_step
-from durable_core.errors import (
-    SAME_EVERY_PASS,
-    Cancelled,
-    DurableError,
-    GiveUp,
-    Misconfigured,
-    Nondeterministic,
-    Swallowed,
-)
+from durable_core.errors import Cancelled, DurableError, GiveUp, Misconfigured, Swallowed
 
 
 class NotRetried(Misconfigured):
@@ -75,11 +67,6 @@ def failure_in(error: BaseException | None) -> BaseException | None:
     if error is None or all(isinstance(leaf, Cancelled) for leaf in leaves(error)):
         return None
     return error
-
-
-def is_permanent(error: BaseException) -> bool:
-    """Returns whether a replay would raise an exception again, or one in its group."""
-    return any(isinstance(leaf, (*SAME_EVERY_PASS, Nondeterministic)) for leaf in leaves(error))
 
 
 def stems_from(

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from enum import IntEnum
 from functools import lru_cache
 from types import CodeType
-from typing import NamedTuple, Protocol, cast
+from typing import NamedTuple
 
 from durable_core.errors import Misconfigured
 
@@ -45,23 +45,13 @@ class Handler(NamedTuple):
     block: Block
 
 
-class _Entry(Protocol):
-    start: int
-    end: int
-    target: int
-
-
-class _Table(Protocol):
-    exception_entries: Sequence[_Entry]
-
-
 class Blocks:
     """The handlers of one function, by the offset of an instruction."""
 
     def __init__(self, code: CodeType) -> None:
         bytecode = dis.Bytecode(code)
         instructions = list(bytecode)
-        entries = cast("_Table", bytecode).exception_entries  # which the stubs leave out
+        entries = vars(bytecode)["exception_entries"]  # which the stubs leave out
         self._names = {one.offset: one.opname for one in instructions}
         # where an exception leads, by the offset from which it is raised
         self._targets = {at: one.target for one in entries for at in range(one.start, one.end)}
@@ -108,7 +98,6 @@ class Blocks:
 
 @lru_cache(maxsize=4096)
 def blocks_of(code: CodeType) -> Blocks:
-    """Returns the handlers of a function."""
     return Blocks(code)
 
 

@@ -12,7 +12,7 @@ replay needs no code of its own.
 | `timers` | names the timers of asyncio |
 | `cancellation` | which calls raise `Cancelled`: rule 5 |
 | `failures` | which failures may be withdrawn: rule 6 |
-| `ending` | when the workflow is over: rule 7 |
+| `ending` | when the workflow is over, and the disposal of its tasks: rule 7 |
 | `scopes` | which calls of a saga raise `Stopped`: rule 8 |
 | `open_calls` | the calls and their names |
 """

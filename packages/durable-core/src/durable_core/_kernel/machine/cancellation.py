@@ -171,7 +171,6 @@ class Cancellation:
             parent.awareness.has_missed = True
 
     def note_return(self) -> None:
-        """Notes that the workflow function has just ended."""
         self.is_unheard = self._has_ended_awaited_task and not self.is_told
 
     def finds_function_idle(self) -> bool:

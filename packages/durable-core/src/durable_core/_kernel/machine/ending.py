@@ -16,11 +16,15 @@ from durable_core._kernel.calls import Call
 from durable_core._kernel.errors import TaskSwallowed, failure_in
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.loop.event_loop import WorkflowLoop
+from durable_core._kernel.loop.tasks import PatientFuture
 from durable_core._kernel.machine.cancellation import Cancellation
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core.contract import T
 from durable_core.errors import Cancelled, DurableError
 from durable_core.hooks._scopes import Stopped
+
+_TEARDOWN_ROUNDS = 100
+_TEARDOWN_SECONDS = 5.0  # for threads
 
 
 class End:
@@ -91,6 +95,27 @@ class End:
             return None
         self._has_cancelled_tasks = True
         return partial(_cancel, list(self._loop.branches))
+
+    async def dispose(self) -> None:
+        """Cancels all tasks and closes all generators, until none is left."""
+        for _ in range(_TEARDOWN_ROUNDS):
+            if not self._loop.branches and not self._loop.generators:
+                return
+            try:
+                async with asyncio.timeout(_TEARDOWN_SECONDS):
+                    await self._loop.settle(self._cancel_all)
+            except TimeoutError:
+                if self._loop.loan is None:  # a `def` workflow's thread has a limit of its own
+                    return
+
+    def _cancel_all(self) -> None:
+        for call in self._calls:
+            if isinstance(call.future, PatientFuture):
+                call.future.end_patience()
+        cancelled = [task.cancel() for task in list(self._loop.branches)]
+        while self._loop.generators and not any(cancelled):
+            generator, _ = self._loop.generators.popitem()
+            _ = self._loop.create_task(generator.aclose())  # the loop keeps it
 
 
 def _cancel(futures: Iterable[asyncio.Future[T]]) -> None:

@@ -31,6 +31,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
 from typing import NamedTuple
 
+from durable_core._failure_report import leaves
 from durable_core._kernel.calls import Call, Child, Timer
 from durable_core._kernel.errors import stems_from
 from durable_core._kernel.journal import Journal
@@ -39,9 +40,10 @@ from durable_core._kernel.loop.sites import PLAIN, Cleanup
 from durable_core._kernel.loop.unwinding import is_caught_at_yield, waits_in_cleanup
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.timers import timers_around
-from durable_core.errors import DurableError
+from durable_core.errors import SAME_EVERY_PASS, DurableError, Nondeterministic
 from durable_core.history._engine_events import Raised, Returned
 
+_PERMANENT = (*SAME_EVERY_PASS, Nondeterministic)  # each replay would raise these again
 _MOST_SKIPS = 1000  # a cleanup may repeat its step until it succeeds
 
 
@@ -70,13 +72,22 @@ class Failures:
         has_skipped: A call was skipped, so that this replay can only show who catches.
     """
 
-    def __init__(self, journal: Journal, calls: OpenCalls, *, has_worker: bool) -> None:
+    def __init__(
+        self,
+        journal: Journal,
+        calls: OpenCalls,
+        is_final: Callable[[BaseException], bool],
+        *,
+        has_worker: bool,
+    ) -> None:
+        """`is_final` says whether the worker would give up at an error."""
         self.unanswered: dict[str, Failure] = {}
         self.outwaited: set[str] = set()
         self.has_stopped_child = False
         self.has_skipped = False
         self._journal = journal
         self._calls = calls
+        self._is_final = is_final
         self._has_worker = has_worker
         self._withheld: dict[str, Failure] = {}
         self._recorded: list[BaseException] = []  # all that calls have raised
@@ -116,7 +127,6 @@ class Failures:
         self.has_stopped_child |= bool(child.cancellable and self.unanswered)
 
     def note_wait(self) -> None:
-        """Notes that the workflow begins a wait."""
         self.outwaited.update(self.unanswered)
 
     def note_action(self, action: Call) -> None:
@@ -182,22 +192,23 @@ class Failures:
         names = (name for name in self.unanswered if name not in self.outwaited)
         return [name for name in names if self.again_in(name) is not None]
 
-    def uncaught(
-        self, error: BaseException | None, is_final: Callable[[BaseException], bool]
-    ) -> list[str]:
+    def uncaught(self, error: BaseException | None) -> list[str]:
         """Returns those whose exception has failed the function, lies unread, or is held up."""
         names = self.withdrawable()
         if not names:
             return []
         if error is not None:
             unseen = [call.name for call in self.unseen() if self.again_in(call.name) is not None]
-            is_retried = self._has_worker and not is_final(error)
+            is_retried = self._has_worker and not self._is_hopeless(error)
             return list(dict.fromkeys(names + unseen)) if is_retried else []
         raised = (self.unanswered[name].error for name in names)
         if self._is_held_up or (self.has_skipped and any(map(is_caught_at_yield, raised))):
             return names
-        unread = [one for one in self.unread() if not is_final(one)]
+        unread = [one for one in self.unread() if not self._is_hopeless(one)]
         return [name for name in names if self._is_behind(name, unread)]
+
+    def _is_hopeless(self, error: BaseException) -> bool:
+        return any(isinstance(leaf, _PERMANENT) for leaf in leaves(error)) or self._is_final(error)
 
     def unread(self) -> list[BaseException]:
         """Returns the exceptions that have ended tasks, and that no code has come by."""

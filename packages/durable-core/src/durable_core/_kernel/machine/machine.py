@@ -27,17 +27,17 @@ from durable_core._kernel.calls import (
     Timer,
     Work,
     is_action,
+    is_question,
     is_step,
-    is_wait,
 )
-from durable_core._kernel.errors import added_step_failed, is_permanent
+from durable_core._kernel.errors import added_step_failed
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.loop.event_loop import WorkflowLoop
 from durable_core._kernel.loop.runner import TimerHandle
 from durable_core._kernel.loop.scopes import current_scope
 from durable_core._kernel.loop.sites import Protection, Site
-from durable_core._kernel.loop.tasks import PatientFuture
+from durable_core._kernel.loop.tasks import PatientFuture, WorkflowTask
 from durable_core._kernel.machine.cancellation import Cancellation
 from durable_core._kernel.machine.deploys import Deploys
 from durable_core._kernel.machine.ending import End
@@ -56,8 +56,6 @@ from durable_core.hooks._scopes import Stopped
 
 _LONGEST_TIMER = 3e9  # seconds. anyio asks for an infinite one
 _DELIVERIES_IN_A_ROW = 200  # before a long replay lets the application's loop run
-_TEARDOWN_ROUNDS = 100
-_TEARDOWN_SECONDS = 5.0  # for threads
 
 
 class Machine:
@@ -79,7 +77,6 @@ class Machine:
         *,
         has_worker: bool,
     ) -> None:
-        """`is_final` says whether the worker would give up at an error."""
         workflow = journal.workflow
         self.journal = journal
         self.calls = OpenCalls(workflow)
@@ -89,13 +86,12 @@ class Machine:
         self.deploys = Deploys(journal, self.calls)
         self.scopes = Scopes(journal, self.calls, self.loop)
         self.order = Order(journal, self.calls, self.deploys, self.cancellation, self.scopes)
-        self.failures = Failures(journal, self.calls, has_worker=has_worker)
+        self.failures = Failures(journal, self.calls, is_final, has_worker=has_worker)
         self.end = End(self.loop, self.calls, self.cancellation, self.main)
         self.hold: Hold | None = None
         self.is_void = False
         self.is_closed = False
         self.timers = TimerNames(journal, self.calls)
-        self._is_final = is_final
         self._in_a_row = 0  # deliveries since the application's loop has surely run
         self._probe = journal.records.hooks.probe
         self.past = past(self)
@@ -144,11 +140,12 @@ class Machine:
     def _is_undisturbed(self) -> bool:
         """Returns whether no other task can move, and no rule but the first would see a call."""
         calls, loop = self.calls, self.loop
-        if calls.new or calls or loop.lock_waits or not loop.is_quiet or self.main.task.done():
+        if calls.new or calls or loop.lock_waits or not loop.is_quiet or self.end.has_returned:
             return False
         if self.failures.unanswered or sys.exception() or self._probe or self.scopes.listener:
             return False
-        branch = loop.current_branch()
+        task = asyncio.current_task(loop.as_asyncio)
+        branch = task.branch if type(task) is WorkflowTask else loop.current_branch()
         if branch is None or branch.is_in_throw or branch.site.handling or branch.task.cancelling():
             return False
         if self.is_closed or self.journal.boundary or keys.CANCEL in self.journal.positions:
@@ -328,7 +325,7 @@ class Machine:
 
     def _fail_unseen(self, added: Call, error: BaseException, hidden: str) -> None:
         """An added step is retried and never caught, since its handler may undo recorded steps."""
-        is_retried = bool(self.failures.uncaught(error, self._is_hopeless))
+        is_retried = bool(self.failures.uncaught(error))
         self.end.fail(error if is_retried else added_step_failed(added.key, error, hidden))
         self.is_void = is_retried
 
@@ -385,7 +382,7 @@ class Machine:
         if isinstance(call.work, Mark) and call.is_insisted:  # the decision to undo
             self.failures.note_action(call)
         self.deploys.refuse_if_held_up(call)
-        if is_wait(call.work):
+        if not (is_action(call.work) or is_question(call.work)):
             self.failures.note_wait()
         if not is_action(call.work) or call.is_interrupted:
             return
@@ -400,12 +397,9 @@ class Machine:
         """Returns the calls whose exceptions the worker has to withdraw now."""
         if not self.failures.unanswered:
             return []
-        names = self.failures.uncaught(self.end.error, self._is_hopeless)
+        names = self.failures.uncaught(self.end.error)
         is_added = not self.journal.standing.added.isdisjoint(names)
         return names if is_added or not names or not self._has_gone_on() else []
-
-    def _is_hopeless(self, error: BaseException) -> bool:
-        return is_permanent(error) or self._is_final(error)
 
     def _has_gone_on(self) -> bool:
         """Returns whether older code has gone on from here, as with a handler that is removed."""
@@ -424,21 +418,4 @@ class Machine:
         `finally` blocks run, but no call in those is made.
         """
         self.is_closed = True
-        for _ in range(_TEARDOWN_ROUNDS):
-            if not self.loop.branches and not self.loop.generators:
-                return
-            try:
-                async with asyncio.timeout(_TEARDOWN_SECONDS):
-                    await self.loop.settle(self._cancel_all)
-            except TimeoutError:
-                if self.loop.loan is None:  # the thread of a `def` workflow has a limit of its own
-                    return
-
-    def _cancel_all(self) -> None:
-        for call in self.calls:
-            if isinstance(call.future, PatientFuture):
-                call.future.end_patience()
-        cancelled = [task.cancel() for task in list(self.loop.branches)]
-        while self.loop.generators and not any(cancelled):
-            generator, _ = self.loop.generators.popitem()
-            _ = self.loop.create_task(generator.aclose())  # the loop keeps it
+        await self.end.dispose()

@@ -60,7 +60,6 @@ class OpenCalls:
         return self._open.get(call.key) is call
 
     def get(self, key: str) -> Call | None:
-        """Returns the open call with a key."""
         return self._open.get(key)
 
     @property
@@ -90,7 +89,7 @@ class OpenCalls:
         if type(work) not in (Timer, Patch):
             self.named[key] = None
             self.has_begun_work |= type(work) not in (Sleep, Clock)
-        return repeat_name(key, number)
+        return key if number == 1 else repeat_name(key, number)
 
     def may_repeat(self, key: str, work: Work) -> bool:
         """Returns whether a key that has been used is free for a call."""

@@ -114,7 +114,6 @@ class Scopes:
             task.cancel()
 
     def note_end(self, branch: Branch) -> None:
-        """Notes that a task has ended."""
         for scope in outwards(branch.scope):
             if scope.is_stopping and branch.error is not None:
                 scope.errors.append(branch.error)
