@@ -226,9 +226,6 @@ class TurnPass(EndedPass, Protocol):
     def looks(self) -> Mapping[str, datetime]: ...
 
     @property
-    def retrying(self) -> tuple[str, str] | None: ...
-
-    @property
     def is_cancellation_delivered(self) -> bool: ...
 
     @property

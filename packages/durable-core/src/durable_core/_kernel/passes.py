@@ -2,15 +2,15 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
-from datetime import datetime, timedelta
+from datetime import timedelta
+from functools import partial
 from typing import TypeVar
+from weakref import proxy
 
-from durable_core import history, keys
+from durable_core import keys
 from durable_core._backoff import Retry
 from durable_core._kernel.api.hooks import TurnState
 from durable_core._kernel.api.replay import Replay
-from durable_core._kernel.calls import is_step
-from durable_core._kernel.driver.attempt import Attempt
 from durable_core._kernel.driver.driver import Driver
 from durable_core._kernel.errors import SharedLock
 from durable_core._kernel.failing import Failing
@@ -29,7 +29,6 @@ from durable_core._translation import Translation
 from durable_core.contract import Durable, Finished, Pass, Wait
 from durable_core.errors import Fenced
 from durable_core.history import _engine_events as events
-from durable_core.hooks._policies import StepPolicies
 
 R = TypeVar("R")  # `Run`
 
@@ -55,12 +54,18 @@ class KernelPass:
         self._retries = retries
         self._journal = Journal(records)
         self._translation = Translation(self._journal)
-        self._driver = Driver(self._journal, durable, self._again_in, self._new_machine)
+        weak = proxy(self)  # a reference cycle would leave each pass to the garbage collector
+        again_in = partial(KernelPass._again_in, weak)
+        replay_anew = partial(KernelPass._replay_anew, weak)
+        self._driver = Driver(self._journal, durable, again_in, replay_anew)
+        self.policies = self._driver.steps.policies
+        self.attempts = self._driver.steps.attempts
+        self.looks = self._driver.children.looks
         self.failure = Failing(self._journal, self._driver, has_worker=retries is not None)
         self._state = TurnState(carried_block.get())
         self._keeping = None if cache is None else Keeping(self._journal, self._state, cache)
         self.is_kept = False
-        self._waits: tuple[Wait, ...] = ()
+        self._wait_count = 0
         self._replay: Replay | None = None  # a pass may end before its first one
         self.early = EarlyAnswers(records)
         self.called: Collection[str] = ()
@@ -70,7 +75,7 @@ class KernelPass:
         policy = _FOR_UNREAD if self._retries is None else self._retries
         return policy.again_in(failures, error)
 
-    def _new_machine(self, news: asyncio.Event) -> Machine:
+    def _replay_anew(self, news: asyncio.Event) -> Machine:
         def begin(machine: Machine) -> Coroutine[object, object, object]:
             replay = self._replay = Replay(machine, self._driver, self._state)
             self.early = replay.waits.early
@@ -88,7 +93,15 @@ class KernelPass:
     async def execute(
         self, function: Callable[[R], Awaitable[object]], new_run: Callable[[RunCalls], R]
     ) -> Finished[object] | tuple[Wait, ...]:
-        self._begin = lambda replay: replay.call_function(function, new_run(replay))
+        runs: dict[Machine, R] = {}  # steps refer to theirs weakly, and may outlast its function
+
+        def begin(replay: Replay) -> Coroutine[object, object, object]:
+            for closed in [machine for machine in runs if machine.is_closed]:
+                del runs[closed]
+            run = runs[replay.machine] = new_run(replay)
+            return replay.call_function(function, run)
+
+        self._begin = begin
         if keys.OUTCOME in self.records:
             return Finished(self.records[keys.OUTCOME])
         return await self._take_turn()
@@ -129,7 +142,7 @@ class KernelPass:
     def _suspend(self, waits: tuple[Wait, ...]) -> None:
         if Wait("time", keys.DELETING, None) in waits:
             log.warning("%s: is being deleted; if it stays, delete it again", self.records.workflow)
-        self._waits = waits
+        self._wait_count = len(waits)
         self._state.is_suspending = True
         self._driver.withdrawals.log_unread(self._driver.machine)
         self.backoff = self._driver.withdrawals.at_suspension(self._driver.machine.calls)
@@ -152,7 +165,7 @@ class KernelPass:
 
     @property
     def kept_size(self) -> int:
-        return 0 if self._keeping is None else self._keeping.records.size(len(self._waits))
+        return 0 if self._keeping is None else self._keeping.records.size(self._wait_count)
 
     def forget_turn(self) -> None:
         self._retries = None
@@ -172,7 +185,6 @@ class KernelPass:
         self._journal.begin_turn(news)
         self._driver.begin_turn()
         self._state.is_suspending = self._state.has_ended = False
-        self._waits = ()
         self.backoff = None
         for key in news:
             self.early.note_answer(key)
@@ -185,16 +197,8 @@ class KernelPass:
     # While the pass runs
 
     @property
-    def policies(self) -> StepPolicies:
-        return self._driver.steps.policies
-
-    @property
     def running_steps(self) -> tuple[str, ...]:
         return self._driver.steps.running
-
-    @property
-    def attempts(self) -> Mapping[str, Attempt]:
-        return self._driver.steps.attempts
 
     @property
     def open_questions(self) -> tuple[Wait, ...] | None:
@@ -232,20 +236,6 @@ class KernelPass:
     def at_gates(self) -> AtGates:
         gates = self._driver.gates
         return AtGates(gates.guard, self.reached, gates.needed_lists.__contains__)
-
-    @property
-    def looks(self) -> Mapping[str, datetime]:
-        return self._driver.children.looks
-
-    @property
-    def retrying(self) -> tuple[str, str] | None:
-        for wait in self._waits:
-            call = self._driver.machine.calls.get(wait.key)
-            is_backoff = call is not None and is_step(call.work) and not wait.type
-            last = history.last_attempt(self.records, wait.key) if is_backoff else None
-            if last is not None and last.due is not None:
-                return wait.key, f"step {wait.key!r}: {last.kind}: {last.message}"
-        return None
 
     @property
     def has_unrecorded_reads(self) -> bool:

@@ -3,10 +3,13 @@
 from collections.abc import Mapping
 from typing import cast
 
+from durable_core import history, keys
 from durable_core._engine.passes.worker_pass import as_old_pass
+from durable_core._records.records import Records
 from durable_core._records.unasked import log_unasked
 from durable_core._seam import TurnPass
 from durable_core.contract import Wait
+from durable_core.history._snoozes import SNOOZE
 from durable_core.history.sealing import Sealer
 from durable_core.run import Again
 from durable_core.worker._decisions import Finish, Pause
@@ -57,9 +60,19 @@ def decide_pause(
     others = [wait for wait in waits if wait.kind != "value"]
     room = max(0, _MAX_WAITS - len(for_values))
     shown = (*for_values, *others[:room])
-    retrying = active.retrying
+    retrying = _retrying(active.records, waits)
     if retrying is None:
         return Pause(due, shown, ending)
     key, reason = retrying
     reason = seal_retry(sealer, reason, active.records, key)
     return Pause(due, shown, ending, reason, traces.get(key, ""))
+
+
+def _retrying(records: Records, waits: tuple[Wait, ...]) -> tuple[str, str] | None:
+    """Returns a step that waits for its retry, and why."""
+    for wait in waits:
+        may_be_backoff = wait.kind == "time" and wait.type != SNOOZE
+        last = history.last_attempt(records, wait.key) if may_be_backoff else None
+        if last is not None and last.due is not None and keys.CHILD + wait.key not in records:
+            return wait.key, f"step {wait.key!r}: {last.kind}: {last.message}"
+    return None

@@ -1,6 +1,6 @@
 """The hooks of `durable_core.hooks`, for one replay."""
 
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from contextlib import AbstractContextManager
 from types import FrameType
 from typing import TypeVar, cast
@@ -170,22 +170,13 @@ class RequestTurn:
         self._machine = caller.machine
         self._records = caller.records
         self._handover = caller.records.handover or Handover()
-
-    @property
-    def lapses(self) -> int:
-        return self._handover.lapses
-
-    @property
-    def may_log_messages(self) -> bool:
-        return self._handover.may_log_messages
+        self.lapses = self._handover.lapses
+        self.may_log_messages = self._handover.may_log_messages
+        self.calls = caller.machine.calls.named
 
     @property
     def earlier(self) -> History:
         return self._records.loaded
-
-    @property
-    def calls(self) -> Collection[str]:
-        return self._machine.calls.named
 
     @property
     def has_begun_work(self) -> bool:

@@ -31,8 +31,7 @@ class Replay:
 
     def __init__(self, machine: Machine, driver: Driver, state: TurnState) -> None:
         caller = Caller(machine)
-        self._machine = machine
-        self._run: object = None  # its steps have only a weak reference
+        self.machine = machine
         self.state = state
         self.records = caller.records
         self.not_awaited = caller.not_awaited
@@ -53,7 +52,6 @@ class Replay:
     async def call_function(self, function: Callable[[R], Awaitable[object]], run: R) -> object:
         """Calls the workflow function, in the main task. `sys.exit()` there only fails it."""
         workflow = self.records.workflow
-        self._run = run
         scope.set(self.mark)
         running.set(ref(run))
         current.set(self.records.stream)
@@ -73,12 +71,12 @@ class Replay:
         return result_as_declared(function, value)
 
     async def _end_sagas(self, error: BaseException | None) -> None:
-        listener = self._machine.scopes.listener
-        if listener is not None and not self._machine.is_closed:
+        listener = self.machine.scopes.listener
+        if listener is not None and not self.machine.is_closed:
             await listener.before_end(error, is_cancelled=self.state.is_cancelling_failure)
 
     @property
     def unasked(self) -> tuple[str, ...]:
-        made = self._machine.calls.made
+        made = self.machine.calls.made
         stored = (key for key in self.records.loaded_without_backlog if key not in made)
         return tuple(key for key in stored if key != keys.INPUT and not keys.is_reserved(key))
