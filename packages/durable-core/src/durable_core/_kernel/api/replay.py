@@ -1,5 +1,6 @@
 """`Replay`: one call of the workflow function, with all that its `Run` needs."""
 
+from asyncio import CancelledError
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 from weakref import ref
@@ -65,6 +66,8 @@ class Replay:
             raised = f"{type(left).__name__}({left})"
             raise DurableError(f"the function of workflow {workflow!r} raised {raised}") from left
         except BaseException as error:
+            if self.machine.is_closed and isinstance(error, CancelledError):
+                return None  # or the task would keep the traceback, and so all locals
             await self._end_sagas(error)
             raise
         await self._end_sagas(None)
