@@ -16,6 +16,7 @@ from contextvars import copy_context
 from datetime import timedelta
 from functools import partial
 from typing import assert_never
+from weakref import proxy
 
 from durable_core import keys
 from durable_core._kernel.calls import (
@@ -80,7 +81,8 @@ class Machine:
         workflow = journal.workflow
         self.journal = journal
         self.calls = OpenCalls(workflow)
-        self.loop = WorkflowLoop(workflow, self, news, journal.records.claim.alive)
+        weak = proxy(self)  # a reference cycle would leave each replay to the garbage collector
+        self.loop = WorkflowLoop(workflow, weak, news, journal.records.claim.alive)
         self.main: Branch = self.loop.create_task(function(self)).branch
         self.cancellation = Cancellation(self.calls, self.main)
         self.deploys = Deploys(journal, self.calls)
@@ -94,7 +96,7 @@ class Machine:
         self.timers = TimerNames(journal, self.calls)
         self._in_a_row = 0  # deliveries since the application's loop has surely run
         self._probe = journal.records.hooks.probe
-        self.past = past(self)
+        self.past = past(weak)
 
     # For the workflow
 
@@ -418,4 +420,5 @@ class Machine:
         `finally` blocks run, but no call in those is made.
         """
         self.is_closed = True
+        self.calls.forget_work()
         await self.end.dispose()

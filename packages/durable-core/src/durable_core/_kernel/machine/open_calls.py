@@ -19,7 +19,7 @@ class _Use:
     """
 
     number: int
-    work: Work
+    work: Work | None
     setbacks: int
     is_free: bool = False
 
@@ -107,6 +107,11 @@ class OpenCalls:
         """Notes that a call has raised or was interrupted, so that the workflow may repeat it."""
         self._uses[call.key].is_free = True
         self._setbacks += 1
+
+    def forget_work(self) -> None:
+        """Lets go of the functions and arguments, which may refer back to the run."""
+        for use in self._uses.values():
+            use.work = None
 
     def add(self, call: Call) -> None:
         """Opens a call. It replaces an interrupted call with that key, which waits for a child."""
