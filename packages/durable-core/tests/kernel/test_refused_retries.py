@@ -229,3 +229,19 @@ async def test_no_refund_is_added_to_the_voucher_that_has_replaced_it(w, operati
     with suppress(RetryRefused):
         await getattr(w, operation)()
     assert (has_failed(await w.work()), w.done) == (True, ["voucher"])
+
+
+async def test_a_refused_retry_names_the_branch_whose_cleanup_has_not_run(w, caplog):
+    async def rent(run, name, hours):
+        try:
+            await run.sleep(name, hours * HOUR)
+            await w.step(run, f"use {name}", retry=ONCE)
+        finally:
+            await w.step(run, f"give back {name}")
+
+    w.down["use a"] = 1
+    await w.start(lambda run: asyncio.gather(rent(run, "a", 0.5), rent(run, "b", 9)))
+    assert has_failed(await w.work(1))
+    assert "and no cleanup has run around rent (" in caplog.text
+    with pytest.raises(RetryRefused, match="no cleanup has run around rent"):
+        await w.retry()

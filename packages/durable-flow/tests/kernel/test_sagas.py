@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from itertools import permutations
 
 import anyio
 import pytest
@@ -91,6 +92,27 @@ async def test_a_failed_step_in_a_shield_is_retried_before_a_cancellation_undoes
     assert shop.done == ["charge", "ship"]
 
 
+@pytest.mark.parametrize("where", ["in the block", "in a gather"])
+@in_virtual_time
+async def test_a_task_group_does_not_cut_a_block_below_finish_for_a_cancellation(where):
+    async def deliver(run):
+        sleep = run.sleep("delivery", seconds(100))
+        await (sleep if where == "in the block" else asyncio.gather(sleep))
+
+    async def order(run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(shop.order(run))
+            group.create_task(run.awaiting("other", bool))
+
+    shop = Checkout(below=deliver)
+    shop.define(workflow(order))
+    async with shop.worker():
+        await shop.start()
+        assert await shop.cancel() is None
+        assert (await shop.after(100)).cancelled
+    assert shop.books == shop.SHIPPED
+
+
 # `finish_on`
 
 
@@ -136,6 +158,41 @@ async def test_finish_on_goes_by_arrival(is_signal_first, worker, is_def):
         ended = await shop.after(30)
     assert ended == Finished(None) if is_signal_first else ended.cancelled
     assert shop.books == (("charge", "invoice") if is_signal_first else shop.REFUNDED)
+
+
+@pytest.mark.parametrize("by_deadline", [False, True])
+@pytest.mark.parametrize("order", list(permutations(["timeout", "cancel", "signal"])), ids=" ".join)
+@in_virtual_time
+async def test_finish_on_takes_no_signal_that_has_come_after_a_cancellation(order, by_deadline):
+    after = {event: seconds(100 * number) for number, event in enumerate(order, 1)}
+    shop = rental(after["timeout"])
+    async with shop.worker():
+        await shop.start(deadline=after["cancel"] if by_deadline else None)
+    for event in order:
+        await asyncio.sleep(100)
+        if event == "signal":
+            await signal(shop.store, ORDER, "collected", True)
+        elif event == "cancel" and not by_deadline:
+            await cancel(shop.store, ORDER)
+    async with shop.worker():
+        await shop.after(30)
+    is_in_time = after["signal"] < after["cancel"]
+    assert shop.books[:2] == (("charge", "invoice") if is_in_time else shop.REFUNDED)
+
+
+@pytest.mark.parametrize("is_in_time", [False, True])
+@in_virtual_time
+async def test_finish_on_compares_its_signal_with_a_deadline_that_is_noted_already(is_in_time):
+    shop = rental()
+    shop.above = lambda run: asyncio.shield(run.sleep("pack", seconds(300)))
+    async with shop.worker():
+        await shop.start(deadline=seconds(100))
+    await asyncio.sleep(10 if is_in_time else 100)
+    await signal(shop.store, ORDER, "collected", True)
+    await asyncio.sleep(300)
+    async with shop.worker():
+        await shop.after(30)
+    assert shop.books == (("charge", "invoice") if is_in_time else shop.REFUNDED)
 
 
 @each_cache

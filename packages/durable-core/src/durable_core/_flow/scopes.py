@@ -5,6 +5,7 @@ from typing import Never
 
 from durable_core._functions.scope import scope
 from durable_core._operations.family import cancel_if_started
+from durable_core._records.cancelled_since import cancelled_since
 from durable_core._records.records import Records
 from durable_core._step_options import (
     check_options,
@@ -25,6 +26,7 @@ __all__ = [
     "Stopped",
     "calls_of",
     "cancel_if_started",
+    "cancelled_since",
     "check_options",
     "check_result_type",
     "describe_result_type",

@@ -7,6 +7,7 @@ from durable_core import keys
 from durable_core._failure_report import why_no_retry_helps
 from durable_core._kernel.calls import Call
 from durable_core._kernel.journal import Journal
+from durable_core._kernel.loop.unwinding import frames_of, guarded_line
 from durable_core._kernel.machine.failures import Answer
 from durable_core._kernel.machine.machine import Machine
 from durable_core.history import _engine_events as events
@@ -45,7 +46,8 @@ def judge(machine: Machine, error: BaseException) -> Verdict:
     children = tuple(one.name for one in machine.calls if keys.CHILD + one.key in journal.records)
     if answers := failures.answers_to(error):
         forced = dict.fromkeys([*_reopened_by_force(journal, answers), *failed])
-        return Verdict(events.Stop(tuple(forced), _has_run(answers), children))
+        refusal = _has_run(answers) + _left_open(machine)
+        return Verdict(events.Stop(tuple(forced), refusal, children))
     stop = events.Stop(failed, _STOPPED_CHILD if failures.has_stopped_child else "", children)
     raises_cancelled = any(
         failure.error is not None and _would_raise_cancelled(machine, failure.call)
@@ -81,6 +83,13 @@ def _has_run(answers: Sequence[Answer]) -> str:
     more = len(actions) - _MOST_NAMED
     names = ", ".join(actions[:_MOST_NAMED]) + (f" and {more} more" if more > 0 else "")
     return f"it has run {names} since its failure"
+
+
+def _left_open(machine: Machine) -> str:
+    """Names the tasks that only a retry would take to their cleanups, as after a `gather`."""
+    tasks = machine.loop.branches.values()
+    lines = dict.fromkeys(filter(None, (guarded_line(frames_of(one.coroutine)) for one in tasks)))
+    return "".join(f", and no cleanup has run around {line}" for line in list(lines)[:_MOST_NAMED])
 
 
 def _would_raise_cancelled(machine: Machine, call: Call) -> bool:

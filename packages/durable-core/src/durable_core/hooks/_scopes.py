@@ -1,10 +1,11 @@
 """The scope hook: all that flow's sagas know of the engine."""
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from contextlib import AbstractContextManager
 from typing import NoReturn, Protocol, TypeVar
 
+from durable_core.contract import T
 from durable_core.errors import Cancelled
 
 L = TypeVar("L", bound="ScopeListener")
@@ -98,6 +99,10 @@ class Scopes(Protocol):
 
     async def mark(self, key: str, value: Callable[[], object], /) -> None:
         """Makes a call that looks for a cancellation, even in `except`, and records a value."""
+
+    def outside(self, request: Coroutine[object, object, T], /) -> Awaitable[T]:
+        """Asks the store from the workflow function, which stands still meanwhile."""
+        ...
 
     def cancellation_at(self, scope: Scope, /) -> Cancelled | None:
         """Returns what a step in the place of a scope would raise for a cancellation."""

@@ -1,7 +1,7 @@
 """`ScopeCalls`: implements the scope hook, for flow's sagas."""
 
 from asyncio.tasks import sleep
-from collections.abc import Callable, Generator
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import contextmanager
 from contextvars import Context
 from typing import NoReturn, cast
@@ -10,6 +10,7 @@ from durable_core._kernel.api.caller import Caller
 from durable_core._kernel.calls import Call, Clock, Mark
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.loop.scopes import Scope, current_scope
+from durable_core.contract import T
 from durable_core.errors import Cancelled
 from durable_core.hooks import _scopes as hook
 
@@ -72,6 +73,9 @@ class ScopeCalls:
 
     async def mark(self, key: str, value: Callable[[], object], /) -> None:
         await self._caller.call(key, Mark(value), key)
+
+    def outside(self, request: Coroutine[object, object, T], /) -> Awaitable[T]:
+        return self._machine.loop.outside(request)
 
     def cancellation_at(self, scope: hook.Scope, /) -> Cancelled | None:
         assert isinstance(scope, Scope)

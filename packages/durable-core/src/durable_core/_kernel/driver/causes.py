@@ -6,7 +6,8 @@ A *cause* is a record that has arrived or a time that has come, and the store's 
 So a slow worker picks the same winner as a quick one, and a cancellation in time is never dropped.
 
 But a signal or a message that a pass finds stored precedes the timers, unless a cancellation came
-first. After an outage, the payment above counts although it has come late.
+first. After an outage, the payment above counts although it has come late. And a wait that has an
+answer does not time out, or it would take that answer ahead of a cancellation that came before it.
 """
 
 from collections.abc import Iterator, Sequence
@@ -22,13 +23,12 @@ from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.waits import Waits
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.machine.machine import Machine
+from durable_core._records.cancelled_since import cancelled_since
 from durable_core._values.wait_types import type_stored
 from durable_core.contract import Wait
 from durable_core.history import _engine_events as events
 from durable_core.history._cancellation import cancel_reason
 from durable_core.history._children import read_child_result
-from durable_core.history._deadlines import current_deadline
-from durable_core.history._times import moment_at
 
 
 class Cause(NamedTuple):
@@ -107,10 +107,8 @@ class Causes:
                     yield Cause(call, due)
         if self._journal.cancellation is None and keys.CANCEL in self._journal.positions:
             yield Cause(None, keys.CANCEL)
-            if (deadline := self._workflows_deadline()) is not None and deadline <= now:
-                yield Cause(None, deadline)
-            if (above := self._records.cancelled_above) is not None:
-                yield Cause(None, above)
+            if (since := cancelled_since(self._records)) is not None:
+                yield Cause(None, since)
 
     def _arrival_and_due(self, call: Call) -> tuple[str | datetime | None, datetime | None]:
         """Returns what has come for a call, and when it goes on without that."""
@@ -130,7 +128,7 @@ class Causes:
                 arrival = self._waits.first_message(work)
             case _:
                 pass
-        return arrival, self._waits.deadline_of(call)
+        return arrival, self._waits.deadline_of(call) if arrival is None else None
 
     def _end_of_child(self, call: Call, *, is_exposed: bool) -> Iterator[Cause]:
         """A cancelled parent gets a result, but in place of failures `Cancelled` at the end."""
@@ -139,12 +137,6 @@ class Causes:
             is_exposed = True  # `delete` may have cancelled the child
         if end is not None and (not is_exposed or read_child_result(end) is not None):
             yield Cause(call, self._children.report_of(call) or self._journal.known_until)
-
-    def _workflows_deadline(self) -> datetime | None:
-        """The request of a deadline is written late, but counts from that deadline."""
-        if keys.STARTED_AT not in self._records:
-            return None
-        return current_deadline(self._records, moment_at(self._records, keys.STARTED_AT))
 
     async def _in_order(self, causes: list[Cause]) -> list[Cause]:
         journal = self._journal

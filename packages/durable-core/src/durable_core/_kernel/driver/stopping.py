@@ -14,6 +14,7 @@ from durable_core._kernel.driver.hold_ups import HoldUps
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Trace
+from durable_core._kernel.loop.scopes import outwards
 from durable_core._kernel.machine.machine import Machine
 from durable_core._log import log
 from durable_core._marks import step_of
@@ -115,7 +116,8 @@ class Stopping:
             return not is_told and not call.branch.is_heartbeat
         if self._steps.is_doubtful(call):
             return True
-        is_spared = is_action(work) and not machine.cancellation.is_exposed(call)
+        is_awaited = is_action(work) or _would_group_cut_saga(call)
+        is_spared = is_awaited and not machine.cancellation.is_exposed(call)
         return is_spared and not (is_told or call.is_yielding or call.branch.is_heartbeat)
 
     async def cancel(self, machine: Machine, call: Call) -> None:
@@ -220,6 +222,16 @@ class Stopping:
                     f"workflow goes on to {action.key!r}. Give the child cancellable=True to "
                     "stop it, or cancellable=False to let it run on, and retry the workflow"
                 )
+
+
+def _would_group_cut_saga(call: Call) -> bool:
+    """Below `saga.finish`: a sibling's `Cancelled` would have a `TaskGroup` cancel that block."""
+    if not any(scope.is_finished and scope.owner for scope in outwards(call.scope)):
+        return False
+    branch = call.branch
+    while branch.parent is not None and not branch.readers.is_in_group:
+        branch = branch.parent
+    return branch.readers.is_in_group
 
 
 def _is_in_background(call: Call) -> bool:

@@ -191,8 +191,11 @@ class Writer:
     # Records
 
     async def add_empty_read(self, key: str) -> None:
-        """Records a read that has found nothing, as late as possible. [RUN-RECEIVE-NONE]"""
-        if self._may_defer:
+        """Records a read that has found nothing, as late as possible. [RUN-RECEIVE-NONE]
+
+        After `cancel` it may have passed a message over, for which the pass would repeat forever.
+        """
+        if self._may_defer and keys.CANCEL not in self.records:
             self.note_later(key, None)
             self.journal.add(key)
         else:
