@@ -247,3 +247,21 @@ async def test_a_step_that_fails_after_the_return_fails_the_workflow(w):
         return mail.done()
 
     assert has_failed(await w.start(main, mail=1), "mail")
+
+
+async def test_a_failure_that_each_replay_withdraws_anew_ends_the_pass(w, monkeypatch):
+    async def always(*_):
+        return True
+
+    async def main(run):
+        try:
+            await run.awaiting("paid", bool)
+        except Cancelled:
+            raise ValueError("no refund") from None
+
+    await w.start(main)
+    await w.cancel()
+    monkeypatch.setattr("durable_core._kernel.driver.stopping.Stopping.replace_failure", always)
+    failed = await w.work()
+    assert "no refund (it was cancelled, and has failed in 100 replays since" in failed.reason
+    assert not failed.cancelled
