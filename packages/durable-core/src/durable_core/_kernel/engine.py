@@ -2,7 +2,8 @@
 
 from collections.abc import Mapping
 
-from durable_core._kernel.loop.event_loop import Handle, WorkflowLoop
+from durable_core._kernel.loop.event_loop import WorkflowLoop
+from durable_core._kernel.loop.runner import Handle
 from durable_core._kernel.passes import KernelPass
 from durable_core.errors import Misconfigured
 from durable_core.history._engine_events import ENGINE

@@ -20,8 +20,7 @@ from durable_core import keys
 from durable_core._kernel.api.caller import Caller
 from durable_core._kernel.api.steps import StepCalls
 from durable_core._kernel.calls import Step
-from durable_core._kernel.loop.sites import site_of
-from durable_core._kernel.loop.tasks import caller_at
+from durable_core._kernel.loop.sites import caller_at, site_of
 from durable_core._kernel.loop.unwinding import guarded_line
 from durable_core._step_options import Returns
 from durable_core.contract import Finished, Torn
