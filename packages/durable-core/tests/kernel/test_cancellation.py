@@ -57,6 +57,16 @@ async def test_gather_cannot_swallow_a_cancellation(w, is_last):
     assert ended == CANCELLED if is_last else has_failed(ended, "as a value")
 
 
+async def test_gather_cannot_swallow_a_cancellation_that_no_call_has_raised(w):
+    async def main(run):
+        await w.step(run, "open")
+        await asyncio.gather(asyncio.sleep(HOUR.total_seconds()), return_exceptions=True)
+
+    await w.start(main)
+    await w.cancel()
+    assert await w.work() == CANCELLED
+
+
 async def test_a_workflow_that_catches_cancelled_goes_on(w):
     async def main(run):
         with suppress(Cancelled):

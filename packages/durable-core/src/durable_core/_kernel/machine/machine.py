@@ -345,11 +345,9 @@ class Machine:
     async def _react(self, event: Callable[[], object] | None) -> None:
         """Lets the workflow react to one event, and then to what follows from its new state."""
         had_returned = self.end.has_returned
-        await self.loop.settle(event)
-        if self.end.has_returned and not had_returned:
-            self.cancellation.note_return()
+        await self._settle(event)
         while self.end.error is None and (follow_up := self._follow_up()) is not None:
-            await self.loop.settle(follow_up)
+            await self._settle(follow_up)
         if self.loop.refusal is not None:
             raise self.loop.refusal
         new = self.calls.new
@@ -363,6 +361,12 @@ class Machine:
         if self.end.error is None and not self.is_void:
             for call in new:
                 self._admit(call, is_late=had_returned)
+
+    async def _settle(self, event: Callable[[], object] | None) -> None:
+        had_returned = self.end.has_returned
+        await self.loop.settle(event)
+        if self.end.has_returned and not had_returned:
+            self.cancellation.note_return()
 
     def _follow_up(self) -> Callable[[], object] | None:
         """Returns what moves the tasks on that no ending would move."""
