@@ -161,9 +161,13 @@ async def test_iterations_without_a_call_that_could_raise_it_end_as_cancelled(w,
 
     w.functions["main"] = main
     await start(w.store, ID)
-    await w.cancel()
+    if calls == "shielded":
+        w.during["bill"] = w.cancel
+    else:
+        await w.cancel()
     assert (await w.work(), w.done) == (CANCELLED, ["bill"] * (calls != "none"))
-    assert "returns Again, and ends as cancelled" in caplog.text
+    is_raised = calls == "shielded"  # in the next iteration, whose shield does not open
+    assert ("returns Again, and ends as cancelled" in caplog.text) != is_raised
 
 
 # A `Cancelled` that no code has caught
@@ -298,3 +302,18 @@ async def test_a_connection_error_of_the_operation_itself_reaches_the_workflow(w
         return await w.step(run, "refund")
 
     assert await w.start(main) == Finished("refund")
+
+
+@pytest.mark.parametrize("has_crashed", [False, True])
+async def test_a_first_shield_opens_only_if_a_pass_may_have_begun_it(w, has_crashed):
+    async def main(run):
+        await asyncio.shield(w.step(run, "charge"))
+        await run.sleep("pause", HOUR)
+
+    w.functions["main"] = main
+    await start(w.store, ID)
+    if has_crashed:
+        assert await w.store.begin(SECOND, HOUR)  # by a worker that dies
+    await w.cancel()
+    assert await w.work(1) == CANCELLED
+    assert w.done == ["charge"] * has_crashed

@@ -466,3 +466,22 @@ async def test_an_early_answer_does_not_keep_the_worker_from_retrying(w):
     await w.start(main, use=1)
     await w.store.arrive(ID, "approved", True)
     assert await w.work(2) == Finished(True)
+
+
+@pytest.mark.parametrize("form", ["unbound", "in the handler", "none"])
+async def test_an_error_that_follows_from_a_skipped_cleanup_retries_nothing(w, form):
+    async def main(run):
+        if form == "none":
+            receipt = None
+        try:
+            try:
+                await w.step(run, "use")
+            finally:
+                receipt = await w.step(run, "release")
+        except ConnectionError:
+            if form == "in the handler":
+                return receipt.upper()
+        return receipt.upper()
+
+    assert await w.start(main, use=9) == Finished("RELEASE")
+    assert w.tried == ["use", "release"]

@@ -7,11 +7,13 @@ from datetime import timedelta
 import pytest
 from services import CANCELLED, HOUR, ID, ONCE, has_failed
 
+from durable_conformance.memory import MemoryDurable
 from durable_core import (
     Cancelled,
     Finished,
     GiveUp,
     StepFailed,
+    Worker,
     cancel,
     delete,
     revive,
@@ -255,3 +257,18 @@ async def test_a_cancellation_takes_the_place_of_a_child_that_was_cancelled_befo
     assert has_failed(await w.work())
     await w.cancel()
     assert (await w.work(), w.done) == (CANCELLED, ["refund"])
+
+
+async def test_an_operator_can_give_up_a_failed_child_that_no_worker_serves(w, caplog):
+    def ship_elsewhere(run):
+        return run.child("ship", CHILD, returns=object, queue="depot")
+
+    await w.start(refunding(w, Cancelled, ship_elsewhere), ship=1)
+    await Worker(MemoryDurable(memory=w.store.memory, queue="depot")).settle(w.functions)
+    assert has_failed(await w.work())
+    await w.cancel()
+    assert await w.work(1) is None
+    assert caplog.text.count(f"failed child {CHILD}. To stop waiting: durable cancel") == 1
+    await cancel(w.store, ID, "stop", give_up="ship")
+    assert await w.work() == CANCELLED
+    assert w.done == ["refund"]

@@ -18,9 +18,9 @@ from durable_core.history._retry_requests import ways_on
 from durable_core.history._revivals import NEEDS_REVIVE
 
 _MOST_REPLAYS = 100  # in one pass, after a failure that a cancellation has replaced
-_DISMISS = "undo its steps by hand, and end it with `durable cancel --dismiss`"
+_DISMISS = "complete or undo its steps by hand, and end it with `durable cancel --dismiss`"
 _IS_PROTECTED = "it was cancelled, but that call is protected: retry it, or give it up"
-_NO_CALL_LEFT = f"it was cancelled, and no call is left to raise Cancelled: {_DISMISS}"
+_NO_CALL_LEFT = "it was cancelled, and no call is left to raise Cancelled: "
 _KEEPS_FAILING = f"it was cancelled, and has failed in {_MOST_REPLAYS} replays since: {_DISMISS}"
 
 
@@ -88,7 +88,8 @@ class Failing:
         if self.is_retry_refused and stop.refusal:
             raise NotRetried(f"{reason_of(error)}. {self.advice}") from error
         if is_cancelled:
-            why = _IS_PROTECTED if stop.calls and not stop.refusal else _NO_CALL_LEFT
+            way_on = _DISMISS if stop.refusal else f"fix it and retry it, or {_DISMISS}"
+            why = _IS_PROTECTED if stop.calls and not stop.refusal else _NO_CALL_LEFT + way_on
             raise NotRetried(f"{reason_of(error)} ({why})") from error
         raise error
 

@@ -80,6 +80,7 @@ class Journal:
         news: The keys of the calls that have got a record or an event. The machine takes them.
         troubled: The keys of the calls that have more in the history than a result.
         cancellation: That event and its position, if it is recorded.
+        is_cancelled_from_start: `cancel` has come before any pass began a call.
         stop: The last `stop` and its position, unless a `void` has followed.
         known_until: All that others had written by then is known.
         written: When and by whom the records were written, as of the last time that mattered.
@@ -100,6 +101,7 @@ class Journal:
         self.troubled: set[str] = set()
         self.standing = Standing()
         self.cancellation: tuple[float, events.Cancellation] | None = None
+        self.is_cancelled_from_start = False
         self.stop: tuple[int, events.Stop] | None = None
         self.known_until: datetime = records.claim.holder.at
         self.written: Mapping[str, Written] = {}
@@ -162,6 +164,7 @@ class Journal:
             case events.Cancellation(before=before):
                 passed = (one.position for one in reversed(self.traces) if one.call == before)
                 self.cancellation = self.cancellation or (next(passed, position), event)
+                self.is_cancelled_from_start |= before == keys.INPUT
             case events.Stop():
                 self.stop = position, event
             case events.Void():

@@ -104,7 +104,15 @@ class KernelPass:
         self._begin = begin
         if keys.OUTCOME in self.records:
             return Finished(self.records[keys.OUTCOME])
+        if keys.CANCEL in self.records and self._is_untouched():
+            self._journal.is_cancelled_from_start = True
         return await self._take_turn()
+
+    def _is_untouched(self) -> bool:
+        """A step that a crash or a shutdown has cut off has no trace, and may be in a shield."""
+        if self._retries is None or self._retries.is_redelivered or self._journal.traces:
+            return False
+        return not any(key.startswith(keys.BEGAN) for key in self.records)
 
     async def _take_turn(self) -> Finished[object] | tuple[Wait, ...]:
         was_kept, self.is_kept = self.is_kept, False

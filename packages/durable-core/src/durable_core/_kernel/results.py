@@ -34,6 +34,8 @@ async def result_of(replay: Replay, driver: Driver) -> object:
             await _settle_cancellation_for_restart(machine)
         replay.waits.keep_unseen()
         return Again(records.as_stored(keys.INPUT, cast("Again[object]", value).value))
+    if machine.main.awareness.knows and keys.CANCELLED not in records:  # as in `asyncio.sleep`
+        await records.note(keys.CANCELLED, None)
     stored = records.as_stored(keys.OUTCOME, value)
     if isinstance(history.read_outcome(stored), Failed):
         raise DurableError(

@@ -6,7 +6,8 @@ leaves a request, and not even that if it comes by SQL or by the store's own met
 
 from durable_core import keys
 from durable_core._kernel.driver.writer import Writer
-from durable_core._kernel.journal import Journal
+from durable_core._kernel.journal import Journal, Trace
+from durable_core.errors import NotParsed
 from durable_core.history._engine_events import Void, key_of
 from durable_core.history._lost_attempts import counted_steps
 from durable_core.history._retry_requests import FORCED, calls_to_retry
@@ -18,7 +19,7 @@ async def apply_retry(journal: Journal, writer: Writer, *, is_redelivered: bool)
     if journal.stop is None:
         return False
     position, stop = journal.stop
-    later = [trace for trace in journal.traces if trace.position > position]
+    later = [one for one in journal.traces if one.position > position and _decodes(journal, one)]
     await writer.learn_writers(later)
     if not all(journal.is_supplied(trace.record) for trace in later):  # it has gone on since
         return False
@@ -32,6 +33,15 @@ async def apply_retry(journal: Journal, writer: Writer, *, is_redelivered: bool)
     await writer.add(Void(calls))
     await writer.flush()
     return False
+
+
+def _decodes(journal: Journal, trace: Trace) -> bool:
+    """A record of another codec is supplied, and the store's `history` would fail for it."""
+    try:
+        journal.records.get(trace.record)
+    except NotParsed:
+        return False
+    return True
 
 
 def _is_retry_by_itself(journal: Journal, stopped_at: int, calls: tuple[str, ...]) -> bool:

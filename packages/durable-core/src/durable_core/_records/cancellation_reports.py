@@ -13,8 +13,10 @@ from durable_core._operations.cautions import CHECK_LOST, SUPPLY_LOST, fails_wit
 from durable_core._records.records import Records
 from durable_core.history._cancellation import (
     AFTER_YIELD,
+    AWAITS_CHILD,
     IN_EXCEPT,
     HoldUp,
+    give_up_command,
     given_up,
     last_hold_up,
     next_hold_up_key,
@@ -35,6 +37,7 @@ _LEFT_SHIELD = (
     "%s: its cancellation leaves a shielded branch unfinished at %r. In `except Cancelled`, await "
     "that branch, or end its loop"
 )
+_AWAITS_CHILD = "%s: its cancellation waits at %r for the end of its failed child %s"
 _IN_VAIN = "%s: give_up=%r has changed nothing so far: %s"
 
 
@@ -73,6 +76,11 @@ class CancellationReports:
         """Reports a permanent failure."""
         await self._note(hold_up, {})
         self._log(hold_up)
+
+    def waits_for_failed_child(self, name: str, child: str) -> None:
+        """Reports a wait that only a worker on the child's queue can end."""
+        way_on = give_up_command(self._records.workflow, name)
+        self._warn(AWAITS_CHILD, _AWAITS_CHILD, name, f"{child}. To stop waiting: {way_on}")
 
     async def _note(self, hold_up: HoldUp, children: Mapping[str, str]) -> bool:
         """Notes a hold-up for `durable show`, and returns whether it is news to an operator."""

@@ -99,7 +99,9 @@ class Cancellation:
 
     Attributes:
         waiting: Its only open call, if it has one.
-        before: The key of a call whose last record the workflow sees only after this event.
+        before: The key of a call whose last record the workflow sees only after this event. It
+            is that of the input if the request has come before the first call, so that no shield
+            opens.
     """
 
     reason: str

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from functools import partial
 
+from durable_core import keys
 from durable_core._kernel.calls import Call, Child, Patch, Watch, is_action, is_question, is_step
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.stopping import Stopping
@@ -48,9 +49,14 @@ class Beginning:
         return backoff is not None and any(wait and wait.due == backoff.due for wait in waits)
 
     async def look_for_watch(self, machine: Machine, idle: Sequence[Call]) -> bool:
-        """Has the first call of the wait hook look that needs to. Returns whether there is one."""
+        """Lets a watch or a retried child look, if one needs to. Returns whether one has."""
+        is_cancelled = keys.CANCEL in self._journal.records  # a child's look may pass a retry on
         watches = self._waits.watches
         for call in idle:
+            is_child = isinstance(call.work, Child)
+            if is_child and not is_cancelled and self._children.needs_look(call):
+                await self._children.look(call)
+                return True
             if not isinstance(call.work, Watch) or machine.cancellation.is_exposed(call):
                 continue
             if watches.needs_look(call) and await self._gates.admits(call):

@@ -88,7 +88,9 @@ class Causes:
         if causes[0].call is None:
             lone = machine.calls.only
             waiting = None if lone is None else lone.name
-            await self._writer.add(events.Cancellation(cancel_reason(self._records), waiting))
+            before = keys.INPUT if self._journal.is_cancelled_from_start else ""
+            reason = cancel_reason(self._records)
+            await self._writer.add(events.Cancellation(reason, waiting, before))
         else:
             await self._end(machine, causes[0].call, causes)
         return True
@@ -136,7 +138,7 @@ class Causes:
         if keys.DELETING in self._records and self._journal.cancellation is None:
             is_exposed = True  # `delete` may have cancelled the child
         if end is not None and (not is_exposed or read_child_result(end) is not None):
-            yield Cause(call, self._children.report_of(call) or self._journal.known_until)
+            yield Cause(call, self._children.report_of(call) or self._children.ended_since(call))
 
     async def _in_order(self, causes: list[Cause]) -> list[Cause]:
         journal = self._journal

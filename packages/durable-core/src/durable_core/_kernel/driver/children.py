@@ -65,6 +65,10 @@ class Children:
             return True
         return self._records.get(keys.STARTING + work.start.workflow) == call.key
 
+    def may_have_begun(self, call: Call) -> bool:
+        """Returns whether the store has to be asked: early releases noted a start only after it."""
+        return self.has_begun(call) or (self._durable is not None and not call.is_interrupted)
+
     def report_of(self, call: Call) -> str | None:
         """Returns the key of the child's first end, if that has come and still counts."""
         key = history.child_end_key(self._records, call.key)
@@ -178,6 +182,11 @@ class Children:
         await self._writer.place(write, history.next_attempt_key(records, call.key))
         return is_allowed
 
+    def ended_since(self, call: Call) -> datetime:
+        """Returns from when an end counts that only a look has found, so that no timer beats it."""
+        retried_at = self._retried_at(call) if self._journal.was_withdrawn(call) else None
+        return retried_at or self._journal.known_until
+
     def _retried_at(self, call: Call) -> datetime | None:
         """Returns when the child was retried, if that was after the call's last withdrawal."""
         journal = self._journal
@@ -204,11 +213,11 @@ class Children:
                 link = records.parent_record(call.key)
                 cancel = partial(cancel_if_started, link=link, reason=reason)
                 exists = await self._ask(call, cancel, child)
-        if not exists:
+        if not exists and self.has_begun(call):
             await self._writer.refresh()
             gone = history.RecordedFailure("Deleted", f"{child!r} does not exist")
             self._later_ends[call.key] = gone.as_record()
-        elif keys.CHILD + call.key not in records:
+        elif exists and keys.CHILD + call.key not in records:
             await self._writer.record(keys.CHILD + call.key, child)
         self.looks.pop(call.key, None)
         return True

@@ -21,6 +21,7 @@ from durable_core._kernel.driver.writer import WorkersPolicy, Writer
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.machine import Machine
 from durable_core._kernel.machine.order import Hold
+from durable_core._log import log
 from durable_core.contract import Durable, Wait
 from durable_core.errors import DurableError, Fenced
 from durable_core.history import _engine_events as events
@@ -28,6 +29,10 @@ from durable_core.history._interruptions import Cause
 
 _TICK = 1e-6  # seconds at least, or a clock that rounds might never get there
 _LINGER = 2.0  # seconds: a pass stays for a timer of asyncio that is due so soon
+_ONLY_ADDED = (
+    "%s: its other calls and its timeouts will not wake it: the replay waits for the new call %r. "
+    "Put that behind run.patched"
+)
 
 
 class Driver:
@@ -149,6 +154,8 @@ class Driver:
                 return None
             elif machine.hold is not None:
                 if (wait := await self._get_past(machine.hold)) is not None:
+                    if len(machine.calls) > 1:
+                        log.warning(_ONLY_ADDED, self._journal.workflow, wait.key)
                     await self.writer.flush()
                     return (wait,)
             elif await self._act():

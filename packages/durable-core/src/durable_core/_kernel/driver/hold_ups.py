@@ -17,6 +17,7 @@ from durable_core._kernel.loop.sites import Protection
 from durable_core._kernel.machine.machine import Machine
 from durable_core._records.cancellation_reports import CancellationReports
 from durable_core.history._cancellation import BEGUN, SPARED, STOPPING, HoldUp, given_up
+from durable_core.history._children import child_of
 from durable_core.history._engine_events import Stop, key_of, repeat_name
 from durable_core.history._later_waits import signal_of
 from durable_core.history._retries import attempt_count
@@ -90,6 +91,10 @@ class HoldUps:
         """Reports the steps at which a cancelled workflow has failed permanently."""
         cause = "acted" if stop.refusal else "retried" if stop.calls else "final"
         await self._reports.failure(HoldUp(tuple(failed), cause))
+
+    def note_failed_child(self, call: Call) -> None:
+        """Reports that the cancellation waits for a child which had failed."""
+        self._reports.waits_for_failed_child(_name_of(call), child_of(self._records, call.key))
 
     def note_landing(self, call: Call) -> None:
         """Reports a call that raises `Cancelled` in a place that looks protected."""

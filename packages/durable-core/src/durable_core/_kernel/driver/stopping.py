@@ -12,6 +12,7 @@ from durable_core._kernel.calls import Call, Child, Step, is_action, is_step
 from durable_core._kernel.driver.children import Children
 from durable_core._kernel.driver.hold_ups import HoldUps
 from durable_core._kernel.driver.steps import Steps
+from durable_core._kernel.driver.waits import is_newer_than
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Trace
 from durable_core._kernel.loop.scopes import outwards
@@ -29,6 +30,10 @@ DROPPED = "the task that awaited it was cancelled"
 _OVERTAKES = (
     "%s: step %r begins after gather has raised %s, while step %r of that gather still runs. If it "
     "compensates for that step, wait for it first, as with gather(..., return_exceptions=True)"
+)
+_MAY_HIDE = (
+    "%s: is cancelled at %r, and its replay has not reached %r, which has run. If a deploy has "
+    "added that wait, the cleanup does not know of that call: undo it by hand"
 )
 
 
@@ -96,7 +101,7 @@ class Stopping:
 
     async def _stop_idle(self, machine: Machine, call: Call) -> bool:
         work = call.work
-        if isinstance(work, Child) and self.children.has_begun(call):
+        if isinstance(work, Child) and self.children.may_have_begun(call):
             if not work.cancellable and not machine.cancellation.is_exposed(call):
                 return False
             reason = machine.cancellation.reason
@@ -112,7 +117,7 @@ class Stopping:
         is_told = call.branch.awareness.is_told
         if self.children.has_begun(call):
             if machine.cancellation.is_exposed(call):
-                return self.children.end_of(call) is None
+                return self.children.end_of(call) is None and not self._leaves_child(machine, call)
             return not is_told and not call.branch.is_heartbeat
         if self._steps.is_doubtful(call):
             return True
@@ -120,15 +125,18 @@ class Stopping:
         is_spared = is_awaited and not machine.cancellation.is_exposed(call)
         return is_spared and not (is_told or call.is_yielding or call.branch.is_heartbeat)
 
+    def _leaves_child(self, machine: Machine, call: Call) -> bool:
+        """A child that had failed may never get a worker again, so an operator can give it up."""
+        if not self._journal.was_withdrawn(call) or machine.cancellation.is_protected(call):
+            return False
+        self.hold_ups.note_failed_child(call)
+        return call.is_given_up
+
     async def cancel(self, machine: Machine, call: Call) -> None:
         """Has a call raise `Cancelled`. Readers of the history learn of the first such call."""
-        journal = self._journal
-        if (
-            is_action(call.work)
-            and not journal.was_withdrawn(call)
-            and not self.children.has_begun(call)
-        ):
-            await self.refuse_to_hide(machine, call)
+        if not self._journal.was_withdrawn(call) and not self.children.has_begun(call):
+            check = self.refuse_to_hide if is_action(call.work) else self._check_waits
+            await check(machine, call)
         await self._writer.add(WasCancelled(call.name))
         self.hold_ups.note_landing(call)
         self._note_point(call.key)
@@ -137,6 +145,25 @@ class Stopping:
         """Refuses to cancel a call that a deploy has put before recorded work, or before a wait."""
         await self._writer.learn_writers(machine.deploys.work_ahead())
         machine.deploys.refuse_to_hide(call, "a cancellation there", wait)
+
+    async def _check_waits(self, machine: Machine, call: Call) -> None:
+        """Refuses to cancel a wait while a new sleep or timeout keeps the code from recorded work.
+
+            await run.sleep("pause", HOUR)  # added
+            await run.step("charge", charge)  # recorded, and a cleanup has to know of it
+
+        A wait without a deadline may as well have followed a removed step, so that is only logged.
+        """
+        if not any(machine.deploys.work_ahead()):
+            return
+        await self._writer.load_written()
+        hidden = next(machine.deploys.work_ahead(), None)
+        if hidden is None or any(map(self._journal.was_withdrawn, machine.calls)):
+            return
+        for wait in machine.calls:
+            if is_newer_than(self._journal, wait, hidden.record):
+                machine.deploys.refuse_to_hide(wait, "a cancellation there")
+        log.warning(_MAY_HIDE, self._journal.workflow, call.key, hidden.call)
 
     def _note_point(self, key: str) -> None:
         if not self._has_noted_point:

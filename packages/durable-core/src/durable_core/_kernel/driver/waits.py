@@ -10,6 +10,7 @@ from durable_core import keys
 from durable_core._kernel.calls import Call, Clock, Mark, Patch, Read, Signal, Sleep, Timer
 from durable_core._kernel.driver.watches import Watches
 from durable_core._kernel.driver.writer import Writer
+from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.deploys import Deploys
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core._kernel.machine.timers import timers_around
@@ -200,6 +201,15 @@ class Waits:
     async def _finds_cancellation(self) -> bool:
         await self._writer.look()
         return keys.CANCEL in self._records and self._journal.cancellation is None
+
+
+def is_newer_than(journal: Journal, wait: Call, record: str) -> bool:
+    """Returns whether a wait has a deadline that the pass which wrote a record did not set."""
+    if wait.is_timer:
+        return wait.name not in journal.standing.deadlines
+    if (key := _deadline_key(wait)) is None:
+        return False
+    return key not in journal.written or journal.written[key].token != journal.written[record].token
 
 
 def _deadline_key(call: Call) -> str | None:

@@ -198,6 +198,8 @@ class Failures:
         if not names:
             return []
         if error is not None:
+            if self.has_skipped and self._is_due_to_skips(error, names):
+                return []
             unseen = [call.name for call in self.unseen() if self.again_in(call.name) is not None]
             is_retried = self._has_worker and not self._is_hopeless(error)
             return list(dict.fromkeys(names + unseen)) if is_retried else []
@@ -209,6 +211,19 @@ class Failures:
 
     def _is_hopeless(self, error: BaseException) -> bool:
         return any(isinstance(leaf, _PERMANENT) for leaf in leaves(error)) or self._is_final(error)
+
+    def _is_due_to_skips(self, error: BaseException, names: list[str]) -> bool:
+        """Returns whether the exceptions were caught, and the function has failed afterwards.
+
+        with suppress(OSError):
+            try:
+                await run.step("write", write)  # raises
+            finally:
+                receipt = await run.step("release", release)  # is skipped
+        return receipt
+        """
+        errors = self.unread() if isinstance(error, NameError) else [error, *self.unread()]
+        return not any(self._is_behind(name, errors) for name in names)
 
     def unread(self) -> list[BaseException]:
         """Returns the exceptions that have ended tasks, and that no code has come by."""

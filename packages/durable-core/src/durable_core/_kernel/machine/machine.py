@@ -111,7 +111,7 @@ class Machine:
         has_returned = self.past.note_call(call)
         if (listener := self.scopes.listener) is not None:
             listener.note_call(key, has_ended=self.journal.ending_of(call) is not None)
-        if has_returned:
+        if has_returned or self._is_unpatched(call):
             self.calls.remove(call)
             return
         self.order.notice(call)
@@ -121,6 +121,16 @@ class Machine:
             if listener is not None:
                 listener.note_error(key, error)
             raise error
+
+    def _is_unpatched(self, call: Call) -> bool:
+        """A patch that is false returns without a wait, since the old code had none there.
+
+            if await run.patched("greet"): ...
+            async with lock:  # no other task may get it first
+
+        So once such an answer is recorded, a function with several tasks is replayed.
+        """
+        return isinstance(call.work, Patch) and self.journal.records.get(call.key) is False
 
     def replay_at_once(self, key: str, work: Step) -> bool:
         """Makes the call of a step that would return next anyway. Returns whether it is one.
@@ -268,7 +278,7 @@ class Machine:
 
     def may_shield(self) -> bool:
         """A shield that opens after `cancel` protects only a cleanup, or nothing would stop."""
-        if self.cancellation.reason is None:
+        if self.cancellation.reason is None and not self.journal.is_cancelled_from_start:
             return True
         branch = self.loop.current_branch()
         if branch is None:
@@ -313,6 +323,9 @@ class Machine:
 
     async def _take(self, delivery: Delivery) -> None:
         call, ending, is_added = delivery
+        if len(self.loop.branches) > 1 and self._is_unpatched(call):
+            self.is_void = True
+            return
         is_raised = is_added and isinstance(ending, events.Raised)
         if is_raised and (hidden := next(self.deploys.work_ahead(), None)) is not None:
             self._fail_unseen(call, self._error_of(call, ending), hidden.call)
