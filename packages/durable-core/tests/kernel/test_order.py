@@ -247,3 +247,22 @@ async def test_a_timeout_keeps_its_deadline_across_a_deploy(w, change, is_added)
     await w.wake()
     assert await w.work(1) is None
     assert await w.work(1) == Finished(None)
+
+
+async def test_a_signal_that_comes_while_the_default_is_written_is_first_only_if_it_counts(w):
+    async def main(run):
+        is_paid = await run.awaiting("paid", bool, timeout=HOUR, default=False)
+        await run.sleep("pause", HOUR)
+        return is_paid
+
+    await w.start(main)
+    record, sent = w.store.checkpointer.record, []
+
+    async def after_a_signal(*arguments, **options):
+        w.store.checkpointer.record = record
+        sent.append(await w.signal("paid"))
+        return await record(*arguments, **options)
+
+    w.store.checkpointer.record = after_a_signal
+    assert await w.work(3) == Finished(True)
+    assert sent[0].first
