@@ -109,9 +109,7 @@ class Cleanups(Workflows):
         await self._effect(f"{workflow} audit")
 
     async def skipping(self, run: Run) -> None:
-        # the kernel skips an added step only where a release has done so
-        needs_patch = run.workflow == UNNOTICED and not self.old
-        if await run.patched("audit") if needs_patch else self.is_deployed:
+        if self.is_deployed:
             await run.step("audit", self._audit, run.workflow)
         await self._charge(run)
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Never
 
 from conformance.compatibility.layouts import LAYOUTS
-from conformance.compatibility.rolling_worker import LEASE, with_version
+from conformance.compatibility.rolling_worker import LEASE
 from conformance.compatibility.writing import Bug
 from durable_core import Retry, Run, Worker
 from durable_flow import BlockingClient, current_request, entity
@@ -80,7 +80,7 @@ async def main(layout: str, url: str, name: str, folder: str) -> None:
     """Works until SIGTERM. Prints a line when the store is open."""
     bank = Bank(name, Path(folder))
     async with LAYOUTS[layout].open(url, lease=LEASE) as store:
-        worker = Worker(store, limit=2, name=with_version(name))
+        worker = Worker(store, limit=2, name=name)
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, worker.drain)
         print("open", flush=True)
         await worker.run(bank.functions)

@@ -11,7 +11,6 @@ import asyncio
 import signal
 import sys
 from datetime import timedelta
-from importlib.metadata import version
 from pathlib import Path
 
 from conformance.compatibility.layouts import LAYOUTS
@@ -19,11 +18,6 @@ from durable_core import Retry, Run, Worker
 
 LEASE = timedelta(seconds=10)
 ROUNDS = 3
-
-
-def with_version(name: str) -> str:
-    """Returns a worker's name from which another worker can tell its release."""
-    return f"{name}@{version('durable-core')}"
 
 
 class Shop:
@@ -66,7 +60,7 @@ async def main(layout: str, url: str, name: str, folder: str) -> None:
     """Works until SIGTERM. Prints a line when the store is open."""
     shop = Shop(name, Path(folder))
     async with LAYOUTS[layout].open(url, lease=LEASE) as durable:
-        worker = Worker(durable, limit=2, retry=Retry(attempts=1), name=with_version(name))
+        worker = Worker(durable, limit=2, retry=Retry(attempts=1), name=name)
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, worker.drain)
         print("open", flush=True)
         await worker.run({"order": shop.order, "part": shop.part})

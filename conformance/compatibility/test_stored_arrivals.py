@@ -5,7 +5,6 @@ from datetime import timedelta
 from conformance.compatibility import arrivals
 from conformance.compatibility.arrivals import Billing, send_receipt
 from conformance.compatibility.cases import cases_of
-from conformance.compatibility.snoozes import run_now
 from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished, result, send, signal, status
 from durable_core.worker import _throttling
@@ -26,7 +25,6 @@ async def check_runs_to_the_end(store, billing):
     billing.is_down = False
     for one in arrivals.ALL:
         await signal(store, one, "receipt", "paid")
-        await run_now(store, one)
     await billing.settle(store)
     for one in arrivals.ALL:
         assert await result(store, one) == Finished("paid"), one

@@ -32,9 +32,7 @@ async def test_the_late_signals_and_pending_timers_of_a_release_count_once(fixtu
         distant = await observe(store, deadlines.DISTANT)
         await store.scheduler.make_due(deadlines.DISTANT)
         await Worker(store).settle(workflows.bodies())
-        woken = await observe(store, deadlines.DISTANT)
-        assert woken["records"][: len(distant["records"])] == distant["records"]
-        assert woken["due"] == distant["due"]
+        assert (await observe(store, deadlines.DISTANT))["records"] == distant["records"]
 
         await signal(store, deadlines.DISTANT, "approval", "now")
         await signal(store, deadlines.LATE, "reminded", "yes")

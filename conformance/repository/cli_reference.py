@@ -84,9 +84,7 @@ def _sections(
         if isinstance(command, click.Group):
             yield from _sections(command, f"{path} {name}", filters, shared)
             continue
-        options = [
-            one for one in command.params if isinstance(one, click.Option) and not one.hidden
-        ]
+        options = [one for one in command.params if isinstance(one, click.Option)]
         usage = [path, name, "[OPTIONS]"]
         own = [one for one in options if one.opts[0] not in _COMMON]
         if all(_is_among(one, own) for one in filters):

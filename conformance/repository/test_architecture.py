@@ -25,7 +25,7 @@ def test_every_path_that_the_page_names_exists():
 
 def test_the_worker_reaches_into_no_part_of_a_pass():
     """What the worker needs of a part becomes a member of `WorkerPass`."""
-    part = re.compile(r"\b(?:_pass|active)\.(?:calls|replay|steps|waits|rejections|_\w+)\b")
+    part = re.compile(r"\b(?:_pass|active)\.(?:calls|replay|steps|waits|early|rejections|_\w+)\b")
     files = files_in(ROOT / "packages/durable-core/src/durable_core/worker")
     assert [
         (file.name, use) for file in files for use in part.findall(file.read_text("utf-8"))
@@ -86,7 +86,7 @@ def test_no_layer_stands_on_the_extension_points_that_are_the_engine_itself():
         for file in files_in(source)
         if re.search(names, " ".join(imports.findall(file.read_text("utf-8"))))
     }
-    assert {user for user in users if not user.startswith("durable_flow/_old_saga/")} == {
+    assert {user for user in users if not user.startswith("durable_flow/_saga/")} == {
         # `crash_everywhere` replaces the steps of a pass
         "durable_conformance/_passes.py",
         "durable_conformance/testing/_interceptor.py",

@@ -27,12 +27,7 @@ FUNCTIONS = {
 # The modules of formats from which `durable_core._flow.history` passes nothing on.
 FORMATS = {"_order", "_retries", "_revived_children", "_ticks", "_times"}
 
-OF_SAGAS = (
-    "durable_flow/_saga/",
-    "durable_flow/_old_saga/",
-    "durable_flow/saga.py",
-    "durable_flow/_history/sagas.py",
-)
+OF_SAGAS = ("durable_flow/_saga/", "durable_flow/saga.py", "durable_flow/_history/sagas.py")
 ALLOWED = {
     # `crash_everywhere` edits the order
     "testing/_order_records.py": {"ORDER"},

@@ -28,7 +28,7 @@ async def assert_left_alone(store, marked, functions, *, is_cancelled):
     assert records
     assert not await store.workflows(state="failed")
     number = sum(key.startswith("life:order:") for key in records) + 1
-    mark = {"order": [{"engine": 3, "after": len(records)}]}
+    mark = {"order": [{"engine": 2, "after": len(records)}]}
     await store.checkpointer.supply(marked, f"life:order:{number}", mark)
     if is_cancelled:
         await cancel(store, marked)

@@ -95,13 +95,11 @@ async def test_a_lost_step_runs_again_before_those_that_follow_it(shop):
 
 @pytest.mark.parametrize("end", ["return", "again", "wait", "transact"])
 async def test_nothing_builds_on_a_lost_step(shop, end):
-    application = asyncio.get_running_loop()
-
     async def order(run: Run):
         if await run.input(int):
             return None
         await shop.step(run, "reserve")
-        await application.create_task(shop.do("fail over"))
+        await shop.do("fail over")
         if end == "wait":
             await run.sleep("pause", timedelta(seconds=0.1))
         elif end == "transact":

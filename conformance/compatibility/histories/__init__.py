@@ -12,6 +12,5 @@
 | `release` | runs the recorder under the release |
 | `corpus` | their files |
 | `comparison` | goes on from a stop with this code, and says what differs |
-| `changed` | the stops from which the kernel ends differently, and why |
 | `real_stores` | does that on SQLite, Postgres or Redis |
 """

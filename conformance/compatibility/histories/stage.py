@@ -20,12 +20,11 @@ from conformance.compatibility.histories.corpus import Ending, Stop
 from conformance.compatibility.histories.script import TWICE, Move, Script
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import Failed, Finished, NotAsked, Store, Worker, errors
+from durable_core import Failed, Finished, NotAsked, Store, Worker
 
 START = datetime(2024, 1, 1, tzinfo=UTC)  # of a `ManualClock`
 _LEASE = timedelta(seconds=3)
 _REQUEST_THREAD = "durable_flow.entities._request_thread"
-_REFUSALS = NotAsked, getattr(errors, "RetryRefused", NotAsked)  # the release refuses no retry
 _AFTERMATH = 40  # seconds that the workflows get after the last move
 # Random ids, the microseconds in the id of a timer, and the token in that of an `on_failure`.
 _GENERATED_ID = re.compile(
@@ -101,7 +100,7 @@ class Stage:
         async with self._one_move:
             try:
                 await move.act(self)
-            except _REFUSALS:
+            except NotAsked:
                 self.outside.effects.append(f"move {number} is refused")
             self.moves.append(number)
 

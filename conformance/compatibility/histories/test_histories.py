@@ -8,12 +8,10 @@ import pytest
 import durable_core
 from conformance.compatibility import dumps
 from conformance.compatibility.histories import corpus, real_stores, release
-from conformance.compatibility.histories.changed import ON_KERNEL
 from conformance.compatibility.histories.comparison import differences, differences_of_seeds
 from conformance.compatibility.histories.layers import LAYERS, RANDOM, scripts_of
 from conformance.compatibility.histories.random_programs import BROKEN_RULE
 from conformance.compatibility.histories.stage import play
-from durable_core import _seam
 
 # The numbers of the stops that end differently on purpose, by layer and script. Say why above each.
 CHANGED: dict[tuple[str, str], Container[int]] = {}
@@ -28,7 +26,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptio
 def assert_same_endings(layer, scripts, stops):
     found = []
     for name, script in scripts.items():
-        changed = (CHANGED if _seam.new_engine is None else ON_KERNEL).get((layer, name), ())
+        changed = CHANGED.get((layer, name), ())
         found += differences(script, corpus.read(layer)[name], stops, changed)
     assert not found, f"{len(found)} stops end differently:\n" + "\n".join(found[:10])
 

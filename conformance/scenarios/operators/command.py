@@ -48,10 +48,6 @@ class Command:
         return "--safe" in self.options
 
     @property
-    def is_forced(self) -> bool:
-        return "--force" in self.options
-
-    @property
     def given_up(self) -> str | None:
         if "--give-up" not in self.options:
             return None

@@ -138,8 +138,8 @@ def _world_at(command: Command, family: Family, before: State) -> World:
 
 
 def _is_warned_of(command: Command, before: State) -> bool:
-    if command.is_safe or command.is_forced:
-        return command.is_forced
+    if command.is_safe:
+        return False
     if command.workflow:
         text = before.shown.get(command.workflow, "")
     else:
@@ -149,7 +149,7 @@ def _is_warned_of(command: Command, before: State) -> bool:
 
 
 def _waives_the_refund(command: Command, family: Family, before: State) -> bool:
-    if command.given_up or "--dismiss" in command.options or command == Command("delete", (ROOT,)):
+    if command.given_up or command == Command("delete", (ROOT,)):
         return True
     if family.is_strict:
         return False

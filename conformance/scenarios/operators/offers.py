@@ -32,7 +32,7 @@ def commands_for(family: Family, state: State) -> list[Command]:
         if command.verb == "supply" and not state.world.in_doubt:
             continue  # it is offered for a step that took effect
         offers[command] += command.offer
-        if command.verb in ("retry", "supply") and not command.is_forced:
+        if command.verb in ("retry", "supply"):
             offers.setdefault(_with_safe_toggled(command), "")
     return [replace(command, offer=offer) for command, offer in offers.items()]
 
@@ -63,14 +63,10 @@ def forms_in(member: str, page: str) -> Iterator[Command]:
         fields = {name: html.unescape(value) for name, value in _FIELD.findall(form)}
         label = re.sub(r"<[^>]*>", "", form)
         match action:
-            case "revive" if "force" in fields:
-                yield Command("retry", (fields["workflow"],), ("--force",), label)
-            case "cancel" if "dismiss" in fields:
-                yield Command("cancel", (member,), ("--dismiss",), label)
             case "revive" if "safe" in fields:
-                yield Command("retry", (fields["workflow"],), ("--safe",), label)
+                yield Command("retry", (member,), ("--safe",), label)
             case "revive":
-                yield Command("retry", (fields["workflow"],), offer=label)
+                yield Command("retry", (member,), offer=label)
             case "cancel" if "step" in fields:
                 yield Command("cancel", (member,), ("--give-up", fields["step"]), label)
             case "cancel" | "delete":

@@ -35,7 +35,7 @@ def gives_up_as_said(move: Move) -> Iterator[str]:
 
 def retries_as_said(move: Move) -> Iterator[str]:
     member = move.command.workflow
-    if member not in move.before.failed or move.command.is_forced:
+    if member not in move.before.failed:
         return
     if phrases.RETRY_IS_FUTILE.search(move.before.shown[member] + move.reply.text):
         if _retried(move) and not move.fates.include(FAILURES) and member not in move.after.failed:

@@ -65,10 +65,6 @@ class Answers:
         """
         self._calls.add(call)
 
-    def has_acted_on(self, call: str) -> bool:
-        """Returns whether that was noted for a call."""
-        return call in self._calls
-
     def refused(self, call: str) -> None:
         """Notes that a call had no side effect, because the tool refused its arguments."""
         self._calls.discard(call)

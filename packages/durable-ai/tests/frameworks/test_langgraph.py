@@ -357,7 +357,7 @@ async def test_retries_are_those_of_langgraph_and_then_of_the_worker() -> None:
         assert ended == Finished({"done": ["steady", "flaky"]})
         entries = [entry async for entry in told(durable, "trip/1")]
     assert ran == ["steady", "flaky", "flaky", "flaky", "flaky"]
-    assert [(entry.step.partition(", attempt")[0], entry.value) for entry in entries] == [
+    assert [(entry.step, entry.value) for entry in entries] == [
         ("trip/2/flaky", {"try": n}) for n in (2, 3, 4, 5)
     ]
 

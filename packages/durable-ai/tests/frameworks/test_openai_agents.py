@@ -600,8 +600,8 @@ async def test_words_are_told_while_the_model_writes_and_again_after_it_broke_of
     assert [entry.value for entry in entries] == [
         {"text": text} for text in ("a cup ", "a cup ", "of tea")
     ]
-    assert len({entry.step.partition(", attempt")[0] for entry in entries}) == 1
-    first, second, third = ((entry.token, entry.step) for entry in entries)
+    assert len({entry.step for entry in entries}) == 1
+    first, second, third = (entry.token for entry in entries)
     assert first < second == third
 
 

@@ -253,7 +253,7 @@ async def test_a_malformed_answer_that_the_body_caught_is_replayed() -> None:
 
 @pytest.mark.parametrize("has_paid", [False, True])
 async def test_malformed_arguments_are_asked_for_again_unless_a_tool_of_that_answer_has_acted(
-    has_paid, caplog
+    has_paid,
 ) -> None:
     paid = []
 
@@ -276,7 +276,6 @@ async def test_malformed_arguments_are_asked_for_again_unless_a_tool_of_that_ans
     assert isinstance(await ended(body, attempts=2), Failed if has_paid else Finished)
     assert len(model.calls) == (1 if has_paid else 3)
     assert set(paid) == {5}
-    assert "did not ask" not in caplog.text
 
 
 async def test_a_call_that_a_tool_refused_is_asked_for_again_under_the_same_id() -> None:

@@ -11,7 +11,7 @@ from typing import TypeAlias, TypeVar
 from durable_core import execution
 from durable_core.contract import Checkpointer, Durable, Pass, Wait
 from durable_core.events import Observer
-from durable_core.execution import ALIVE, BUDGET, Blocked, Completed, Sleeping
+from durable_core.execution import ALIVE, BUDGET, Blocked, Completed, Sleeping, StepInterceptor
 from durable_core.run import Run
 
 __all__ = ["ALIVE", "Completed", "Outcome", "Sleeping", "Waiting", "folded", "resume"]
@@ -47,6 +47,7 @@ async def resume(
     observer: Observer | None = None,
     durable: Durable[E] | None = None,
     monotonic: Callable[[], float] = time.monotonic,
+    interceptor: StepInterceptor[E] | None = None,
 ) -> Outcome[T]:
     """Advances a workflow by one pass, and returns how it ended, as a `Worker` would see it.
 
@@ -66,6 +67,7 @@ async def resume(
         monotonic=monotonic,
         durable=durable,
         inspect_only=True,
+        interceptor=interceptor,
     )
     return outcome if isinstance(outcome, Completed) else _as_waiting(outcome)
 

@@ -75,11 +75,11 @@ async def test_a_loop_that_ignores_its_stop_signal_is_found_only_with_the_option
         )
 
 
-def export(tidy, slipped=None, wait=lambda run: run.awaiting("abort", bool)):
+def export(tidy, slipped=None):
     async def body(run: Run) -> str:
         await run.step("prepare", do)
         work = asyncio.create_task(run.step("export", do))
-        abort = asyncio.create_task(wait(run))
+        abort = asyncio.create_task(run.awaiting("abort", bool))
         done, _ = await asyncio.wait([work, abort], return_when=asyncio.FIRST_COMPLETED)
         work.cancel()
         abort.cancel()
@@ -98,11 +98,9 @@ async def test_a_signal_interrupts_the_step_that_it_races():
     assert found["export"] == {Finished("aborted")}
 
 
-async def test_the_workflow_is_crashed_on_the_path_of_the_arrival():
-    """Unlike a signal, a message is not also tried from the start."""
-    body = export(do, [], lambda run: run.receive("abort", bool, after=None))
+async def test_the_workflow_is_crashed_on_the_path_of_the_signal():
     with pytest.raises(AssertionError, match=r"'abort' arriving while 'export' runs.*slipped"):
-        await crash_everywhere(body, {"abort": Messages(True)}, during_steps=True)
+        await crash_everywhere(export(do, []), {"abort": True}, during_steps=True)
 
 
 async def test_a_step_that_several_arrivals_lead_to_runs_once():

@@ -137,7 +137,7 @@ def test_what_failed_says_in_which_step_and_need_not_wait_for_its_next_attempt(
     asyncio.run(work())
     shown = durable(url, "show", "quote/1").output
     assert re.search(r"^asked .* failed after 1 attempt: ConnectionError: 503$", shown, re.M)
-    assert re.search(r"^price .* (failed|after 1 failed attempt)$", shown, re.M)
+    assert re.search(r"^price .* failed$", shown, re.M)
     assert re.search(r"^failed .* in step 'price': KeyError: …$", shown, re.M)
     prices["piano"] = 900
     assert "retried 1 workflow" in durable(url, "revive", "--reason", "KeyError", "--yes").output

@@ -147,8 +147,7 @@ async def test_a_counted_job_that_gives_up_has_lost_nothing(desk):
     await desk.start("job", refuse, ONCE)
     await desk.settle([desk.flow])
     call = await desk.look()
-    assert (call.status, len(desk.rows)) == ("failed", 1)
-    assert {attempt.kind for attempt in call.failed_attempts} <= {"raised"}
+    assert (call.status, call.failed_attempts, len(desk.rows)) == ("failed", (), 1)
 
 
 async def test_a_kill_and_its_report_are_one_attempt_with_the_last_heartbeat(desk):

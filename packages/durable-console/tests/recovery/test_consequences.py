@@ -54,8 +54,7 @@ async def test_a_cleanup_that_may_not_run(outage):
 async def test_a_failed_child_that_has_finished_since(outage, child):
     await outage.fail("order/1", child)
     outage.down.clear()
-    await outage.force("shipment/1")
-    await outage.work()
+    await outage.do("retry shipment/1")
     await assert_named(outage, "cancel", "order/1", "shipment/1 has finished since")
 
 

@@ -28,7 +28,7 @@ async def send_news(desk):
         return len(calls)
 
     await start(desk.store, W)
-    assert [await send_news() for _ in range(23)][-1] == 0
+    assert [await send_news() for _ in range(23)][-2:] == [1, 0]
     return send_news
 
 

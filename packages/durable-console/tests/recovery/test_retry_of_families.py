@@ -74,7 +74,7 @@ async def test_the_retries_of_a_batch_have_one_date_although_the_store_is_slow(m
         clock.advance(SECOND)
         return clock.now()
 
-    async def retry(_store, _one, asked_at, **_options):
+    async def retry(_store, _one, asked_at):
         dates.append(asked_at)
 
     monkeypatch.setattr(type(store.scheduler), "now", slow_now)

@@ -2,9 +2,8 @@
 
 import pytest
 from desk import Desk, text_of
-from forcing import revive_even_alone
 
-from durable_core import GiveUp, Retry, Run, Worker
+from durable_core import GiveUp, Retry, Run, Worker, revive
 from durable_flow import workflow
 
 
@@ -36,7 +35,7 @@ async def test_the_call_is_open_and_then_ends_as_the_child_does(monkeypatch, rev
     await order.start(desk.store, 1)
     for one in revived:
         assert (await settled_call()).status == "failed"
-        await revive_even_alone(desk.store, one)
+        await revive(desk.store, one)
     assert (await settled_call()).status == "open"
 
     await shipment.signal(desk.store, 1, "delivered", is_delivered)

@@ -118,8 +118,7 @@ async def test_a_refund_while_the_question_is_open_counts(outage, root, child):
     job.is_safe = True
     assert not await job.examine(outage.store)
     outage.down.clear()
-    await outage.force("refunding/1")
-    await outage.work()
+    await outage.do("retry refunding/1")
     await job.run(outage.store, batch_size=10)
     await outage.work()
     assert (job.skipped, job.is_running, outage.done) == (1, False, ["refund"])
@@ -151,8 +150,7 @@ async def test_a_failed_refund_is_left_out_once_the_child_has_shipped(outage):
     await outage.fail("refunding_order/1", "order/1")
     await outage.cli("retry --safe refunding_order/1 --dry-run")
     outage.down.clear()
-    await outage.force("shipment/1")
-    await outage.work()
+    await outage.do("retry shipment/1")
     assert "shipment/1 has gone on" in await outage.cli("retry --safe refunding_order/1", 1)
 
 

@@ -142,7 +142,7 @@ async def test_an_undone_saga_needs_a_new_id_whatever_its_handler_raises(outage,
     assert shown.count("cannot ship") == 1
     assert "To retry it" not in shown
     command = "retry checkout/1 --safe" if raised is KeyError else "cancel checkout/1"
-    assert [one.removesuffix(" --dismiss") for one in commands_in(shown)] == [command]
+    assert commands_in(shown) == [command]
     again = await outage.cli("start checkout/1"), await outage.cli("delete checkout/1 --dry-run")
     for said in shown, page, *again:
         assert "under a new id" in said

@@ -34,8 +34,7 @@ async def test_an_order_whose_child_has_shipped_alone_is_not_started_again(outag
     await outage.fail("cancellable_order/1", "notifying_order/1")
     assert "A new run repeats every step" in await outage.cli("show notifying_order/1")
     outage.down.clear()
-    await outage.force("shipment/1")
-    await outage.work()
+    await outage.do("retry shipment/1 --yes")
     shown = await outage.cli("show notifying_order/1")
     assert "new id" not in shown
     assert "by hand, and leave notifying_order/1 failed" in shown
@@ -59,8 +58,7 @@ async def test_no_fork_refunds_what_a_child_has_shipped_alone(outage):
     await outage.fail("billing/1", "shipment/1")
     outage.down.clear()
     assert "durable fork" in await outage.cli("show billing/1")
-    await outage.force("shipment/1")
-    await outage.work()
+    await outage.do("retry shipment/1 --yes")
     assert "durable fork" not in await outage.cli("show billing/1")
     await outage.do("retry --safe --all --yes")
     assert outage.done == ["notify", "ship"]
@@ -73,8 +71,7 @@ async def test_an_overdue_order_whose_child_has_shipped_is_left_failed(monkeypat
     await start(desk.store, order, "shipment/1", deadline=timedelta(hours=1))
     await outage.work()
     outage.down.clear()
-    await outage.force("shipment/1")
-    await outage.work()
+    await outage.do("retry --safe shipment/1")
     assert f"retry {order} instead" in await outage.cli(f"cancel {order}", 1)
     desk.clock.advance(timedelta(hours=2))
     assert f"leave {order} failed" in await outage.cli(f"cancel {order}", 1)
@@ -91,8 +88,7 @@ async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(o
     assert "new id" not in shown
     assert "End returns/1. That may skip 'deliver' and the rest of its cleanup" in shown
     if is_retried:
-        await outage.force("shipment/1")
-        await outage.work()
+        await outage.do("retry shipment/1 --yes")
         assert "End returns/1 once shipment/1 has finished" in await outage.cli("show returns/1")
     await outage.do("cancel returns/1 --give-up deliver --yes")
     assert await outage.state("returns/1") == "finished"

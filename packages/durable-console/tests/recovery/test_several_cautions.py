@@ -62,7 +62,7 @@ async def test_a_cancelled_order_ships_only_against_the_advice(outage, root, chi
         assert "was cancelled, and its cleanup may refund" in said
     assert "its work is wanted in spite of the cancellation: durable retry" in shown
     if is_retried:
-        await outage.force("shipment/1")
+        await outage.cli("retry shipment/1 --yes")
     await outage.work()
     assert outage.done.count("refund") == 1
     assert ("ship" in outage.done) == is_retried

@@ -21,7 +21,7 @@ from durable_flow.fork import fork
 
 RECORDS = {
     "charge": 7,
-    "life:order:1": {"order": [{"engine": 3, "after": 2}]},
+    "life:order:1": {"order": [{"engine": 2, "after": 2}]},
     "life:end:0:approved": ["value", None],
     "ship": 8,
 }

@@ -11,7 +11,6 @@ from click.testing import CliRunner
 from asking import ask, console
 from durable_console._cli import main
 from durable_core import Cancelled, GiveUp, OutcomeUnknown, Retry, StepFailed, Worker, start, status
-from durable_core._flow import has_guarded_retries
 
 ONCE, COUNTED = Retry(attempts=1), Retry(attempts=1, count_lost=True)
 
@@ -72,14 +71,9 @@ class Outage:
         await self.work()
         return said
 
-    async def force(self, workflow):
-        """Retries a child alone, or a workflow that has acted on its failure."""
-        return await self.cli(f"retry {workflow} --yes{' --force' * has_guarded_retries()}")
-
     async def follow(self, text, name):
         """Does the command that a text offers."""
         line = re.search(rf": durable ({name} .*)", text)[1]
-        line += " --yes" * line.endswith("--force")
         return await self.do(line.replace("VALUE", "'\"by hand\"'"))
 
     async def page(self, path):

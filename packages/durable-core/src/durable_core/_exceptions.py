@@ -505,30 +505,6 @@ class Nondeterministic(_AtKey, DurableError):
     )
 
 
-class RetryRefused(WithAttributes, DurableError):
-    """A failed workflow is not retried, because that could contradict what followed its failure.
-
-    Attributes:
-        workflow: The id of the workflow.
-        reason: Why it is refused.
-        remedy: What you can do, as a sentence.
-        has_acted: Whether the workflow itself has acted on its failure.
-        may_force: Whether a forced retry is accepted.
-        repeats: The names of the steps and children that a forced retry would run again.
-        parent: For a child, the workflow to retry in its place.
-    """
-
-    workflow: str
-    reason: str
-    remedy: str
-    has_acted: bool = False
-    may_force: bool = False
-    repeats: tuple[str, ...] = ()
-    parent: str | None = None
-
-    _text = "workflow {workflow!r} is not retried: {reason}. {remedy}"
-
-
 class Misconfigured(DurableError):
     """The library is used or configured in a way that cannot work. The message has the remedy."""
 

@@ -7,8 +7,8 @@ from typing import TypeGuard
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_core import history as history
-from durable_core._interpreter.tracebacks import without_library_frames
-from durable_core._marks import is_final, step_of, why_retry_is_futile
+from durable_core._introspection.tracebacks import without_library_frames
+from durable_core._marks import is_final, step_of
 from durable_core.errors import Cancelled, DurableError, GiveUp, StepFailed
 from durable_core.history._traces import step_line
 from durable_core.keys import storable
@@ -159,12 +159,3 @@ def list_names(names: Sequence[str], most: int = 5) -> str:
     """Returns the first of some names for a message, and how many others there are."""
     more = f" and {len(names) - most} more" if len(names) > most else ""
     return ", ".join(map(repr, names[:most])) + more
-
-
-def why_no_retry_helps(error: BaseException) -> str:
-    """Returns why a retry is futile, or "". A `GiveUp` may come from a handler of such an error."""
-    for leaf in leaves(error):
-        for origin in origins_of(leaf, set()) if isinstance(leaf, GiveUp) else [leaf]:
-            if why := why_retry_is_futile(origin):
-                return why
-    return ""

@@ -1,9 +1,9 @@
 """Checks the function and the options of a step, and finds the parser of the result."""
 
 import inspect
-from collections.abc import Awaitable, Callable, Collection, Coroutine
+from collections.abc import Collection, Coroutine
 from datetime import timedelta
-from typing import TypeAlias, TypedDict, TypeVarTuple, cast
+from typing import TypeAlias, TypedDict, cast
 
 from durable_core._backoff import Retry, as_policy
 from durable_core._operations.store_calls import has_json_codec
@@ -12,17 +12,12 @@ from durable_core._values.mocks import is_mock, parser_of_mock
 from durable_core._values.step_functions import function_of, is_async, is_async_def, is_plain_def
 from durable_core._values.storable import check_storable
 from durable_core._values.wait_types import split_type, type_stored
-from durable_core.contract import T
 from durable_core.errors import Misconfigured, shortened
 from durable_core.hooks.gate import Limiting
 from durable_core.keys import check_duration
 from durable_core.parsing import Parser, check_parser, returned_by
 
 _LONGEST_TYPE = 1_000  # characters, which each attempt stores
-
-Ts = TypeVarTuple("Ts")
-AsyncStepFunction: TypeAlias = Callable[[*Ts], Awaitable[T]]
-StepFunction: TypeAlias = Callable[[*Ts], object]  # async or plain
 
 # without one, the step function's return annotation is used
 Returns: TypeAlias = Parser[object] | None
@@ -143,10 +138,6 @@ def parser_of(workflow: str, key: str, step_function: object, returns: Returns) 
         return parser_of_mock(step_function) or returned_by(step_function)
     except Misconfigured as refused:
         raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
-
-
-def ignore_result(_: object) -> None:
-    """The parser of a step of the engine whose record the workflow does not get."""
 
 
 def check_result_type(checkpointer: object, workflow: str, key: str, parse: object) -> None:

@@ -30,9 +30,9 @@ async def test_a_repeat_leaves_the_backoff_alone(kind):
 async def test_on_a_split_store_the_retries_last_as_long_as_under_messages(kind):
     """RUN-START-REPEAT"""
     outage = await Outage(is_split=True).begin()
-    await outage.repeat(partial(REPEATS[kind], outage.store), 70)
+    await outage.repeat(partial(REPEATS[kind], outage.store), 60)
     assert isinstance(await outage.result(W), Failed)
-    assert 24 <= outage.calls[-1] - outage.calls[0] <= 4 * 16 + 4  # the policy's four backoffs
+    assert 24 <= outage.calls[-1] - outage.calls[0] <= 49
 
 
 async def test_a_repeat_does_not_let_endless_retries_fill_the_history(monkeypatch):

@@ -183,7 +183,6 @@ async def test_a_timer_that_is_given_the_context_of_its_branch_is_repeated(probe
         await late.wait()
         quote.cancel()
         await asyncio.wait([quote])
-        await run.now("then")
         return "late"
 
     for delay in SHORT, NEVER:
@@ -214,7 +213,7 @@ async def test_the_exception_of_a_callback_goes_to_the_handler_of_the_loop(probe
 
     assert await probe.advance(body) == Completed(1)
     (report,) = reports
-    assert report["message"].startswith("Exception in callback")
+    assert report["message"] == "Exception in callback <class 'int'>"
     assert isinstance(report["exception"], ValueError)
 
 

@@ -15,7 +15,7 @@ from durable_core.execution.replay_check import replay
 from durable_core.history.reader import Reader
 
 DAY = timedelta(days=1)
-MARK = {"life:order:1": {"order": [{"engine": 3, "after": 2}]}}
+MARK = {"life:order:1": {"order": [{"engine": 2, "after": 2}]}}
 
 
 async def work() -> int:
@@ -187,7 +187,7 @@ def test_a_question_about_one_call_does_not_search_the_history():
 
 def test_the_reader_loads_neither_the_engine_nor_asyncio():
     code = "import sys, durable_core.history.reader; print(*sys.modules)"
-    loaded = subprocess.check_output([sys.executable, "-Ec", code], text=True).split()
+    loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert [name for name in loaded if name == "asyncio" or name.startswith(ENGINE)] == []
 
 

@@ -21,9 +21,9 @@ from durable_core._engine import interception, versions
 from durable_core._engine.cancellation import relay, shields
 from durable_core._engine.children import children
 from durable_core._engine.failures import unread
+from durable_core._engine.records import step_events
 from durable_core._engine.steps import cancellable, late, steps
 from durable_core._engine.waits import side_waits
-from durable_core._records import step_events
 from durable_core._steps import transactions
 from durable_core._values.step_functions import is_async
 

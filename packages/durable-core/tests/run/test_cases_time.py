@@ -11,7 +11,7 @@ from itertools import pairwise
 import pytest
 
 from durable_conformance.memory import MemoryEffect
-from durable_core import Blocked, Completed, Sleeping, keys
+from durable_core import Blocked, Completed, Sleeping
 from durable_core.errors import (
     DurableError,
     NotParsed,
@@ -145,14 +145,7 @@ async def test_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
     await probe.supply_now("wait", "go")
     assert await probe.advance(after) == Completed("go")
     assert [effect.runs for effect in effects.values()] == [1, 1, 1, 1, 1]
-    assert [key for key in await probe.keys() if not keys.is_reserved(key)] == [
-        "a",
-        "b",
-        "a2",
-        "b_new",
-        "wait",
-        "c",
-    ]
+    assert await probe.keys() == ["a", "b", "a2", "b_new", "wait", "c"]
     assert (await probe.inner.history("w"))["b"].value == "b"
 
 

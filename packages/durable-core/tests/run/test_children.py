@@ -8,7 +8,6 @@ from datetime import timedelta
 from typing import Any, assert_type
 
 import pytest
-from application import application
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock, crash_everywhere
@@ -229,14 +228,13 @@ async def test_child_that_tells_its_end_again_is_not_taken_for_the_next_one() ->
 
 async def test_child_that_lost_its_claim_does_not_tell_how_it_ended() -> None:
     """RUN-CHILD: another pass has it, and comes to another end."""
-    outside = application()
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
 
     async def unlucky(run: Run) -> str:
         if not taken:
             clock.advance(DAY)
-            taken.extend(await outside(durable.begin(timedelta(0), DAY)))
+            taken.extend(await durable.begin(timedelta(0), DAY))
             raise GiveUp("the network of a worker that was cut off")
         return "fine"
 

@@ -74,7 +74,7 @@ async def test_await_leaves_a_task_its_name(probe: Probe) -> None:
 
     async def body(run: Run) -> str:
         task = asyncio.create_task(run.step("mail", Effect("sent"), returns=str))
-        assert ".step()" in repr(task)
+        assert "Steps.step()" in repr(task)
         return await task
 
     assert await probe.advance(body) == Completed("sent")

@@ -3,7 +3,6 @@
 import asyncio
 
 import pytest
-from application import application
 
 from durable_core import Completed
 from durable_core.errors import DuplicateStep, DurableError, OutcomeUnknown, StepFailed
@@ -260,7 +259,6 @@ async def test_step_maybe_does_not_run_without_its_start(probe: Probe) -> None:
     """RUN-STEP-MAYBE: a start that could not be recorded, or that another pass recorded, runs no
     effect.
     """
-    outside = application()
     effect = Effect("charged")
     probe.fail("record", "start:charge", DurableError("down"))
 
@@ -272,7 +270,7 @@ async def test_step_maybe_does_not_run_without_its_start(probe: Probe) -> None:
     assert effect.runs == 0
 
     async def beaten(run: Run) -> str:
-        await outside(probe.supply_now("start:charge", 0))
+        await probe.supply_now("start:charge", 0)
         return await run.step("charge", effect, returns=str, at_most_once=True)
 
     with pytest.raises(OutcomeUnknown):

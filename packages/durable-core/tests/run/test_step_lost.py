@@ -6,7 +6,6 @@ import pickle
 from contextlib import suppress
 
 import pytest
-from forcing import revive_in_any_case
 from killing import World
 
 from durable_core import (
@@ -139,7 +138,7 @@ async def test_a_second_cancel_does_not_repeat_a_lost_refund(world, shape):
             await cancel(world.store, "w/1")
             assert is_lost(await world.settle(functions))
         assert world.begun == ["refund"] * rounds
-        await revive_in_any_case(world.store, "w/1")
+        await revive(world.store, "w/1")
     world.kills = False
     assert await world.settle(functions) == Failed("stop", cancelled=True)
     assert world.begun == ["refund"] * 3
@@ -149,19 +148,19 @@ async def test_a_second_cancel_does_not_repeat_a_lost_refund(world, shape):
 async def test_a_lost_refund_can_be_given_up(world, shape, caplog):
     functions = refunding(world, shape)
     await world.settle(functions)
-    assert "durable cancel w/1 --give-up refund" in caplog.text
+    assert "To retry it: durable retry w/1" in caplog.text
     await cancel(world.store, "w/1", give_up="refund")
     assert await world.settle(functions) == Failed("stop", cancelled=True)
     assert world.begun == ["refund"]
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-async def test_a_lost_refund_that_was_paid_is_supplied_after_the_warning(world, shape, caplog):
+async def test_a_lost_refund_that_was_paid_is_supplied_as_the_log_says(world, shape, caplog):
     functions = refunding(world, shape)
     await world.settle(functions)
-    assert "lost attempt may have done its work" in caplog.text
+    assert "durable supply --safe" in caplog.text
     await world.store.checkpointer.supply("refund/1" if shape == "child" else "w/1", "refund", "ok")
-    await revive_in_any_case(world.store, "w/1")
+    await revive(world.store, "w/1")
     assert await world.settle(functions) == Failed("stop", cancelled=True)
     assert world.begun == ["refund"]
 

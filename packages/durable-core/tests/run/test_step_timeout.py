@@ -4,7 +4,6 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from application import application
 
 from durable_conformance.memory import MemoryEffect
 from durable_core import Completed
@@ -259,11 +258,10 @@ async def test_step_budget_asks_once_for_many_branches(probe: Probe) -> None:
 
 async def test_step_budget_is_lost_with_the_claim(probe: Probe) -> None:
     """RUN-STEP-BUDGET: an extension that is refused runs no effect."""
-    outside = application()
     effect = Effect("done")
 
     async def body(run: Run) -> str:
-        await outside(probe.lose())
+        await probe.lose()
         return await run.step("a", effect, returns=str, within=timedelta(hours=1))
 
     with pytest.raises(Fenced):
@@ -302,12 +300,11 @@ async def test_step_fresh_renews_before_an_effect_when_the_last_sign_is_older_th
 
 async def test_step_fresh_is_fenced_when_the_claim_is_gone(probe: Probe) -> None:
     """RUN-STEP-FRESH: the effect does not run when the renewal is refused."""
-    outside = application()
     effect = Effect("done")
 
     async def body(run: Run) -> str:
         probe.tick(ALIVE.total_seconds() + 1)
-        await outside(probe.take())
+        await probe.take()
         return await run.step("a", effect, returns=str)
 
     with pytest.raises(Fenced, match="'a'"):

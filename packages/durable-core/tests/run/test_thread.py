@@ -113,11 +113,11 @@ async def test_thread_is_waited_for_when_it_times_out_and_its_value_stands(probe
     blocking = Blocking("done")
 
     async def body(run: Run) -> str:
+        soon(blocking)
         return await run.step(
             "a", in_thread(blocking), returns=str, timeout=timedelta(milliseconds=1)
         )
 
-    soon(blocking)
     assert await probe.advance(body) == Completed("done")
     assert await probe.keys() == ["a"]
 

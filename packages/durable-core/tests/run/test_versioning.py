@@ -1,7 +1,6 @@
 """`run.patched`, and `replay`, which checks new code against a history."""
 
 import asyncio
-import threading
 from contextlib import suppress
 from datetime import timedelta
 
@@ -184,13 +183,9 @@ async def test_replay_has_a_time_limit_and_refuses_an_unknown_id(shop):
     with pytest.raises(LookupError, match="order/1"):
         await replay(shop.store, "order/1", shop.version())
     await start(shop.store, "order/1")
-    released = threading.Event()
-
-    async def stuck(run):
-        await asyncio.to_thread(released.wait, 0.2)
-
-    replayed = await replay(shop.store, "order/1", stuck, timeout=timedelta(seconds=0.01))
-    released.set()
+    replayed = await replay(
+        shop.store, "order/1", lambda run: asyncio.sleep(3600), timeout=timedelta(seconds=0.01)
+    )
     assert "did not finish" in str(replayed)
 
 

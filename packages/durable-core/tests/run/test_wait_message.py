@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from application import application
 
 from durable_core import Blocked, Completed, Sleeping
 from durable_core.contract import Entry
@@ -196,15 +195,14 @@ async def test_pending_fresh_sees_what_came_during_the_pass(probe: Probe, waits:
     """RUN-PENDING-FRESH: it looks at the store and not at what was loaded at the top, whatever the
     pass recorded since.
     """
-    outside = application()
 
     async def body(run: Run) -> list[str]:
         for number in range(3):
             await run.step(f"{number}", Effect(number), returns=int)
-        await outside(probe.inner.append("w", "one"))
+        await probe.inner.append("w", "one")
         first = await run.pending("first", str, after=None)
         await run.step("3", Effect(3), returns=int)
-        await outside(probe.inner.append("w", "two"))
+        await probe.inner.append("w", "two")
         read = run.receive if waits else run.pending
         second = await read("second", str, after=first[-1].key)
         return [entry.value for entry in (*first, *second)]
@@ -239,14 +237,13 @@ async def test_pending_fresh_asks_for_what_it_has_not_loaded(probe: Probe) -> No
 
 async def test_pending_fresh_misses_no_entry_between_its_own_records(probe: Probe) -> None:
     """RUN-PENDING-FRESH: what others wrote between the records of the pass is seen."""
-    outside = application()
 
     async def body(run: Run) -> list[str]:
         read: list[str] = []
         cursor: str | None = None
         for number in range(6):
             await run.step(f"step {number}", Effect(number), returns=int)
-            await outside(probe.inner.append("w", f"message {number}"))
+            await probe.inner.append("w", f"message {number}")
             await run.step(f"more {number}", Effect(number), returns=int)
             entries = await run.pending(f"read {number}", str, after=cursor)
             read += [entry.value for entry in entries]

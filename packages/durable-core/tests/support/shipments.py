@@ -4,10 +4,9 @@ import asyncio
 from contextvars import Context
 from datetime import timedelta
 
-from forcing import revive_even_alone
 from orders import HOUR, ORDER, Orders
 
-from durable_core import Failed, Retry, Worker, result, signal, start, status
+from durable_core import Failed, Retry, Worker, result, revive, signal, start, status
 from durable_core.errors import Fenced
 
 SHIPMENT = "shipment/1"
@@ -74,7 +73,7 @@ class Shipments(Orders):
 
     async def revive(self, *workflows):
         for workflow in workflows:
-            assert await revive_even_alone(self.store, workflow)
+            assert await revive(self.store, workflow)
         return await self.settle()
 
     async def deliver(self):

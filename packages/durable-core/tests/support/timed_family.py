@@ -4,13 +4,12 @@ import asyncio
 from collections import Counter
 from contextlib import asynccontextmanager
 
-from forcing import revive_even_alone
 from timed_world import seconds
 from workbench import split
 
 from conformance.scenarios.programs.virtual_time import VirtualClock
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import Cancelled, Retry, Worker, cancel, result, start, status
+from durable_core import Cancelled, Retry, Worker, cancel, result, revive, start, status
 
 ORDER = "order/1"
 ONCE = Retry(attempts=1)
@@ -91,7 +90,7 @@ class Family:
         self.down -= {"ship a", "ship b"}
 
     async def revive(self, workflow=ORDER):
-        assert await revive_even_alone(self.store, workflow)
+        assert await revive(self.store, workflow)
         await asyncio.sleep(1)
 
     async def cancel(self, wait=30, **options):

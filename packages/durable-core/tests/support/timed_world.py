@@ -4,7 +4,6 @@ import asyncio
 import functools
 from collections import Counter
 from contextlib import asynccontextmanager
-from contextvars import ContextVar, copy_context
 from datetime import timedelta
 from pathlib import Path
 
@@ -16,8 +15,6 @@ from durable_flow.waiting import result_of
 W = "w/1"
 CACHES = [None, WorkflowCache(min_records=0, defer_cleanup=True)]
 
-_loop = ContextVar("virtual_loop")
-
 
 def in_virtual_time(test):
     """Makes an async test a plain one, which runs on a `VirtualLoop`."""
@@ -25,9 +22,7 @@ def in_virtual_time(test):
     @functools.wraps(test)
     def run(**arguments):
         with virtual_time(0) as runner:
-            context = copy_context()
-            context.run(_loop.set, runner.get_loop())
-            runner.run(test(**arguments), context=context)
+            runner.run(test(**arguments))
 
     return run
 
@@ -37,8 +32,7 @@ def seconds(number):
 
 
 def now():
-    """Also in a workflow function, which may run on a loop of its own."""
-    return _loop.get(asyncio.get_running_loop()).jumps.seconds
+    return asyncio.get_running_loop().jumps.seconds
 
 
 def line_marked(file, mark):

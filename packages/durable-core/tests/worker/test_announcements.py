@@ -34,11 +34,10 @@ async def test_a_worker_is_active_until_it_stops(functions, names, monkeypatch) 
     """RUN-WORK-ANNOUNCE: with its queue, its limit and its names."""
     monkeypatch.setattr(_announcements, "_LAST", 60.0)
     store = Listening()
-    async with Worker(store, name="w@0.16", limit=7).running(functions):
+    async with Worker(store, name="w", limit=7).running(functions):
         await store.announced.wait()
         (one,) = await store.roster()
-        assert (one.worker, one.queue, one.concurrency) == ("w@0.16", "default", 7)
-        assert one.names == names
+        assert (one.worker, one.queue, one.concurrency, one.names) == ("w", "default", 7, names)
         assert one.is_active
     assert [one.is_active for one in await store.roster()] == [False]
 

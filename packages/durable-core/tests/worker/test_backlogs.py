@@ -6,7 +6,6 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
-from application import application
 from counting import counting_calls
 from polling import until
 
@@ -91,13 +90,12 @@ async def backlog_of(count, **options):
 
 def reading(seen, count, during=None):
     """Returns a loop that reads so many messages. `during` has what happens after some of them."""
-    outside = application()
 
     async def body(run):
         (message,) = await run.receive("next", int, after=None, limit=1)
         seen.append(message.value)
         if happen := (during or {}).pop(message.value, None):
-            await outside(happen())
+            await happen()
         return None if len(seen) == count else Again(0)
 
     return body
@@ -162,13 +160,7 @@ async def test_each_signal_in_a_backlog_answers_one_iteration():
 async def test_a_cancellation_behind_a_backlog_arrives_immediately():
     store, seen = await backlog_of(MANY), []
     store.after_restart[5] = partial(cancel, store, W, "enough")
-
-    async def body(run):
-        (message,) = await run.receive("next", int, after=None, limit=1)
-        await run.step("see", seen.append, message.value, returns=object)
-        return Again(0)
-
-    await Worker(store).settle(body)
+    await Worker(store).settle(reading(seen, MANY))
     assert seen == list(range(5))
     assert await result(store, W) == Failed("enough", cancelled=True)
 
@@ -182,7 +174,7 @@ async def test_a_cancellation_discards_the_kept_messages_of_later_runs():
 
     async def body(run):
         (message,) = await run.receive("next", int, after=None, limit=1)
-        await run.step("see", seen.append, message.value, returns=object)
+        seen.append(message.value)
 
     store.after_restart[5] = start_over
     await Worker(store).settle(body)

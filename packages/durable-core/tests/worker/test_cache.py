@@ -228,35 +228,6 @@ async def in_a_loop_over_a_generator(run, log):
         await three_answers(run)
 
 
-async def in_a_loop_over_an_async_generator(run, log):
-    async def rows():
-        try:
-            yield 1
-        finally:
-            log.append("ran")
-
-    async for _ in rows():
-        await three_answers(run)
-
-
-async def in_except_cancelled_error(run, log):
-    try:
-        await three_answers(run)
-    except ValueError:
-        pass
-    except (asyncio.CancelledError, Suspended):
-        log.append("ran")
-        raise
-
-
-async def in_with_after_a_group(run, log):
-    async with asyncio.TaskGroup() as group:
-        group.create_task(run.step("step", same, 1))
-    with contextlib.ExitStack() as stack:
-        stack.callback(log.append, "ran")
-        await three_answers(run)
-
-
 async def with_a_timer(run, log):
     log.append("ran")
     asyncio.get_running_loop().call_later(3_600, print)
@@ -281,9 +252,6 @@ async def opted_out(run, log):
         in_a_branch,
         in_an_outer_finally,
         in_a_loop_over_a_generator,
-        in_a_loop_over_an_async_generator,
-        in_except_cancelled_error,
-        in_with_after_a_group,
         with_a_timer,
         opted_out,
     ],
@@ -474,7 +442,7 @@ async def test_a_load_that_fails_leads_to_a_replay(monkeypatch):
 
 
 async def test_what_came_between_two_turns_returns_in_the_order_of_a_replay():
-    """RUN-ORDER: answers and messages first, then timers."""
+    """RUN-ORDER: stored results first, then messages, then timers."""
 
     async def body(run):
         order = []
@@ -494,10 +462,9 @@ async def test_what_came_between_two_turns_returns_in_the_order_of_a_replay():
 
     async with caching(body) as world:
         world.store.time.advance(3 * MINUTE)
-        await answer(world.store, W, "a", 1)
-        await answer(world.store, W, "b", 1)
         await send(world.store, W, 1)
-        await world.work()
+        await answer(world.store, W, "a", 1)
+        await world.answer("b")
         assert await result(world.store, W) == Finished(["a", "b", "message", "soon", "late"])
         assert world.replays[W] == 1
 

@@ -24,7 +24,6 @@ from durable_core import (
     start,
     status,
 )
-from durable_core.errors import Misconfigured
 from durable_core.events import PassEnded, PutBack
 from durable_core.execution import resume
 
@@ -57,7 +56,7 @@ class Shop:
     async def mark(self, workflow=W):
         records = await self.store.checkpointer.load(workflow)
         number = sum(key.startswith("life:order:") for key in records) + 1
-        mark = {"order": [{"engine": 3, "after": len(records)}]}
+        mark = {"order": [{"engine": 2, "after": len(records)}]}
         await self.store.checkpointer.supply(workflow, f"life:order:{number}", mark)
 
     async def assert_left_alone(self):
@@ -146,7 +145,7 @@ async def test_a_mark_is_found_behind_an_order_of_this_engine():
     shop = Shop()
     await start(shop.store, W)
     await shop.worker.settle({"order": parallel})
-    await shop.store.checkpointer.supply(W, "life:order:1", {"order": []})  # unless there is one
+    assert "life:order:1" in await shop.store.checkpointer.load(W)
     await shop.mark()
     await signal(shop.store, W, "paid", True)
     await shop.assert_left_alone()
@@ -224,7 +223,7 @@ async def test_resume_refuses_a_marked_workflow_before_any_write():
     checkpointer = shop.store.checkpointer
     before = await checkpointer.load(W)
     holder = await checkpointer.claim(W, MINUTE, MINUTE)
-    with pytest.raises((NotParsed, Misconfigured), match="a later release"):
+    with pytest.raises(NotParsed, match="a later release has run this workflow"):
         await resume(checkpointer, holder, shop.order, durable=shop.store)
     assert await checkpointer.load(W) == before
     assert shop.done == []

@@ -106,20 +106,17 @@ async def test_a_default_executor_grows_unless_the_application_has_chosen_its_si
             loop.run_in_executor(None, lambda: begun.append(1) or is_over.wait()) for _ in "ab"
         ]
         await until(lambda: len(begun) == 2)
-        left_threads_of(worker).check()  # as it does every second
         for call in calls:
             call.cancel()
         await asyncio.wait(calls)
-        left_threads_of(worker).check()
         return pool._max_workers - before
 
     async def impatient(run):
         return await run.step("get", give_up)
 
     await start(store, "impatient/1")
-    worker = Worker(store)
     try:
-        await worker.settle([impatient])
+        await Worker(store).settle([impatient])
     finally:
         is_over.set()
     assert await result(store, "impatient/1") == Finished(added)

@@ -8,7 +8,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 
 import pytest
-from application import application
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable, MemoryEffect
@@ -196,7 +195,6 @@ async def test_work_unread_a_message_of_the_last_moment_is_read() -> None:
     """RUN-WORK-UNREAD: the body reads until there is nothing more; what comes while it ends, it
     reads on another pass.
     """
-    outside = application()
     durable = MemoryDurable()
 
     async def ticket(run: Run) -> list[str]:
@@ -205,7 +203,7 @@ async def test_work_unread_a_message_of_the_last_moment_is_read() -> None:
             last = entries[-1].key
             read.extend(entry.value for entry in entries)
         if len(read) < 3:
-            await outside(durable.deliver("ticket/1", f"question {len(read)}"))
+            await durable.deliver("ticket/1", f"question {len(read)}")
         return read
 
     await durable.deliver("ticket/1", "question 0")

@@ -6,7 +6,6 @@ from datetime import timedelta
 from unittest import mock
 
 import pytest
-from application import application
 from shop import HOUR, Shop
 
 from durable_core import (
@@ -41,7 +40,6 @@ async def refuse(run):
 @pytest.mark.parametrize("late", [[], ["late"]])
 async def test_a_parent_that_messages_start_reads_a_message_before_it_ends(shop, late):
     """RUN-SEND-UNREAD, RUN-RECEIVE-NONE: or else it records that there was none."""
-    outside = application()
     unsent = list(late)
 
     async def parent(run):
@@ -50,7 +48,7 @@ async def test_a_parent_that_messages_start_reads_a_message_before_it_ends(shop,
             await run.child("child", "refuse/1", returns=int)
         others = await run.pending("others", str, after=first.key)
         if unsent:
-            await outside(send(shop.store, "parent/1", unsent.pop()))
+            await send(shop.store, "parent/1", unsent.pop())
         return [one.value for one in others]
 
     await send(shop.store, "parent/1", "first", start=None)

@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
-from application import application
 from workbench import Workbench
 
 from durable_conformance.clock import ManualClock
@@ -26,7 +25,6 @@ class Crowd(Workbench):
 
     def __init__(self):
         super().__init__()
-        self._outside = application()
         self.running = set()
         self.requeues = []
         self._waiting = set()
@@ -50,7 +48,7 @@ class Crowd(Workbench):
     async def _job(self, run):
         self._waiting.remove(run.workflow)
         self.running.add(run.workflow)
-        await self._outside(self._ends[run.workflow].wait())
+        await self._ends[run.workflow].wait()
 
     def _observe(self, event):
         if isinstance(event, PutBack):

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 
 import pytest
-from application import application
 from polling import until
 
 from durable_conformance.clock import ManualClock
@@ -110,7 +109,6 @@ async def test_work_suspect_progress_clears_it_and_a_message_does_not() -> None:
 
 async def test_work_suspect_a_pass_that_was_handed_back_is_no_crash() -> None:
     """RUN-WORK-SUSPECT: ten deploys after one crash give up nothing."""
-    outside = application()
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     await start(durable, "job/1")
@@ -120,7 +118,7 @@ async def test_work_suspect_a_pass_that_was_handed_back_is_no_crash() -> None:
 
         async def long(run: Run, began: asyncio.Event = began) -> None:
             began.set()
-            await outside(asyncio.sleep(60))
+            await asyncio.sleep(60)
 
         worker = Worker(durable, grace=ZERO, crashes=3)
         running = await begun(worker, {"job": long}, clock)
@@ -222,7 +220,6 @@ async def test_work_suspect_one_of_three_runs_at_a_time_beside_healthy_ones() ->
     """RUN-WORK-SUSPECT: the others come back after a second, with their counts, and hold up
     nobody.
     """
-    outside = application()
     clock = ManualClock()
     durable = MemoryDurable(clock=clock)
     events: list[Event] = []
@@ -230,7 +227,7 @@ async def test_work_suspect_one_of_three_runs_at_a_time_beside_healthy_ones() ->
 
     async def held(run: Run) -> int:
         began.append(run.workflow)
-        await outside(go.wait())
+        await go.wait()
         return 1
 
     for number in range(3):

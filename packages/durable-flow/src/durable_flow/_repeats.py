@@ -13,7 +13,6 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import cast
-from weakref import ref
 
 from durable_core._flow.functions import failed_steps_in
 from durable_core._flow.history import Inspection
@@ -54,32 +53,17 @@ class Repeats:
         self._notes: list[dict[str, int]] = []
         while self._next_key in records:
             self._notes.append(cast("dict[str, int]", records[self._next_key]))  # as written below
-        self._earlier: dict[str, int] = {}
+        self._earlier = {digest: count for note in self._notes for digest, count in note.items()}
         self._counts: Counter[str] = Counter()
         self._new: list[_Use] = []
-        self._run: ref[object] | None = None
         self.if_not_waiting: list[Callable[[], None]] = []  # called unless the turn ends at a wait
 
     @property
     def _next_key(self) -> str:
         return f"{LOGGED}{len(self._notes) + 1}"
 
-    def _begin_replay(self, run: object) -> None:
-        """Counts anew, because the pass calls the function again, as after a step's exception.
-
-        What was logged about that exception is new again for the next one.
-        """
-        self._run = ref(run)
-        self._counts.clear()
-        self._new = [use for use in self._new if not use.is_handling_error]
-        for note in self._notes:
-            self._earlier |= note
-        self._earlier |= {use.digest: use.count for use in self._new}
-
-    def is_repeat(self, run: object, text: str) -> bool:
-        """Counts a text, and returns whether an earlier replay has had it as often."""
-        if self._run is None or self._run() is not run:
-            self._begin_replay(run)
+    def is_repeat(self, text: str) -> bool:
+        """Counts a text, and returns whether an earlier pass has had it as often."""
         error = sys.exception()
         if error is not None and (revivals := self._count_revivals(error)):
             text = f"{text}\0{revivals}"

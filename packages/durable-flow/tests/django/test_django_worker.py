@@ -47,7 +47,7 @@ class Project:
             **environment,
             "DJANGO_SETTINGS_MODULE": "settings",
             "PYTHONDONTWRITEBYTECODE": "1",  # the settings may change within a second
-            "PYTHONPATH": os.pathsep.join(filter(None, [str(STEPS), os.getenv("PYTHONPATH")])),
+            "PYTHONPATH": str(STEPS),
         }
         with (self.folder / "log").open("w") as log:
             command = [sys.executable, "-m", "django", *arguments]

@@ -234,8 +234,8 @@ async def test_a_step_that_ran_beside_a_failure_is_refused_after_the_retry():
 
     async def pay_slowly() -> None:
         await bench.pay("of the step")
-        while bench.ending and "again:1:check" not in await bench.store.checkpointer.load(REQUEST):  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        if bench.ending:
+            await asyncio.Event().wait()
 
     @entity(name="account")
     async def old(run: Run, cents: int, payouts: list[int]) -> None:
@@ -288,7 +288,7 @@ async def test_a_request_without_calls_of_then_goes_on():
 
 async def test_lookups_may_give_way_to_a_message_for_an_entity_without_steps(caplog, tune):
     """RUN-ENTITY-MOVED-HARMLESS"""
-    tune(is_first_unasked=lambda *_: True)
+    tune(is_first_warning=lambda *_: True)
     bench = await left_open("recorded", receipt="400 cents")
     bench.paid.clear()
     bench.target = bench.targets["ledger"]

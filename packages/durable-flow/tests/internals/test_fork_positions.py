@@ -7,7 +7,7 @@ import pytest
 from orders import Orders
 
 from durable_core import Run, revive, start
-from durable_core._records.early_answers import EarlyAnswers
+from durable_core._engine.waits.early_answers import EarlyAnswers
 from durable_flow.fork import fork
 
 DAY = timedelta(days=1)

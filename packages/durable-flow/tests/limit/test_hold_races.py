@@ -26,13 +26,12 @@ async def look_for_abandoned(shop):
 @pytest.mark.parametrize("goes_on", [False, True])
 async def test_a_superseded_pass_does_not_free_the_slot(shop, goes_on):
     """RUN-HOLD-ENDS, RUN-HOLD-LEAVE: the later pass may be inside the block."""
-    workers_loop = asyncio.get_running_loop()
 
     async def order(run: Run) -> None:
         async with run.hold("lock", LOCK):
             await shop.step(run, "in")
             shop.clock.advance(HOUR)
-            await workers_loop.create_task(shop.store.checkpointer.claim("order/1", HOUR, HOUR))
+            await shop.store.checkpointer.claim("order/1", HOUR, HOUR)
         if goes_on:
             await run.awaiting("go", bool)
 
@@ -107,7 +106,7 @@ async def test_a_failing_waiter_whose_block_is_renamed_stays_in_line(shop):
 
     @shop.add
     async def order(run: Run) -> None:
-        await asyncio.gather(locked(run), *([run.step("audit", audit)] if key == "new" else []))
+        await asyncio.gather(locked(run), run.step(f"audit {key}", audit))
 
     await shop.start("other/1", "order/1")
     key, shop.broken = "new", {"audit"}

@@ -198,9 +198,6 @@ async def test_a_step_that_is_cancelled_as_it_takes_its_place_keeps_none(
             async with asyncio.timeout(0.01):
                 await run.step("ocr", service.read, 1, limit=ALONE)
         await asyncio.sleep(0.1)
-        return await run.step("look", is_free)
-
-    async def is_free() -> bool:
         other = await durable.checkpointer.claim(
             "other", timedelta(minutes=1), timedelta(minutes=1)
         )

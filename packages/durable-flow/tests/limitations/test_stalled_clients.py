@@ -131,10 +131,8 @@ def test_each_counted_run_that_a_stalled_delay_repeats_is_logged(
         bench.settle(payout)
         return handle.id
 
-    real_revive = MemoryDurable.revive
-
     async def stalling(store, workflow):
-        monkeypatch.setattr(MemoryDurable, "revive", real_revive)
+        monkeypatch.undo()
         await asyncio.to_thread(pay, workflow.rpartition(":")[2], 3)
         return await store.revive(workflow)
 

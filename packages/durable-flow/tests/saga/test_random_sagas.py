@@ -10,8 +10,7 @@ from saga_shop import Shop
 from timed_family import ONCE, ORDER
 from timed_world import CACHES, in_virtual_time, seconds
 
-from durable_core import GiveUp, NotAsked, Retry, _seam, cancel, revive
-from durable_core.errors import RetryRefused
+from durable_core import GiveUp, NotAsked, Retry, cancel, revive
 from durable_flow.saga import Saga, Undone
 
 SOON = Retry(first=seconds(3), most=seconds(3), attempts=3)
@@ -103,14 +102,11 @@ class RandomShop(Shop):
                 await asyncio.sleep(self.chance.choice([0.05, 2, 9, 20]))
                 if await self.state() == "finished":
                     return
-                if turn > 40 and _seam.new_engine and await self.state() == "failed":
-                    await cancel(self.store, ORDER, dismiss=True)  # it has acted on its failure
-                elif self.chance.random() < turn / 20:
+                if self.chance.random() < turn / 20:
                     with suppress(NotAsked):
                         await cancel(self.store, ORDER)
                 else:
-                    with suppress(RetryRefused):
-                        await revive(self.store, ORDER)
+                    await revive(self.store, ORDER)
                 await asyncio.sleep(self.chance.choice([0, 5]))
         pytest.fail("the order does not end")
 

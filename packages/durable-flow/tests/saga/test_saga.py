@@ -65,7 +65,7 @@ async def test_no_retry_and_no_cancel_runs_anything_of_an_undone_block(trouble, 
     async with shop.worker():
         ended = await shop.start()
         await shop.repair()
-        await shop.try_to_revive()
+        await shop.revive()
         assert await shop.after(1) == ended
         assert (await shop.cancel()).cancelled
     assert shop.tried == {"charge": 1, "ship": 1, "refund": 1}

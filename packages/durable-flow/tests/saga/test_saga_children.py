@@ -56,7 +56,7 @@ async def test_a_failure_that_cancels_a_cancellable_child_is_undone_once(cache):
     shop.durations["ship b"] = 10
     async with shop.worker(cache=cache):
         assert is_undone(await shop.start())
-        await shop.try_to_revive()
+        await revive(shop.store, ORDER)
         assert is_undone(await shop.repair())
         assert (await shop.cancel()).cancelled
     assert shop.done == ["charge", "ship b", "refund"]
@@ -113,7 +113,7 @@ async def test_the_log_names_a_child_that_has_lost_its_worker(remedy, caplog):
 
 
 @in_virtual_time
-async def test_a_child_that_has_reported_its_result_may_still_crash():
+async def test_a_child_that_has_reported_its_result_may_still_crash(monkeypatch):
     async def body(run):
         await send(run, "a")
         raise GiveUp("not shipped")
@@ -127,11 +127,11 @@ async def test_a_child_that_has_reported_its_result_may_still_crash():
             await shop.ship(run)
 
     async def lose_the_end(turn, *args, **options):
-        del shop.store.finish
+        monkeypatch.undo()
         shop.hopeless.clear()
         await shop.store.hand_back(turn, seconds(10))
 
-    shop.store.finish = lose_the_end
+    monkeypatch.setattr(shop.store, "finish", lose_the_end)
     assert is_undone(await shop.run_order())
     assert shop.done == ["charge", "refund"]
 

@@ -42,7 +42,7 @@ async def test_an_optional_undo_is_left_out_for_good(hangs, cache, caplog):
     shop.durations["unlabel"] = 1000
     async with shop.worker(cache=cache):
         assert is_undone(await shop.start())
-        await shop.try_to_revive()
+        await shop.revive()
         assert (await shop.cancel()).cancelled
     assert (shop.done, shop.tried["unlabel"]) == (["charge", "refund"], 3)
     (error,) = (one for one in errors_in(caplog) if "unlabel" in one)

@@ -207,7 +207,7 @@ async def test_a_checkpoint_under_the_lock_of_an_ordinary_step_is_refused(databa
 
     assert "call it after the commit" in (await finish(database.store, body)).reason
     records = await database.store.checkpointer.load("w")
-    assert [value for value in records.values() if type(value) is int and value in (1, 2)] == [1]
+    assert [value for value in records.values() if value in (1, 2)] == [1]
 
 
 @pytest.mark.parametrize("url", ["psycopg", "pysqlite"], indirect=True)

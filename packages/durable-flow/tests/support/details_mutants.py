@@ -5,7 +5,7 @@ from replacing import Mutants
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
-NOTE = "durable_core._records.records:Records.note_details"
+NOTE = "durable_core._engine.records.records:Records.note_details"
 
 
 @breaks("RUN-DETAILS", "durable_core.history._details:as_field", "details are not recorded")

@@ -44,10 +44,9 @@ class Project:
 
     def spawn(self, *arguments, **environment):
         """Starts Python with these arguments. The project has a `site-packages` of its own."""
-        paths = [str(self.folder), str(self.folder / "site-packages"), os.getenv("PYTHONPATH")]
         environment |= {
             "DJANGO_SETTINGS_MODULE": "settings",
-            "PYTHONPATH": os.pathsep.join(filter(None, paths)),
+            "PYTHONPATH": os.pathsep.join([str(self.folder), str(self.folder / "site-packages")]),
         }
         with (self.folder / "log").open("a") as log:
             return subprocess.Popen(

@@ -237,7 +237,7 @@ async def _(_real, store, _records, request):
 
 @breaks(
     "RUN-ENTITY-STALL",
-    "durable_core._records.records:Records.check_claim",
+    "durable_core._engine.records.records:Records.check_claim",
     "a stale claim goes on",
 )
 @breaks("RUN-ENTITY-STALL", "durable_core._operations.entities:has_turn", "a late start runs")

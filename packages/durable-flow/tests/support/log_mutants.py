@@ -9,8 +9,8 @@ REPEATS = "durable_flow._repeats:Repeats"
 
 
 @breaks("RUN-REPEAT", f"{REPEATS}.is_repeat", "a replay hides each line")
-def _(real, repeats, run, text):
-    return real(repeats, run, text) or bool(repeats._earlier)
+def _(real, repeats, text):
+    return real(repeats, text) or bool(repeats._earlier)
 
 
 @breaks("RUN-REPEAT-FAILED", f"{REPEATS}._will_replay", "a failed turn notes all lines")

@@ -9,11 +9,11 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
-FINISHING = "durable_flow._old_saga.finishing:Finishing"
+FINISHING = "durable_flow._saga.finishing:Finishing"
 LOG_UNDO = "durable_flow._saga.undo_policy:_log_error"
 PASS = "durable_core.execution._saga_pass:SagaPass"
-SAGAS = "durable_flow._old_saga.sagas:Sagas"
-UNDOING = "durable_flow._old_saga.undoing:Undoing"
+SAGAS = "durable_flow._saga.sagas:Sagas"
+UNDOING = "durable_flow._saga.undoing:Undoing"
 
 
 @breaks("RUN-SAGA-UNDO", f"{UNDOING}._plan", "the undos run as they were declared")
@@ -36,12 +36,12 @@ async def _(*_):
     pass
 
 
-@breaks("RUN-SAGA-STOP", "durable_flow._old_saga.children:ChildStopper.run", "the children go on")
+@breaks("RUN-SAGA-STOP", "durable_flow._saga.children:ChildStopper.run", "the children go on")
 async def _(*_):
     pass
 
 
-@breaks("RUN-SAGA-FINAL", "durable_flow._old_saga.decisions:decisions_in", "a replay decides anew")
+@breaks("RUN-SAGA-FINAL", "durable_flow._saga.decisions:decisions_in", "a replay decides anew")
 def _(*_):
     return []
 
@@ -56,9 +56,7 @@ def _(*_):
     return False
 
 
-@breaks(
-    "RUN-SAGA-OPEN", "durable_flow._old_saga.ending:_bug_behind", "any exception undoes the block"
-)
+@breaks("RUN-SAGA-OPEN", "durable_flow.saga:_bug_behind", "any exception undoes the block")
 async def _(*_):
     return None
 
@@ -140,7 +138,7 @@ def _(*_):
 
 @breaks(
     "RUN-CROSSING",
-    "durable_core._records.records:Records.crossings_of_step",
+    "durable_core._engine.records.records:Records.crossings_of_step",
     "an undo writes as a client",
 )
 def _(*_):

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
@@ -10,7 +10,6 @@ from timed_family import ORDER, Family
 from timed_world import CACHES
 
 from durable_core import Failed, GiveUp, Retry, result, start
-from durable_core.errors import RetryRefused
 from durable_flow.saga import Saga
 
 each_cache = pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"])
@@ -66,11 +65,6 @@ class Shop(Family):
         self.down.clear()
         self.hopeless.clear()
         return await result(self.store, ORDER, wait=timedelta(seconds=150))
-
-    async def try_to_revive(self):
-        """A retry of an undone order is refused, or else changes nothing."""
-        with suppress(RetryRefused):
-            await self.revive()
 
     async def run_order(self, **options):
         async with self.worker(**options):

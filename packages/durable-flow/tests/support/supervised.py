@@ -64,8 +64,6 @@ def supervised(folder, command, **environment):
     """Runs a command in a process group of its own, as a shell does."""
     unset = ("DURABLE_URL", "DURABLE_APP", "DJANGO_SETTINGS_MODULE")
     inherited = {name: value for name, value in os.environ.items() if name not in unset}
-    if "PYTHONPATH" in environment and "PYTHONPATH" in inherited:
-        environment["PYTHONPATH"] += os.pathsep + inherited["PYTHONPATH"]
     with (
         (folder / "log").open("w") as log,
         subprocess.Popen(

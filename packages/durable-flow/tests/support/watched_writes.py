@@ -24,9 +24,9 @@ EXCUSED = {
     ("append", "ends.py:_register"): "a waiter also looks by itself",
     ("arrive", "job_link.py:_make_due"): "it only wakes a handler that a crossing has started",
     ("arrive", "parent.py:follow_up"): "a wakeup says nothing, and the parent also looks by itself",
-    ("supply", "starts.py:_give_new_keys"): "on a server it is repeated behind a note",
-    ("supply", "starts.py:_start"): "the start repeats the link, and is guarded",
-    ("supply", "_patterns.py:_write_reply"): "a reply to `ask` is outside the promise",
+    ("supply", "children.py:_give_new_keys"): "on a server it is repeated behind a note",
+    ("supply", "children.py:_start"): "the start repeats the link, and is guarded",
+    ("supply", "patterns.py:_write_reply"): "a reply to `ask` is outside the promise",
 }
 
 _pass = ContextVar("pass", default=None)  # the workflow whose turn the task serves

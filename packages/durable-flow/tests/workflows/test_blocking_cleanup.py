@@ -69,11 +69,7 @@ async def test_cleanup_waits_for_the_retry(block):
 async def test_cleanup_runs_after_the_last_attempt(block):
     """RUN-CAUGHT-CLEANUP: and no attempt follows it."""
     shop = Orders()
-    ended = await shop.run(order_of(shop, block), ship=3)
-    assert (ended.reason.partition(".")[0], ended.cancelled) == (
-        "ConnectionError: ship is away",
-        False,
-    )
+    assert await shop.run(order_of(shop, block), ship=3) == Failed("ConnectionError: ship is away")
     assert shop.done == ["reserve", "release"]
 
 
@@ -103,8 +99,7 @@ async def test_a_workflow_that_compensates_and_raises_is_not_retried():
             raise
 
     shop = Orders()
-    ended = await shop.run(order_of(shop, block), ship=1)
-    assert "retry=" in ended.reason or "A retry is refused: it has run 'refund'" in ended.reason
+    assert "retry=" in (await shop.run(order_of(shop, block), ship=1)).reason
     assert shop.done == ["reserve", "refund"]
 
 

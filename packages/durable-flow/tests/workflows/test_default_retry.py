@@ -252,7 +252,6 @@ def test_anything_but_a_policy_is_refused_at_the_definition(wrong):
 def test_each_step_of_the_library_names_its_policy():
     """Only a graph's nodes get the application's. A saga passes its own among `**options`."""
     unnamed = {"graph/_graph.py", "_saga/finishing.py", "_saga/undoing.py"}
-    unnamed |= {"_old_saga/finishing.py", "_old_saga/undoing.py"}
     found = set()
     for package in "core", "flow", "ai":
         root = Path(__file__).parents[3] / f"durable-{package}/src/durable_{package}"

@@ -1,6 +1,5 @@
 """A key names one piece of work, and a redelivery is no error."""
 
-import asyncio
 import pickle
 import sqlite3
 import traceback
@@ -258,12 +257,9 @@ async def test_in_a_step_or_a_workflow_it_is_only_logged(store, caplog):
     async def start_again() -> bool:
         return (await take.start(store, 1, 2)).first
 
-    workers_loop = asyncio.get_running_loop()
-
     @workflow
     async def outer(run: Run) -> list[bool]:
-        in_step = await run.step("start", start_again)
-        return [in_step, await workers_loop.create_task(start_again())]
+        return [await run.step("start", start_again), await start_again()]
 
     await take.start(store, 1, 1)
     await outer.start(store, 1)

@@ -26,8 +26,7 @@ class Durability(RunConfig):
         tells: Whether to publish progress, which `durable_core.told` reads: the text while the
             model generates it, `{"text": "…"}`; each tool call, `{"tool": "look_up", "arguments":
             {…}}`; and each call that waits, `{"question": {"key": …}}`. An interrupted response is
-            published again from its start, with a higher token or under a name such as
-            `…/model, attempt 2`.
+            published again from its start, under the same step and with a higher token.
         waits: Whether a tool that needs approval suspends the workflow until it is answered: see
             `questions`. With a `timedelta`, the call is denied after that timeout, and the model is
             notified. With `False`, the run ends with `interruptions`, as it does outside a

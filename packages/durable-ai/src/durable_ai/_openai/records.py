@@ -70,17 +70,6 @@ def read_tool_result(record: Any) -> ToolResult:
         return ToolResult(_text_in(record))
 
 
-def write_refusal(message: str, changes: AllChanges) -> object:
-    """Returns the record of a tool or a hand-off that has refused its arguments."""
-    metadata = {"changes": changes, "plain": message, "refusal": message}
-    return {"type": "text", "text": message, METADATA: metadata}
-
-
-def refusal_in(record: object) -> str | None:
-    """Returns the message of such a refusal, if the record is one."""
-    return _metadata_in(record).get("refusal")
-
-
 def write_verdict(verdict: GuardrailFunctionOutput, changes: AllChanges) -> object:
     """Returns the record of a guardrail's step."""
     info = json.loads(

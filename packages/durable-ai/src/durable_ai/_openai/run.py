@@ -13,7 +13,6 @@ from contextvars import ContextVar
 from dataclasses import fields, replace
 from functools import partial, wraps
 from inspect import isawaitable
-from itertools import dropwhile, takewhile
 from typing import Any, Never, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
 
 from agents import (
@@ -85,7 +84,7 @@ from durable_core.errors import Misconfigured
 from durable_core.hooks.attempt import internal_step
 from durable_core.parsing import signature_of
 from durable_core.run import Run
-from durable_core.run.current import current_run, history_of
+from durable_core.run.current import current_run
 
 T = TypeVar("T")
 GuardrailT = TypeVar("GuardrailT", InputGuardrail[Any], OutputGuardrail[Any])
@@ -140,7 +139,7 @@ def keep_outer_answer() -> None:
     A malformed response of the inner agent must not reject that of the outer one.
     """
     if (outer := _current.get()) is not None:
-        outer.answers.acts_on(_INNER_AGENT)
+        outer.answers.acts_on("another agent")
 
 
 class AgentRun:
@@ -234,41 +233,6 @@ class AgentRun:
                 self.run, key, traced, watches, write=write, read=records.changes_in, **options
             )
 
-    async def _step_for_call(
-        self,
-        name: str,
-        step_function: Callable[[], Awaitable[T]],
-        context: RunContextWrapper[Any],
-        write: Callable[[T, AllChanges], object],
-        **options: Any,
-    ) -> Any:
-        """Runs a tool or a hand-off that the model has called, and returns its record.
-
-        A refusal of the arguments is recorded, and raised outside the step. A worker would retry
-        the step with the same arguments, where only another response of the model can help.
-        """
-
-        async def call_or_refuse() -> T | ModelBehaviorError:
-            try:
-                return await step_function()
-            except ModelBehaviorError as refusal:
-                if options.get("at_most_once") or self.answers.has_acted_on(_INNER_AGENT):
-                    raise
-                return refusal
-
-        def write_either(outcome: T | ModelBehaviorError, changes: AllChanges) -> object:
-            if isinstance(outcome, ModelBehaviorError):
-                return records.write_refusal(outcome.message, changes)
-            return write(outcome, changes)
-
-        with self.answers.calling(name, ModelBehaviorError):
-            record = await self._step_in_context(
-                name, call_or_refuse, context, write_either, **options
-            )
-            if (refusal := records.refusal_in(record)) is not None:
-                raise ModelBehaviorError(refusal)
-        return record
-
     async def _model_step(self, step_function: Callable[[], Awaitable[object]]) -> Any:
         """Calls the model for the next turn, and returns the record of its response."""
 
@@ -283,8 +247,6 @@ class AgentRun:
         else:
             with names_of(self.run).step(f"{self.name}/{self._turn + 1}/model") as name:
                 key = await self.answers.key_for(name)
-                if key != name:
-                    await self._replay_refusals(name, key)
                 record = await self.run.step(
                     key, partial(self._traced, key, ask_model), returns=object, retry=None
                 )
@@ -292,14 +254,6 @@ class AgentRun:
         self._turn += 1
         self.place = f"{self.name}/{self._turn}"
         return record
-
-    async def _replay_refusals(self, first: str, current: str) -> None:
-        """Replays the refused calls of rejected responses, so that the engine does not miss any."""
-        history = history_of(self.run)
-        between = takewhile(current.__ne__, dropwhile(first.__ne__, history))
-        for key in [one for one in between if one.startswith(f"{self.name}/{self._turn + 1}/")]:
-            if records.refusal_in(history[key]) is not None:
-                await self.run.step(key, _same, None, returns=object, retry=None)
 
     async def _traced(
         self, key: str, step_function: Callable[[], Awaitable[T]], call: object = None
@@ -522,9 +476,10 @@ class AgentRun:
             record = await self._keep(name, records.write_tool_result(said, {}))
         else:
             options = self.config.steps.get(tool.name, {})
-            record = await self._step_for_call(
-                name, step_function, context, records.write_tool_result, **options
-            )
+            with self.answers.calling(name, ModelBehaviorError):
+                record = await self._step_in_context(
+                    name, step_function, context, records.write_tool_result, **options
+                )
         result = records.read_tool_result(record)
         setattr(context, _DEFAULT_FAILURE_HANDLED_ATTR, result.is_error)
         return result.output
@@ -540,7 +495,8 @@ class AgentRun:
                 await invoke(context, arguments)
 
             name = f"{self._turn}/hand-off to {handoff.agent_name}"
-            await self._step_for_call(name, step_function, context, records.write_changes)
+            with self.answers.calling(name, ModelBehaviorError):
+                await self._step_in_context(name, step_function, context, records.write_changes)
             return self.agent(cast("Agent[Any]", target()))
 
         return replace(handoff, on_invoke_handoff=on_invoke_handoff)
@@ -698,7 +654,6 @@ def call_of(context: ToolContext[Any]) -> object:
 
 
 _current: ContextVar[AgentRun | None] = ContextVar("durable_agents_run", default=None)
-_INNER_AGENT = "another agent"
 _LOCAL = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool, ShellTool)
 _REQUEST = tuple(signature_of(Model.stream_response).parameters)[1:]
 _WITH_STEPS = ("model", "handoffs", "input_guardrails", "output_guardrails", "mcp_servers")

@@ -11,7 +11,7 @@ from durable_conformance.testing._entities import refuse_entity
 from durable_core.client import monotonic_of
 from durable_core.contract import Checkpointer, Durable
 from durable_core.errors import DurableError
-from durable_core.execution import BUDGET
+from durable_core.execution import BUDGET, StepInterceptor
 from durable_core.run import Run
 
 E = TypeVar("E")
@@ -33,6 +33,19 @@ async def one_pass(
     Raises: `DurableError` when another pass holds the workflow, and whatever `resume` raises.
     """
     refuse_entity(body, "one_pass")
+    return await intercepted_pass(store, workflow, body, None, budget=budget, alive=alive)
+
+
+async def intercepted_pass(
+    store: Durable[E] | Checkpointer[E],
+    workflow: str,
+    body: Callable[[Run[E]], Awaitable[T]],
+    interceptor: StepInterceptor[E] | None,
+    *,
+    budget: timedelta,
+    alive: timedelta,
+) -> Outcome[T]:
+    """Is `one_pass`, with an interceptor for its steps."""
     # A durable has a checkpointer, and a checkpointer has none: that is how the two are told apart.
     durable = cast("Durable[E]", store) if hasattr(store, "checkpointer") else None
     checkpointer = cast("Checkpointer[E]", store) if durable is None else durable.checkpointer
@@ -48,6 +61,7 @@ async def one_pass(
             alive=alive,
             durable=durable,
             monotonic=monotonic_of(store),
+            interceptor=interceptor,
         )
     finally:
         await checkpointer.release(holder)

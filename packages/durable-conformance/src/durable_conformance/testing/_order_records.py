@@ -9,12 +9,11 @@ from itertools import pairwise
 from typing import cast
 
 from durable_core import keys
-from durable_core.execution.probing import has_probes
 
 
 def is_order(key: str) -> bool:
     """Returns whether a key is that of an order record."""
-    return key.startswith(keys.ORDER) and not has_probes()  # whose history is its order
+    return key.startswith(keys.ORDER)
 
 
 def next_order_key(records: Mapping[str, object]) -> str:

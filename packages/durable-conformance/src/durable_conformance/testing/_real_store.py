@@ -18,7 +18,7 @@ import durable_core
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable, MemoryEffect
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
-from durable_conformance.testing._observing import InterceptedTransaction
+from durable_conformance.testing._interceptor import InterceptedTransaction
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import (
     CheckpointCodec,

@@ -72,10 +72,10 @@ async def replay(
 
     if finished:
         refuse_queue("a finished workflow belongs to no queue")
-    functions = load_functions(code, serves_all=bool(prefix))
+    functions = _load_functions(code, serves_all=bool(prefix))
     checked = failed = of_later_release = 0
     left_out = Counter[str]()
-    async for workflow in ids_to_check(store, prefix, finished=finished):
+    async for workflow in _ids_to_check(store, prefix, finished=finished):
         if (function := functions.of(workflow)) is None:
             left_out[queries.body_of(workflow)] += 1
             continue
@@ -120,7 +120,7 @@ def _summarize(code: str, checked: int, failed: int, left_out: Counter[str]) -> 
     return summary
 
 
-def load_functions(code: str, *, serves_all: bool) -> Functions:
+def _load_functions(code: str, *, serves_all: bool) -> Functions:
     """Imports the functions.
 
     A single one serves the ids that `serve` would give it, or with `serves_all` every id.
@@ -142,7 +142,7 @@ def _is_dict_of_functions(found: object) -> TypeGuard[Mapping[str, Function]]:
     return all(map(callable, values))
 
 
-async def ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
+async def _ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
     """Yields the ids to check, each once. Schedules are the library's own workflows."""
     if prefix and await status(store, prefix) is not None:
         await check_chosen_queue(store, prefix)

@@ -12,23 +12,21 @@ from durable_core._functions.step_contexts import (
     step_factories,
 )
 from durable_core._hold_slots import HoldSlots
-from durable_core._interpreter.stacks import bare_traceback, calls_steps
-from durable_core._interpreter.threads import (
+from durable_core._introspection.futures import retrieve_error, share_with_thread
+from durable_core._introspection.stacks import bare_traceback, calls_steps
+from durable_core._introspection.threads import (
     frames_of_thread,
     futures_in_executors,
-    share_with_thread,
     values_on_stack,
 )
-from durable_core._interpreter.uncancellable import retrieve_error, until_done
+from durable_core._introspection.uncancellable import until_done
 from durable_core._log import LIBRARY_PACKAGES
 from durable_core._marks import (
     mark_caution,
     mark_fallbacks,
     mark_killed,
-    mark_out_of_group,
     mark_retry_futile,
     step_of,
-    take_step_of_group,
 )
 
 __all__ = [
@@ -50,7 +48,6 @@ __all__ = [
     "mark_caution",
     "mark_fallbacks",
     "mark_killed",
-    "mark_out_of_group",
     "mark_retry_futile",
     "message_of",
     "reason_of",
@@ -60,7 +57,6 @@ __all__ = [
     "start_checks",
     "step_factories",
     "step_of",
-    "take_step_of_group",
     "until_done",
     "values_on_stack",
 ]

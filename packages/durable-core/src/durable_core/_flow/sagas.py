@@ -1,5 +1,6 @@
 """What flow's sagas take from the inside of a pass. No other module may import this one."""
 
+from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Stopped, is_gate
 from durable_core._introspection.awaiters import possible_awaiters
 from durable_core._introspection.cleanup_blocks import Site, site_of_caller, tasks_in_cleanups
@@ -7,7 +8,6 @@ from durable_core._introspection.futures import error_in
 from durable_core._introspection.tasks import Task, context_of, tasks_awaited_by, waits_for_peer
 from durable_core._introspection.variables import calls_on_target, captured_by, mentions
 from durable_core._operations.family import cancel_if_started
-from durable_core._records.records import Records
 from durable_core._step_options import (
     check_options,
     check_result_type,

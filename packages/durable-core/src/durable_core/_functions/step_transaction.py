@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 
 from durable_core._functions.scope import scope
-from durable_core._interpreter.references import refers_to
+from durable_core._introspection.references import refers_to
 from durable_core._log import log
 from durable_core.errors import Misconfigured
 

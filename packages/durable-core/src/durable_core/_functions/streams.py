@@ -67,16 +67,6 @@ class Stream:
         self._holder = holder
         self.names.clear()
 
-    def name_of(self, step: str) -> str:
-        """Returns the name under which a step publishes now."""
-        return self.names.get(step, step)
-
-    def leave_name(self, step: str, name: str) -> None:
-        """Keeps the next attempt from the name of the last, since it may have the same token."""
-        if self.name_of(step) == name:
-            number = 1 if name == step else int(name.rpartition(" ")[2])
-            self.names[step] = f"{step}, attempt {number + 1}"
-
     def copy_of(self, step: str, value: object) -> object:
         """Returns a value as published. The step function may later change the original."""
         streams_of(self._checkpointer)
@@ -93,7 +83,7 @@ class Stream:
     def add_copy(self, step: str, copy: object) -> None:
         """Adds a result of `copy_of`."""
         with self._moving:
-            self.entries.append((self.name_of(step), copy))
+            self.entries.append((self.names.get(step, step), copy))
             if len(self.entries) > _KEPT:
                 self.entries.popleft()
         self._publish_later()

@@ -23,7 +23,7 @@ from durable_core._functions.pacing import pacer
 from durable_core._functions.step_contexts import await_in_contexts, call_in_contexts
 from durable_core._functions.step_threads import StepThreads
 from durable_core._functions.wrapped import P, R, call_in_loop
-from durable_core._interpreter.uncancellable import until_done
+from durable_core._introspection.uncancellable import until_done
 from durable_core._values.step_functions import function_of, is_async
 from durable_core.errors import Misconfigured
 from durable_core.frozen import contextmanager

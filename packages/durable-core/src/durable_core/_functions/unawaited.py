@@ -17,7 +17,7 @@ from operator import attrgetter
 from typing import Protocol, TypeAlias, TypeVar, cast
 
 from durable_core import keys
-from durable_core._interpreter.callers import is_called_by_asyncio
+from durable_core._introspection.callers import is_called_by_asyncio
 from durable_core._values.subclasses import as_name
 from durable_core.errors import Misconfigured
 
@@ -117,8 +117,3 @@ def check_all_awaited(not_awaited: NotAwaited, workflow: str) -> None:
     for call in not_awaited.values():
         if getcoroutinestate(call.coroutine) == CORO_CREATED:
             raise call.abandon(f"of {workflow!r} called")
-
-
-def is_bare_wait(coroutine: object) -> bool:
-    """Returns whether a coroutine is a call of the run that waits for a signal or for messages."""
-    return type(coroutine) is Unawaited and coroutine.__name__ in ("awaiting", "receive")

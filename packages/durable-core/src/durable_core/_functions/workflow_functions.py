@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar, cast, get_args, get_origin
 
 from durable_core._again import Again
 from durable_core._functions.unawaited import NotAwaited
-from durable_core._interpreter.compiled import compiled_function_in
+from durable_core._introspection.compiled import compiled_function_in
 from durable_core._log import is_first, log
 from durable_core._values.classes import SCALARS
 from durable_core._values.hints import members_of, return_annotation, written_annotations
@@ -129,29 +129,15 @@ def check_workflow_function(function: object) -> None:
         )
 
 
-def _name_if_compiled(function: object) -> str | None:
+def _warn_if_compiled(function: object) -> None:
     if isinstance(function, partial) and hasattr(function, "workflow_name"):  # pyright: ignore[reportUnknownArgumentType]
-        return None  # a job, whose function is a step
+        return  # a job, whose function is a step
     compiled = compiled_function_in(function)  # pyright: ignore[reportUnknownArgumentType]
     module = getattr(compiled, "__module__", None) or ""
     if compiled is None or module.startswith(("durable_core.", "durable_flow.")):
-        return None
-    return f"{module}.{getattr(compiled, '__qualname__', '')}"
-
-
-def refuse_compiled(function: object) -> None:
-    """Refuses a workflow function without bytecode, whose cleanups a cancellation would skip."""
-    if (name := _name_if_compiled(function)) is not None:
-        raise Misconfigured(
-            f"the workflow function {name} is compiled, so its `finally`, `except` and `with` "
-            "blocks cannot be seen. Leave the modules of workflow functions uncompiled; steps and "
-            "jobs may be compiled"
-        )
-
-
-def _warn_if_compiled(function: object) -> None:
-    name = _name_if_compiled(function)
-    if name is not None and is_first("compiled", name):
+        return
+    name = f"{module}.{getattr(compiled, '__qualname__', '')}"
+    if is_first("compiled", name):
         log.warning(
             "the workflow function %s is compiled, so its `finally`, `except` and `with` blocks "
             "cannot be seen: a cancellation may skip their cleanup steps, and a step that fails "

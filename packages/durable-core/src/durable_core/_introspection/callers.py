@@ -25,6 +25,12 @@ def frame_above(calls: int) -> FrameType | None:
         return None
 
 
+def is_called_by_asyncio() -> bool:
+    """Returns whether asyncio or anyio has called the function that asks; `False` if unknown."""
+    caller = frame_above(2)
+    return caller is not None and is_of_asyncio(caller)
+
+
 def owner_of_caller() -> Owner:
     """Returns whose code has called the function that asks; the application's if unknown."""
     caller = frame_above(2)

@@ -7,6 +7,7 @@ from contextvars import Context
 from types import FunctionType, MethodType
 
 from durable_core._introspection.owners import TOOLS
+from durable_core.contract import T
 
 WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
 # The same for `as_completed`, before Python 3.13 and since then.
@@ -172,3 +173,13 @@ def remove_shield_log(future: asyncio.Future[object]) -> None:
     """
     if _SHIELD_LOG is not None:
         future.remove_done_callback(_SHIELD_LOG)
+
+
+def retrieve_error(task: asyncio.Future[T]) -> BaseException | None:
+    """Returns the exception of a task that has ended, if any, which asyncio then does not log."""
+    return None if task.cancelled() else task.exception()
+
+
+def share_with_thread(future: asyncio.Future[T]) -> None:
+    """Marks a future that a thread will end, so that no search of the heap has to find that out."""
+    setattr(future, "_durable_shared", True)  # noqa: B010

@@ -33,8 +33,7 @@ from types import CodeType, FrameType, FunctionType
 from typing import cast
 from weakref import WeakValueDictionary
 
-from durable_core._interpreter.references import containers_in
-from durable_core._introspection.references import is_part_of_context
+from durable_core._introspection.references import containers_in, is_part_of_context
 from durable_core._introspection.tasks import Task, namespaces_of
 
 # Seconds that a pass waits at least before a search, and before a collection.

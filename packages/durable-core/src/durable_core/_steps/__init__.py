@@ -6,6 +6,5 @@
 | `wrapping` | puts the step contexts and a `Simulator` around a function |
 | `checkpoints` | writes the progress of an attempt |
 | `results` | checks a result against its declared type, and records it |
-| `declared_effects` | converts the result of `run.transact` to its declared type |
 | `transactional`, `transactions` | steps whose writes commit with their record, and that commit |
 """

@@ -12,7 +12,7 @@ from asyncio.tasks import sleep
 from contextlib import suppress
 
 from durable_core import history
-from durable_core._interpreter.uncancellable import retrieve_error
+from durable_core._introspection.futures import retrieve_error
 from durable_core.errors import Fenced
 from durable_core.hooks.note import Notes
 

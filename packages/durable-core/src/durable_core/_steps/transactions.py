@@ -12,7 +12,7 @@ from typing import cast
 from durable_core._functions.step_entries import StepEntries
 from durable_core._functions.step_transaction import StepTransaction, attempted
 from durable_core._functions.threads import USES_THREAD, ReturnedLate
-from durable_core._interpreter.uncancellable import until_done
+from durable_core._introspection.uncancellable import until_done
 from durable_core._log import log
 from durable_core._operations.footings import footing_of
 from durable_core._steps.calling import CallingStep

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
-from durable_core._interpreter.tracebacks import entry_into_application
+from durable_core._introspection.tracebacks import entry_into_application
 from durable_core._marks import path_of
 from durable_core._values.classes import fields_of
 

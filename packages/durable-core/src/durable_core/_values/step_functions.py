@@ -16,8 +16,8 @@ from typing import TypeVar, cast, get_args, get_origin
 from weakref import ref
 
 from durable_core._exceptions import Misconfigured
-from durable_core._interpreter.compiled import is_compiled
-from durable_core._interpreter.decorators import starts_event_loop
+from durable_core._introspection.compiled import is_compiled
+from durable_core._introspection.decorators import starts_event_loop
 from durable_core._values import hints
 from durable_core._values.mocks import is_mock
 from durable_core._values.readers import form_of

@@ -12,6 +12,7 @@ from contextvars import Context
 from typing import Never, NoReturn, TypeVar, cast
 
 from durable_core._engine.branches import branch
+from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Call, SagaHooks, is_gate
 from durable_core._functions.scope import scope
 from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_outside
@@ -24,7 +25,6 @@ from durable_core._introspection.tasks import (
 )
 from durable_core._marks import mark_out_of_group, take_step_of_group
 from durable_core._operations.carrying import context_within
-from durable_core._records.records import Records
 from durable_core.contract import Recorded, Wait
 from durable_core.errors import Cancelled, Nondeterministic
 from durable_core.history._context import Carried
@@ -36,7 +36,7 @@ SagasT = TypeVar("SagasT", bound=SagaHooks)
 
 def sagas_of(run: Run[Never], create: Callable[["SagaPass"], SagasT]) -> SagasT:
     """Returns the sagas of a pass. The first call creates them, and gives them to the engine."""
-    calls = run._old_pass("sagas").calls  # pyright: ignore[reportPrivateUsage]
+    calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
     calls.check_caller()
     if calls.sagas is None:
         calls.sagas = create(SagaPass(run))
@@ -47,7 +47,7 @@ class SagaPass:
     """The pass of a run, as seen by its sagas."""
 
     def __init__(self, run: Run[Never]) -> None:
-        active = run._old_pass("sagas")  # pyright: ignore[reportPrivateUsage]
+        active = run._pass  # pyright: ignore[reportPrivateUsage]
         self._around_worker = active._around_worker  # pyright: ignore[reportPrivateUsage]
         self._replay = active.replay
         self._calls = self._replay.calls

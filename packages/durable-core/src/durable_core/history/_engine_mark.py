@@ -8,10 +8,9 @@ It precedes the first record that this release would misread. `after` counts the
 that engine. `Again` removes the mark with the other records.
 """
 
-from durable_core import keys
-from durable_core.errors import Misconfigured, NotParsed
-from durable_core.history._order import engine_in, order_key
-from durable_core.history._records import History, count_numbered
+from durable_core.errors import NotParsed
+from durable_core.history._order import is_engine_mark, order_key
+from durable_core.history._records import History
 
 _FIRST = order_key(1)
 
@@ -22,47 +21,14 @@ Do not reword it: a later worker can tell only from this text which workflows wa
 """
 
 
-class Untranslatable(Misconfigured):
-    """The engine cannot tell how a stored workflow got to where it is, and has not touched it."""
-
-    def __init__(self, workflow: str, reason: str, remedy: str) -> None:
-        super().__init__(workflow, reason, remedy)
-        self.workflow = workflow
-        self.reason = reason
-        self.remedy = remedy
-
-    def __str__(self) -> str:
-        what = f"workflow {self.workflow!r} cannot go on, and is unchanged"
-        return f"{what}: {self.reason}. {self.remedy}"
-
-
 def has_later_engines_mark(records: History) -> bool:
     """Returns whether only a later release can run a workflow. It reads at most one value."""
-    return _FIRST in records and engine_of_mark(records) is not None
-
-
-def engine_of_mark(records: History) -> int | None:
-    """Returns the number of the engine that has marked a history, if any has."""
-    if not (count := count_numbered(records, keys.ORDER)):
-        return None
+    if _FIRST not in records:
+        return False
+    last = 1
+    while order_key(last + 1) in records:
+        last += 1
     try:
-        return engine_in(records[order_key(count)])
+        return is_engine_mark(records[order_key(last)])
     except NotParsed:  # of the codec, which whoever reads the order reports
-        return None
-
-
-def boundary_of(records: History) -> int | None:
-    """Returns how many records the mark counts, or `None` without a mark."""
-    if not has_later_engines_mark(records):
-        return None
-    match records[order_key(count_numbered(records, keys.ORDER))]:
-        case {"order": [{"after": int(after)}]}:
-            return after
-        case _:
-            return 0
-
-
-def next_mark(records: History, engine: int, after: int) -> tuple[str, dict[str, object]]:
-    """Returns the key and the value of the mark for a history that has none."""
-    key = order_key(count_numbered(records, keys.ORDER) + 1)
-    return key, {"order": [{"engine": engine, "after": after}]}
+        return False

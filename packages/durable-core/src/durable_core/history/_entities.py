@@ -15,7 +15,6 @@ from durable_core._values.plain_form import is_dict
 from durable_core.history._cancellation import cancelled_outcome, given_up
 from durable_core.history._records import History
 from durable_core.history._results import call_at_work
-from durable_core.history._retry_requests import DISMISSED
 
 T = TypeVar("T")
 Role: TypeAlias = Literal["line", "request"]
@@ -72,13 +71,7 @@ def ignores_cancel(records: History) -> bool:
     if role != "request":
         return role == "line"
     is_given_up = any(can_give_up(records, name) for name in given_up(records))
-    return keys.CANCELLED not in records and not is_given_up and DISMISSED not in records
-
-
-def is_given_up_whole(records: History) -> bool:
-    """Returns whether a request has to end, also if no call is left to raise `Cancelled`."""
-    has_cleanup_begun = keys.CANCELLED in records
-    return not has_cleanup_begun and WHOLE_REQUEST in given_up(records)
+    return keys.CANCELLED not in records and not is_given_up
 
 
 def can_give_up(request: History, name: str) -> bool:

@@ -4,7 +4,7 @@ The thread and the workflow's task take turns: the thread asks for a call, and t
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import NamedTuple, Protocol, Self, TypeAlias
 
 from durable_core.contract import Finished
@@ -43,11 +43,7 @@ class Relay(Protocol):
     # In the thread
 
     def take(
-        self,
-        key: str,
-        effect: Callable[..., object],
-        args: tuple[object, ...],
-        returns: Parser[object] | None,
+        self, key: str, effect: object, args: tuple[object, ...], returns: Parser[object] | None
     ) -> Finished[object] | None:
         """Replays a step without a switch of threads, or returns `None` to leave it to the run."""
         ...
@@ -58,11 +54,11 @@ class Relay(Protocol):
     # In the task
 
     def new_wakeup(self) -> asyncio.Future[None]:
-        """Returns a future to set in `loop`. The workflow stands still while the task awaits it."""
+        """Returns a future of `loop`. The workflow stands still while the task awaits it."""
         ...
 
-    def catch_up(self) -> Awaitable[None] | None:
-        """Notes that the thread has asked for a call, or has ended. The task awaits any result."""
+    def catch_up(self) -> None:
+        """Notes that the thread has asked for a call, or has ended."""
 
     def prepare(self) -> None:
         """Notes that the thread is about to go on."""

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from durable_core.hooks import Hooks
 from durable_core.hooks._entities import RequestTurn
 from durable_core.hooks._relay import FindObstacle, Relay
 from durable_core.hooks.turn import Turns
@@ -44,13 +43,4 @@ class FlowTurns(Turns, Protocol):
 
     def leave_to_next_iteration(self, read: str, /) -> bool:
         """If the function has returned `Again`, keeps a read's messages and returns true."""
-        ...
-
-
-class FlowHooks(Hooks, Protocol):
-    """The hooks of a pass, with those members."""
-
-    @property
-    def turns(self) -> FlowTurns:
-        """The turn hook."""
         ...

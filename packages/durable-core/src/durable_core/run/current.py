@@ -21,7 +21,8 @@ def current_run() -> Run[Never] | None:
     run = None if held is None else cast("Run[Never] | None", held())  # as the pass has set it
     if run is None:
         return None
-    return run if scope.get() is run._pass.mark else None  # pyright: ignore[reportPrivateUsage]
+    calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
+    return run if scope.get() is calls.mark else None
 
 
 def hooks_of(run: Run[Never], /) -> Hooks:

@@ -2,13 +2,12 @@
 
 from collections.abc import Sequence
 
-from durable_core import _seam
-from durable_core._records.records import Records
+from durable_core._engine.records.records import Records
 from durable_core.contract import Delivery
 from durable_core.worker._decisions import Decision
 from durable_core.worker._features import Feature
 from durable_core.worker._throttling import postpone_wakeup
-from durable_core.worker._timing import apply_start_options, await_cancelled_parent
+from durable_core.worker._timing import apply_start_options
 
 
 async def decide_without_pass(features: Sequence[Feature], *, may_run: bool) -> Decision | None:
@@ -27,8 +26,6 @@ async def admit(
     for feature in features:
         refusal = refusal or await feature.admit()
     refusal = refusal or await apply_start_options(records)
-    if _seam.new_engine is not None:
-        refusal = refusal or await await_cancelled_parent(records)
     for feature in features:
         refusal = refusal or await feature.hold_back()
     return refusal or await postpone_wakeup(records, delivery)

@@ -11,11 +11,10 @@ import asyncio
 from collections.abc import Iterable
 from datetime import timedelta
 
-from durable_core import _seam
 from durable_core._failure_report import reason_of
 from durable_core.contract import E, Roster, offers
 from durable_core.events import log
-from durable_core.history._profiles import is_named_after_later_release, mark_names
+from durable_core.history._profiles import mark_names
 from durable_core.worker._routing import Router
 from durable_core.worker._settings import WorkerSettings
 
@@ -29,8 +28,7 @@ _LAST = 1.0  # seconds for which the last announcement may delay the end of the 
 class Announcer:
     """Announces one run of a worker in one queue."""
 
-    def __init__(self, settings: WorkerSettings, router: Router[E], queue: str | None) -> None:
-        self._queue = queue
+    def __init__(self, settings: WorkerSettings, router: Router[E]) -> None:
         self._settings = settings
         self._router = router
         self._task: asyncio.Task[None] | None = None
@@ -64,11 +62,7 @@ class Announcer:
     async def _announce(self, store: Roster, keep: timedelta) -> bool:
         """Returns whether the store has the announcement."""
         settings = self._settings
-        says_engine = _seam.new_engine is not None and not is_named_after_later_release(
-            settings.name
-        )
-        queues = settings.queues or [self._queue or ""]
-        names = mark_names(self._router.names, queues, says_engine=says_engine)
+        names = mark_names(self._router.names, settings.queues or ())
         try:
             async with asyncio.timeout(_TIMEOUT):
                 await store.announce(settings.name, settings.limit, names, keep)

@@ -15,8 +15,8 @@ those messages.
 
 from dataclasses import dataclass
 
-from durable_core._records.backlog import Backlog, Backlogged
-from durable_core._records.records import Records
+from durable_core._engine.records.backlog import Backlog, Backlogged
+from durable_core._engine.records.records import Records
 from durable_core._values.plain_form import is_same_value
 from durable_core.contract import Checkpointer
 from durable_core.keys import LIFE

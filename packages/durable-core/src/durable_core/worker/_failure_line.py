@@ -5,12 +5,12 @@ import logging
 from datetime import timedelta
 from functools import partial
 
-from durable_core._failure_report import leaves, why_no_retry_helps
+from durable_core._failure_report import leaves, origins_of
 from durable_core._functions.groups import explain_give_up
-from durable_core._interpreter.stacks import keep_bare
-from durable_core._interpreter.tracebacks import location_of
+from durable_core._introspection.stacks import keep_bare
+from durable_core._introspection.tracebacks import location_of
 from durable_core._log import enable_loggers, is_first, log
-from durable_core._marks import step_of, take_caution
+from durable_core._marks import step_of, take_caution, why_retry_is_futile
 from durable_core._operations.cautions import REVIVAL_CAUTION
 from durable_core.contract import Delivery
 from durable_core.errors import GiveUp, StepFailed
@@ -20,7 +20,7 @@ from durable_core.history.reasons import split_reason
 from durable_core.hooks._policies import StepPolicies
 
 
-class StaysFailed(GiveUp):
+class RetryRefused(GiveUp):
     """The earlier failure of a workflow that must not run again. The log advises no retry."""
 
 
@@ -62,7 +62,7 @@ def log_failure(
         next_try = f"{caution}; {next_try}"
     if error is not None and not step:
         next_try = _adapt_to(error, next_try)
-    if isinstance(error, StaysFailed):
+    if isinstance(error, RetryRefused):
         what, next_try = "the retry is refused", without_retry
     if isinstance(error, StepFailed):
         reason = split_reason(reason)[1]
@@ -120,9 +120,18 @@ def _adapt_to(error: BaseException, next_try: str) -> str:
     if own_caution := take_caution(error):
         next_try = f"{own_caution}; {next_try}"
     else:
-        next_try = why_no_retry_helps(error) or next_try
+        next_try = _why_no_retry(error) or next_try
     explanation = explain_give_up(error)
     return f"{explanation}; {next_try}" if explanation else next_try
+
+
+def _why_no_retry(error: BaseException) -> str:
+    """Returns why a retry is futile, or "". A `GiveUp` may come from a handler of such an error."""
+    for leaf in leaves(error):
+        for origin in origins_of(leaf, set()) if isinstance(leaf, GiveUp) else [leaf]:
+            if why := why_retry_is_futile(origin):
+                return why
+    return ""
 
 
 def _describe_attempt(

@@ -9,24 +9,21 @@
 
 import os
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import timedelta
 
-from durable_core import keys
 from durable_core._backoff import report_if_stuck
+from durable_core._engine.passes import WorkerPass
 from durable_core._failure_report import (
     MAX_REASON,
     failed_steps_in,
     is_exception_group,
     is_marked_final,
-    reason_of,
     trace_of,
 )
-from durable_core._interpreter.tracebacks import innermost_file
+from durable_core._introspection.tracebacks import innermost_file
 from durable_core._operations.cautions import LOST_CAUTION, fails_with_lost_attempt
-from durable_core._seam import StepBackoff, TurnPass
 from durable_core.errors import SAME_EVERY_PASS, NotParsed
-from durable_core.worker._decisions import Decision, Fail, HandBack, Pause, is_bad_call
+from durable_core.worker._decisions import Fail, is_bad_call
 from durable_core.worker._failure_log import FailureLog
 from durable_core.worker._features import (
     Feature,
@@ -48,7 +45,7 @@ class Retries:
         is_early: Whether a failure of that pass uses up no attempt. [RUN-WORK-ARRIVAL]
     """
 
-    active: TurnPass | None = None
+    active: WorkerPass | None = None
     is_early: bool = False
 
     def __init__(self, turn: TurnView, features: Sequence[Feature], log: FailureLog) -> None:
@@ -62,10 +59,10 @@ class Retries:
         """Returns the decision for a failure. [RUN-WORK-RETRY]"""
         failures = self._count_failures()
         again_in = backoff_after(self._settings, failures, error, self._workflow)
-        if self.active is not None and self.active.failure.has_final_failure:  # [RUN-CAUGHT-FINAL]
-            if again_in is not None and (advice := self.active.failure.advice):
+        if self.active is not None and self.active.has_final_failure:  # [RUN-CAUGHT-FINAL]
+            if again_in is not None and (advice := self.active.advice):
                 reason = f"{reason[: MAX_REASON - len(advice) - 2]}. {advice}"
-            self._log.caution = self.active.failure.caution
+            self._log.caution = self.active.caution
             again_in = None
         waived = again_in is not None and is_waived(error)
         for feature in *pick_at_end(self._turn, "failed"), *self._features:
@@ -84,37 +81,6 @@ class Retries:
             reason, again_in, failures + 1, error, trace, is_early=self.is_early, is_waived=waived
         )
 
-    def again_in(self, failures: int, error: BaseException) -> timedelta | None:
-        """Returns when a step without a policy runs again, or `None` if it does not."""
-        return backoff_after(self._settings, failures, error, self._workflow)
-
-    def during(self, backoff: StepBackoff, pause: Pause) -> Decision:
-        """Returns the decision for a pass that waits until such a step runs again.
-
-        The workflow shows as retrying if the step's exception has left its function. A wakeup that
-        changes nothing leaves it so.
-        """
-        assert self.active is not None
-        assert pause.due is not None
-        records = self.active.records
-        due = pause.due
-        if records.deadline is not None and keys.CANCEL not in records:
-            due = min(due, records.deadline)
-        delay = max(due - records.claim.now(), timedelta.resolution)
-        if (error := backoff.error) is not None:
-            kind = type(error).__name__
-            report_if_stuck(
-                self._settings.retry, self._workflow, "the workflow", backoff.failures, kind
-            )
-            attempt = backoff.failures + 1
-            return Fail(reason_of(error), delay, attempt, error, trace_of(error), is_of_step=True)
-        delivery = self._turn.lease.turn.delivery
-        if delivery.attempt - delivery.lapses > 1 and not records.written:
-            return HandBack("the backoff of its step is not over", delay)
-        prefix = f"step {backoff.step!r}: {backoff.kind}: "
-        reason = self._settings.sealer.seal(prefix + backoff.message, prefix)
-        return replace(pause, reason=reason, trace=backoff.trace)
-
     def will_retry(self, error: BaseException) -> bool:
         """Returns whether the workflow would be retried if the pass ended with this error now."""
         failures = self._count_failures()
@@ -123,7 +89,7 @@ class Retries:
     def _note_lost_attempt(self, reason: str, error: BaseException | None) -> None:
         if self.active is None or error is None:
             return
-        failed = {*failed_steps_in(error), *self.active.failure.just_failed}
+        failed = {*failed_steps_in(error), *self.active.just_failed}
         if fails_with_lost_attempt(self.active.records, reason, failed):
             self._log.caution = "; ".join(filter(None, [LOST_CAUTION, self._log.caution]))
 
@@ -137,7 +103,7 @@ class Retries:
             failures = 1
         elif self.is_early:
             failures -= 1
-        return max(failures, self.active.failure.rejected_results)
+        return max(failures, self.active.rejected_results)
 
 
 def backoff_after(

@@ -21,7 +21,7 @@ from datetime import timedelta
 from typing import Generic, Protocol
 
 from durable_core._failure_report import reason_of
-from durable_core._interpreter.uncancellable import until_done
+from durable_core._introspection.uncancellable import until_done
 from durable_core._log import log
 from durable_core.contract import Affinity, E, QueueViews, Turn, offers
 from durable_core.worker._queues import ServedQueue

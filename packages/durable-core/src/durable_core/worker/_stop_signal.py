@@ -19,8 +19,8 @@ from signal import SIGINT, SIGTERM
 
 from durable_core import history, keys
 from durable_core._backoff import is_retryable
+from durable_core._engine.records.records import Records
 from durable_core._failure_report import is_marked_final, leaves, name_step
-from durable_core._records.records import Records
 from durable_core.events import log
 from durable_core.hooks._policies import StepPolicies
 from durable_core.worker._settings import WorkerSettings

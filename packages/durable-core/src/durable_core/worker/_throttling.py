@@ -20,8 +20,8 @@ from datetime import timedelta
 from itertools import islice
 
 from durable_core import keys
-from durable_core._records.records import Records
-from durable_core._seam import TurnPass
+from durable_core._engine.passes import WorkerPass
+from durable_core._engine.records.records import Records
 from durable_core.contract import Delivery
 from durable_core.errors import Fenced
 from durable_core.history._backoffs import (
@@ -62,7 +62,7 @@ async def postpone_wakeup(records: Records, delivery: Delivery) -> HandBack | No
 
 
 async def note_throttle(
-    active: TurnPass, failures: int, again_in: timedelta, *, is_counted: bool
+    active: WorkerPass, failures: int, again_in: timedelta, *, is_counted: bool
 ) -> None:
     """Notes a failed pass, if wakeups may be cutting the workflow's backoffs short."""
     records = active.records
@@ -80,7 +80,7 @@ async def note_throttle(
     if not is_counted and (backoff := last_backoff(records)) is not None:
         due = min(due, backoff.due)  # or the retries would last longer than the policy says
     early_passes = (0 if last is None else last.early_passes) + is_early
-    open_waits = active.early.unanswered if early_passes >= _MAX_EARLY_PASSES else ()
+    open_waits = active.unanswered_waits if early_passes >= _MAX_EARLY_PASSES else ()
     throttle = Throttle(failures, early_passes, now, due, len(records.loaded), open_waits)
     await _try_to_note(records, next_throttle_key(records), throttle.as_record())
 

@@ -18,6 +18,7 @@ from durable_core import (
     Finished,
     Run,
     SizeLimits,
+    Sleeping,
     cancel,
     result,
     set_limits,
@@ -303,9 +304,9 @@ async def test_cancel_is_no_complaint_of_the_event_loop(probe: Probe) -> None:
         return await run.awaiting("shipped", bool)
 
     await probe.supply_now("cancel:", "enough")
-    with pytest.raises(Cancelled, match="at 'shipped'"):  # noqa: PT012
-        for _ in range(2):
-            await probe.advance(order)
+    assert isinstance(await probe.advance(order), Sleeping)
+    with pytest.raises(Cancelled, match="at 'shipped'"):
+        await probe.advance(order)
 
 
 async def test_cancel_does_not_hide_that_the_end_of_a_step_is_unknown() -> None:

@@ -109,24 +109,19 @@ BLOCKS += [in_task_of_finally]
 SHIELDS = [in_shield, in_shielded_scope]
 
 
-async def cancel_before(shop, *layers, is_beside_a_wait, is_inside=False):
-    """Cancels a workflow before it calls "pay" through some functions. Returns what it has done."""
+async def cancel_before(shop, *layers, is_beside_a_wait):
+    """Cancels a workflow that then calls "pay" through some functions. Returns what it has done."""
 
     async def think() -> None:
         await cancel(shop.store, ORDER)
         shop.clock.advance(timedelta(seconds=10))  # so the next call looks for that
 
     async def order(run: Run):
-        async def buy():
-            await run.step("think", think)  # a shield protects only if it has opened before
-            await shop.step(run, "pay")
-
-        work = buy if is_inside else partial(run.step, "pay", shop.do, "pay")
+        work = partial(run.step, "pay", shop.do, "pay")
         for layer in reversed(layers):
             work = partial(layer, work)
         try:
-            if not is_inside:
-                await run.step("think", think)
+            await run.step("think", think)
             if is_beside_a_wait:
                 await asyncio.gather(run.awaiting("approved", bool), work())
             else:
@@ -157,18 +152,14 @@ async def test_a_framework_protects_nothing(shop, inner, is_beside_a_wait, caplo
 )
 async def test_the_application_protects_a_framework(shop, own, inner):
     """RUN-CANCEL-FRAMEWORK"""
-    done = await cancel_before(
-        shop, own, of_framework(inner), is_beside_a_wait=True, is_inside=True
-    )
+    done = await cancel_before(shop, own, of_framework(inner), is_beside_a_wait=True)
     assert done == ["pay", "refund"]
 
 
 @pytest.mark.parametrize("own", [*BLOCKS, *SHIELDS])
 async def test_the_application_protects_in_a_callback(shop, own):
     """RUN-CANCEL-FRAMEWORK"""
-    done = await cancel_before(
-        shop, of_framework(in_shield), own, is_beside_a_wait=True, is_inside=True
-    )
+    done = await cancel_before(shop, of_framework(in_shield), own, is_beside_a_wait=True)
     assert done == ["pay", "refund"]
 
 

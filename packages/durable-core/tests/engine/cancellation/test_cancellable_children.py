@@ -314,12 +314,9 @@ async def test_a_plain_workflow_cancels_a_child_with_its_task(many):
     store = MemoryDurable(clock=ManualClock())
     options = {"returns": str, "cancellable": True}
 
-    async def stop() -> None:
-        await signal(store, "trip/1", "stop", True)
-
     async def hotel(run):
         if await run.input(str) == "full":
-            await run.step("stop", stop)
+            await signal(store, "trip/1", "stop", True)
             await run.awaiting("never", bool)
         return "booked"
 

@@ -86,8 +86,7 @@ async def test_it_is_logged_and_retried(shop, way, is_plain, caplog):
     assert shop.done == ["remind"]
     assert len(caplog.messages) == 2
     for message in caplog.messages:
-        assert "failed: ConnectionError: remind is away" in message
-        assert "step 'remind" in message
+        assert "in a background task failed: ConnectionError: remind is away" in message
         assert "next try in" in message
     assert (await status(shop.store, ORDER)).reason is None
 
@@ -107,7 +106,7 @@ async def test_the_backoff_doubles_and_the_status_shows_the_failure(shop):
         delay = listed.due - listed.failed_at
         assert longest / 2 <= delay <= longest
         assert listed.reason == "step 'remind': ConnectionError: remind is away"
-        assert [wait.key for wait in listed.waiting if wait.kind == "value"] == ["approved"]
+        assert [wait.key for wait in listed.waiting] == ["approved"]
 
 
 async def test_the_last_attempt_does_not_fail_the_workflow(shop, caplog):
@@ -115,7 +114,7 @@ async def test_the_last_attempt_does_not_fail_the_workflow(shop, caplog):
     order = with_reminder(shop)
     assert await shop.run(order, attempts=3, remind=99) is None
     assert shop.tried["remind"] == 3
-    assert "not tried again" in caplog.messages[-1]
+    assert caplog.messages[-1].endswith("not tried again until something wakes the workflow")
     await signal(shop.store, ORDER, "approved", True)
     assert await shop.work(order) == Finished(True)
 

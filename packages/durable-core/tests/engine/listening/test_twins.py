@@ -305,9 +305,6 @@ async def test_steps_sleeps_and_timers_do_not_look(monkeypatch):
         await asyncio.gather(run.step("long", take, 9), run.sleep("nap", seconds(2)), take(3))
 
     async with world.working(body):
-        await until(3.5)
-        assert world.reads.total() <= 2  # as each is due
-        world.reads.clear()
         await until(8)
         assert not world.reads
 

@@ -4,7 +4,6 @@ path.
 
 import asyncio
 import sys
-from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 
@@ -78,7 +77,7 @@ async def test_a_cancelled_timer_does_not_win_later(probe):
     await probe.advance(body)
     probe.clock.advance(2 * DAY)
     await probe.advance(body)
-    assert done[-2:] == ["ship", "ship"]  # the second pass, and its replay
+    assert done[1:] == ["ship", "ship"]  # in the first pass both raised the suspension
 
 
 @pytest.mark.parametrize("error", [GiveUp("expired"), TimeoutError("expired")])
@@ -108,8 +107,7 @@ async def test_a_cancelled_call_does_not_win_its_race(probe, returns_at_once):
     body = only_the_race if returns_at_once else racing(done)
     await probe.advance(body)
     await probe.supply_now(keys.CANCEL, "no stock")
-    with suppress(Cancelled):  # an engine may need a pass to note it
-        await probe.advance(body)
+    await probe.advance(body)
     with pytest.raises(Cancelled, match="no stock"):
         await probe.advance(body)
     assert done == []
@@ -133,9 +131,7 @@ async def test_a_body_that_looks_at_the_winner_is_told_once(probe):
 
 async def test_a_child_that_ends_late_does_not_change_the_winner(probe):
     """RUN-ORDER: its end is a record like an answer."""
-    body = racing(
-        done := [], lambda run: run.child("quote", "quote/1", returns=int, cancellable=False)
-    )
+    body = racing(done := [], lambda run: run.child("quote", "quote/1", returns=int))
     await probe.supply_now("child:quote", "quote/1")
     await probe.advance(body)
     probe.clock.advance(2 * HOUR)

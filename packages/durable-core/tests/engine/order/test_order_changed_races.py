@@ -64,12 +64,10 @@ async def test_a_race_of_sleeps_that_a_deploy_moves_into_a_task_keeps_its_winner
         for task in pending:
             task.cancel()
         await asyncio.wait(pending)
-        await run.sleep("end", HOUR)
         return tasks.index(done.pop())
 
     async def moved(run):
         return await asyncio.create_task(race(run, NEVER))
 
-    await probe.advance(lambda run: race(run, SHORT))
-    probe.clock.advance(HOUR)
+    assert await probe.advance(lambda run: race(run, SHORT)) == Completed(1)
     assert await probe.advance(moved) == Completed(1)

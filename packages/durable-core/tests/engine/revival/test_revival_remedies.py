@@ -3,11 +3,10 @@
 import asyncio
 
 import pytest
-from forcing import revive_even_alone
 from orders import HOUR, ORDER
 from shipments import SHIPMENT, Shipments
 
-from durable_core import Failed, Finished, cancel, delete, start, status, workflows
+from durable_core import Failed, Finished, cancel, delete, revive, start, status, workflows
 from durable_flow import workflow
 from durable_flow.waiting import result_of
 
@@ -21,7 +20,7 @@ def shop(monkeypatch):
 
 async def test_a_child_whose_revival_met_a_crash_is_revived_again(shop):
     await shop.fail()
-    await revive_even_alone(shop.store, SHIPMENT)
+    await revive(shop.store, SHIPMENT)
     await shop.crash_on_delivery()
     await shop.settle(HOUR)
     assert (await shop.state(SHIPMENT), shop.tried["ship"]) == ("failed", 1)

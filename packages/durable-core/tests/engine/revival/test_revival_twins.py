@@ -5,7 +5,6 @@ from contextlib import suppress
 from functools import partial
 
 import pytest
-from forcing import revive_even_alone
 from orders import HOUR, ORDER
 from shipments import COUNTED, ONCE, SECOND, SHIPMENT, Shipments
 
@@ -76,7 +75,7 @@ async def test_twin_a_parent_rests_after_it_stops_waiting_for_a_running_child(sh
 
     is_revived = False
     await shop.fail()
-    is_revived = await revive_even_alone(shop.store, SHIPMENT)
+    is_revived = await revive(shop.store, SHIPMENT)
     assert await shop.store.begin(SECOND, HOUR)
     await shop.revive(ORDER)
     assert await shop.state(ORDER) == "waiting"

@@ -5,7 +5,6 @@ from contextvars import Context
 from functools import partial
 
 import pytest
-from forcing import revive_even_alone
 from orders import HOUR, ORDER
 from shipments import COUNTED, SECOND, SHIPMENT, Shipments
 
@@ -182,7 +181,7 @@ async def test_reviving_both_repeats_a_step_once_if_the_child_runs_first(shop):
     shop.outages["ship"] = 2
     await shop.fail()
     for workflow in SHIPMENT, ORDER:
-        await revive_even_alone(shop.store, workflow)
+        await revive(shop.store, workflow)
         shop.clock.advance(SECOND)
     assert isinstance(await shop.settle(), Failed)
     assert shop.tried["ship"] == 2
@@ -195,7 +194,7 @@ async def test_a_payment_that_first_fails_while_its_revived_parent_is_queued_beg
     shop.outages["pay"] = 1
     await shop.fail()
     for workflow in SHIPMENT, ORDER:
-        await revive_even_alone(shop.store, workflow)
+        await revive(shop.store, workflow)
         shop.clock.advance(SECOND)
     assert isinstance(await shop.deliver(), Failed)
     assert shop.tried["pay"] == 1
@@ -213,7 +212,7 @@ async def test_a_revival_keeps_its_time_on_the_way_to_a_grandchild(shop):
     shop.outages["ship"] = 2
     await shop.fail(SECOND)
     for workflow in "parcel/1", ORDER:
-        await revive_even_alone(shop.store, workflow)
+        await revive(shop.store, workflow)
         shop.clock.advance(SECOND)
     assert isinstance(await shop.settle(), Failed)
     assert shop.tried["ship"] == 2

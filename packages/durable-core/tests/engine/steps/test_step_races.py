@@ -191,7 +191,7 @@ async def test_a_coroutine_that_is_thrown_away_raises_no_failure(probe, is_in_st
     await let_the_pass_run()
     task.get_coro().close()
     reply.set_result(1)  # ends the task, which finds its coroutine closed
-    await asyncio.gather(running, *[task] * is_in_step, return_exceptions=True)
+    await asyncio.gather(running, return_exceptions=True)
     assert await probe.keys() == []
 
 

@@ -7,8 +7,6 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
-from application import application
-from polling import until
 
 from durable_conformance.memory import MemoryEffect
 from durable_core import Blocked, Completed
@@ -27,7 +25,7 @@ async def test_closed_a_body_that_returned_is_waited_for(probe: Probe) -> None:
         return "done"
 
     task = asyncio.create_task(probe.advance(body))
-    await until(notify.began.is_set)
+    await notify.began.wait()
     for _ in range(20):
         await asyncio.sleep(0)
     assert not task.done()
@@ -125,11 +123,10 @@ async def test_closed_a_lost_claim_found_by_a_call_that_outlived_its_body_is_fen
     probe: Probe,
 ) -> None:
     """RUN-CLOSED: the body hid nothing, so it is no mistake of the code."""
-    outside = application()
 
     async def body(run: Run) -> str:
-        await outside(probe.inner.discard("w"))
         probe.leave(run.step("notify", Effect("sent"), returns=str))
+        await probe.inner.discard("w")
         return "done"
 
     with pytest.raises(Fenced):
@@ -201,7 +198,6 @@ async def test_closed_in_every_other_ending_what_is_at_work_is_cancelled_and_wai
     probe: Probe, how: str
 ) -> None:
     """RUN-CLOSED: no effect outlives a pass that failed, was cancelled or lost its claim."""
-    outside = application()
     effect = Held("done")
     stopped = asyncio.Event()
 
@@ -220,14 +216,14 @@ async def test_closed_in_every_other_ending_what_is_at_work_is_cancelled_and_wai
             case "failure":
                 raise ValueError("no")
             case "cancellation":
-                await asyncio.Event().wait()
+                await asyncio.get_running_loop().create_future()
             case _:
-                await outside(probe.inner.discard("w"))
+                await probe.inner.discard("w")
                 await run.step("y", Effect("done"), returns=str)
         return "unreached"
 
     task = asyncio.create_task(probe.advance(body))
-    await until(effect.began.is_set)
+    await effect.began.wait()
     if how == "cancellation":
         task.cancel()
     with pytest.raises((ValueError, asyncio.CancelledError, Fenced)):
@@ -249,7 +245,7 @@ async def test_closed_a_failing_pass_waits_for_records_of_effects_that_have_retu
         raise ValueError("no")
 
     task = asyncio.create_task(probe.advance(body))
-    await until(gate.reached.is_set)
+    await gate.reached.wait()
     for _ in range(20):
         await asyncio.sleep(0)
     assert not task.done()
@@ -300,7 +296,7 @@ async def test_closed_afterwards_every_call_ends_its_task_quietly(probe: Probe, 
     assert await probe.advance(body) == Completed("done")
     calls = list(probe.calls)
     over.set()
-    await until(probe.kept[0].done)
+    await asyncio.wait(probe.kept)
     assert probe.kept[0].cancelled()
     with pytest.raises(asyncio.CancelledError):
         await probe.kept[0]
@@ -318,7 +314,7 @@ async def test_closed_after_a_suspension_too(probe: Probe) -> None:
 
     assert await probe.advance(body) == Blocked(("a",), ())
     events.pop().set()
-    await until(probe.kept[0].done)
+    await asyncio.wait(probe.kept)
     assert effect.runs == 0
     assert await probe.keys() == []
 

@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import pytest
-from application import application
 
 from durable_core import Blocked, Completed
 from durable_core.errors import Fenced
@@ -123,7 +122,6 @@ async def test_suspend_noted_a_lost_claim_that_a_body_hides_is_no_fault_of_its_w
 
 async def test_suspend_noted_a_lost_claim_stops_the_calls_beside_it(probe: Probe) -> None:
     """RUN-SUSPEND-NOTED: waits and effects are cancelled, also when it is the body's own."""
-    outside = application()
     sibling, own = Held("sibling"), Held("own")
     seen: list[type[BaseException]] = []
 
@@ -137,7 +135,7 @@ async def test_suspend_noted_a_lost_claim_stops_the_calls_beside_it(probe: Probe
     async def losing(run: Run) -> None:
         await sibling.began.wait()
         await own.began.wait()
-        await outside(probe.inner.discard("w"))
+        await probe.inner.discard("w")
         await run.step("x", Effect("done"), returns=str)
 
     async def body(run: Run) -> str:

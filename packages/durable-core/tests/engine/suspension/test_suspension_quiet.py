@@ -8,7 +8,6 @@ from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
 import pytest
-from application import application
 
 from durable_core import Blocked, Completed
 from durable_core.errors import Fenced
@@ -212,11 +211,10 @@ async def test_suspend_settle_ends_a_body_that_waits_for_what_cannot_come(
     """RUN-SUSPEND-SETTLE: an await of its own that hangs on a wait in another task ends a window
     after the suspension.
     """
-    outside = application()
 
     async def approved(run: Run, event: asyncio.Event) -> None:
         if how == "lost":
-            await outside(probe.inner.discard("w"))
+            await probe.inner.discard("w")
             await run.step("x", Effect("done"), returns=str)
         await run.awaiting("approval", bool)
         event.set()

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from shop import Shop
 
-from durable_core._children.deletion import DeletionReader
+from durable_core._engine.children.deletion import DeletionReader
 
 
 @pytest.mark.parametrize("has_excerpts", [True, False])

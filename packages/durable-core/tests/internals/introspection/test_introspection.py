@@ -15,14 +15,17 @@ import pytest
 
 import durable_core
 from durable_core import Blocked, Completed
-from durable_core._interpreter.callers import is_called_by_asyncio
-from durable_core._interpreter.references import containers_in
-from durable_core._interpreter.uncancellable import until_done
-from durable_core._introspection.callers import Setters, is_called_for_awaiter, setters_of_timer
+from durable_core._introspection.callers import (
+    Setters,
+    is_called_by_asyncio,
+    is_called_for_awaiter,
+    setters_of_timer,
+)
 from durable_core._introspection.futures import has_unretrieved_error
 from durable_core._introspection.heap import Heap
 from durable_core._introspection.references import (
     _unknown_count,
+    containers_in,
     is_part_of_context,
     reference_count,
 )
@@ -38,6 +41,7 @@ from durable_core._introspection.tasks import (
     is_in_task_group,
     line_of,
 )
+from durable_core._introspection.uncancellable import until_done
 from probe import Effect
 
 INTERNALS = "|".join(
@@ -67,8 +71,7 @@ async def waiting(coroutine):
 def test_no_other_module_of_core_reads_internals():
     core = Path(durable_core.__file__).parent
     found = [path for path in core.rglob("*.py") if re.search(INTERNALS, path.read_text())]
-    readers = {"_frameworks.py", "_interpreter", "_introspection", "_kernel"}
-    elsewhere = [path for path in found if path.relative_to(core).parts[0] not in readers]
+    elsewhere = [path for path in found if path.parent != core / "_introspection"]
     assert sorted(elsewhere) == [core / "execution/frames.py", core / "frozen.py"]  # both public
 
 

@@ -11,12 +11,15 @@ from types import SimpleNamespace
 import pytest
 from asgiref.sync import async_to_sync
 
-from durable_core._interpreter import lazy_imports
-from durable_core._interpreter.decorators import starts_event_loop
-from durable_core._interpreter.uncancellable import retrieve_error
-from durable_core._introspection import exception_table, sharing, unwinding
+from durable_core._introspection import exception_table, lazy_imports, sharing, unwinding
 from durable_core._introspection.callers import owner_of_caller
-from durable_core._introspection.futures import PASS_OUTWARDS, futures_around, is_awaited
+from durable_core._introspection.decorators import starts_event_loop
+from durable_core._introspection.futures import (
+    PASS_OUTWARDS,
+    futures_around,
+    is_awaited,
+    retrieve_error,
+)
 from durable_core._introspection.heap import Heap
 from durable_core._introspection.owners import Owner, note_callers_as_wrappers, owner_of
 from durable_core._introspection.receivers import (

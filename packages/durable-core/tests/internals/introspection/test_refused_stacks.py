@@ -43,5 +43,5 @@ def refuse(*_):
 @pytest.mark.parametrize("function", [sleeps, polls])
 async def test_a_timeout_fires_although_its_frames_are_refused(function, monkeypatch):
     """RUN-STEP-HUNG-SAFE"""
-    monkeypatch.setattr("durable_core._interpreter.stacks.FunctionType", refuse)
+    monkeypatch.setattr("durable_core._introspection.stacks.FunctionType", refuse)
     assert "took longer than" in str(await error_of(function))

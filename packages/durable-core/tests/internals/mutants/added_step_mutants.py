@@ -71,7 +71,7 @@ async def _(real, skipping, called):
     return None
 
 
-TELLING = "durable_core._records.telling:Telling"
+TELLING = "durable_core._engine.added.telling:Telling"
 
 
 @breaks("RUN-ADDED-TELL", f"{TELLING}._find_newer", "an added tell replaces a newer state")

@@ -52,7 +52,9 @@ async def _(real, records, steps):
     return None
 
 
-@breaks("RUN-CAUGHT-CLASS", "durable_core._records.exception_form:rebuild", "the class is lost")
+@breaks(
+    "RUN-CAUGHT-CLASS", "durable_core._engine.records.exception_form:rebuild", "the class is lost"
+)
 def _(real, workflow, key, form):
     return StepFailed(workflow, key, "unknown", form["text"])
 

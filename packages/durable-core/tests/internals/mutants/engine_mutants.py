@@ -377,7 +377,7 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 @breaks(
     "RUN-PENDING-FRESH",
-    "durable_core._records.records:Records.refresh",
+    "durable_core._engine.records.records:Records.refresh",
     "the inbox is as it was at the top of the pass",
 )
 async def _(_real: object, _run: object) -> None:
@@ -664,7 +664,7 @@ async def _(_real: object, *_arguments: object) -> None:
 
 @breaks(
     "RUN-CHILD",
-    "durable_core._children.orphans:cancel_children",
+    "durable_core._engine.cancellation.cancellation:cancel_children",
     "a cancelled workflow is told before its children have ended",
 )
 async def _(real: Real, *arguments: object) -> bool:
@@ -735,7 +735,7 @@ async def _(_real: object, _claim: object, _key: object, ask: Effect) -> object:
 
 @breaks(
     "RUN-OLD-KEYS",
-    "durable_core._records.records:Records.adopt",
+    "durable_core._engine.records.records:Records.adopt",
     "a sleep of a migrated history starts again",
 )
 def _(real, *arguments):

@@ -144,7 +144,9 @@ async def _(real, store, parent, child):
     return True
 
 
-@breaks("RUN-CHILD-LINK", "durable_core._children.starts:_with_link", "the input comes alone")
+@breaks(
+    "RUN-CHILD-LINK", "durable_core._engine.children.children:_with_link", "the input comes alone"
+)
 def _(real, durable, start, link):
     return start
 

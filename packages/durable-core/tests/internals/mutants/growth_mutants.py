@@ -14,7 +14,7 @@ def _(real, *arguments):
 
 @breaks(
     "RUN-SIZE-STEP",
-    "durable_core._records.records:Records.record_too_large",
+    "durable_core._engine.records.records:Records.record_too_large",
     "a refused result leaves no record",
 )
 async def _(real, records, key, refused):
@@ -130,7 +130,7 @@ def _(real, walks, waited):
     return True
 
 
-CONTINUITY = "durable_core._records.continuity:Continuity"
+CONTINUITY = "durable_core._engine.passes.continuity:Continuity"
 
 
 @breaks("RUN-CACHE-LOST", f"{CONTINUITY}.holds", "the history's id is enough")
@@ -138,6 +138,6 @@ async def _(real, continuity, holder, given):
     return await continuity._has_same_id(holder, given)
 
 
-@breaks("RUN-LOST-WRITES", "durable_core._records.losses:report_loss", "a loss is silent")
+@breaks("RUN-LOST-WRITES", "durable_core._engine.records.losses:report_loss", "a loss is silent")
 def _(real, observer, holder):
     return None

@@ -127,7 +127,7 @@ def _(real, listening, key):
 
 @breaks(
     "RUN-LISTEN-COST",
-    "durable_core._records.watch:Watch._poll_by_signs",
+    "durable_core._engine.listening.watch:Watch._poll_by_signs",
     "every pass polls",
 )
 async def _(real, watch, passes):

@@ -67,7 +67,7 @@ def _(_real, _claim, _key):
 
 @breaks(
     "RUN-SIGNAL",
-    "durable_core._records.early_answers:EarlyAnswers.carry_over",
+    "durable_core._engine.waits.early_answers:EarlyAnswers.carry_over",
     "Again treats signals as messages",
 )
 async def _(_real, _early, seen, **_):
@@ -81,7 +81,7 @@ async def _(_real, client, _durable, workflow, message, once):
 
 @breaks(
     "RUN-EARLY",
-    "durable_core._records.early_answers:log_discarded",
+    "durable_core._engine.waits.early_answers:log_discarded",
     "Again discards an answer in silence",
 )
 def _(_real, _workflow, _answers):
@@ -174,7 +174,7 @@ def _(_real, _records):
 
 @breaks(
     "RUN-SIGNAL-LATE",
-    "durable_core._records.early_answers:EarlyAnswers.log_late_signals",
+    "durable_core._engine.waits.early_answers:EarlyAnswers.log_late_signals",
     "Again discards it in silence",
 )
 def _(_real, _early):
@@ -199,13 +199,13 @@ def _(_real, _waits, _timed_out):
     return None
 
 
-@breaks("RUN-STEP-HUNG", "durable_core._interpreter.stacks:thread_of", "no thread is found")
+@breaks("RUN-STEP-HUNG", "durable_core._introspection.stacks:thread_of", "no thread is found")
 def _(*_):
     return [], None
 
 
 @breaks(
-    "RUN-STEP-HUNG", "durable_core._interpreter.stacks:keep_bare", "the workflow's variables show"
+    "RUN-STEP-HUNG", "durable_core._introspection.stacks:keep_bare", "the workflow's variables show"
 )
 def _(*_):
     pass
@@ -240,7 +240,7 @@ async def _(*_):
 
 @breaks(
     "RUN-STEP-HUNG-SAFE",
-    "durable_core._interpreter.stacks:_bare_entry",
+    "durable_core._introspection.stacks:_bare_entry",
     "an entry has no instruction",
 )
 def _(real, line, inner):
@@ -250,7 +250,7 @@ def _(real, line, inner):
 
 @breaks(
     "RUN-STEP-HUNG-SAFE",
-    "durable_core._interpreter.stacks:thread_of",
+    "durable_core._introspection.stacks:thread_of",
     "an error of the search is raised",
 )
 def _(real, *arguments):
@@ -269,7 +269,7 @@ def _(_real, _function):
 
 @breaks(
     "RUN-CHILD-UNRECORDED",
-    "durable_core._children.unrecorded:record_ended_children",
+    "durable_core._engine.children.unrecorded:record_ended_children",
     "the call records the start",
 )
 async def _(_real, _records):
@@ -278,7 +278,7 @@ async def _(_real, _records):
 
 @breaks(
     "RUN-CHILD-UNRECORDED",
-    "durable_core._children.unrecorded:_is_child_of",
+    "durable_core._engine.children.unrecorded:_is_child_of",
     "any end under the id counts",
 )
 async def _(_real, *_):

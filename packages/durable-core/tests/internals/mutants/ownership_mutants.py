@@ -18,7 +18,7 @@ def _(real, stored, made):
 
 @breaks(
     "RUN-OWN-COPY",
-    "durable_core._records.records:Records.snapshot",
+    "durable_core._engine.records.records:Records.snapshot",
     "a value is written as it is by then",
 )
 def _(real, records, key, value, workflow=None):
@@ -26,27 +26,26 @@ def _(real, records, key, value, workflow=None):
 
 
 CHILDREN = "durable_core._engine.children.children:Children"
-STARTS = "durable_core._children.starts:ChildStarts"
 
 
-@breaks("RUN-CHILD-ORPHAN", f"{STARTS}.note", "a child starts before any record of it")
+@breaks("RUN-CHILD-ORPHAN", f"{CHILDREN}._note_start", "a child starts before any record of it")
 async def _(real, *arguments):
     return None
 
 
 @breaks("RUN-CHILD-ORPHAN", f"{CHILDREN}._start_to_completion", "a start can be cut off")
 async def _(real, children, key, start):
-    return await children._starts.start_and_record(key, start)
+    return await children._start_and_record(key, start)
 
 
-@breaks("RUN-CHILD-ORPHAN", f"{STARTS}._cancel_if_orphaned", "a stalled worker starts an orphan")
+@breaks("RUN-CHILD-ORPHAN", f"{CHILDREN}._cancel_if_orphaned", "a stalled worker starts an orphan")
 async def _(real, *arguments):
     return None
 
 
 @breaks(
     "RUN-CHILD-ORPHAN",
-    "durable_core._children.restart:prepare_restart",
+    "durable_core._engine.passes.restart:prepare_restart",
     "children outlive `Again`",
 )
 async def _(real, durable, *arguments):
@@ -71,7 +70,7 @@ async def _(real, *arguments, **options):
     return None
 
 
-@breaks("RUN-CHILD-DELETE-RACE", f"{STARTS}._cancel_if_deleted", "a running pass leaves a child")
+@breaks("RUN-CHILD-DELETE-RACE", f"{CHILDREN}._cancel_if_deleted", "a running pass leaves a child")
 async def _(real, *arguments):
     return None
 
@@ -90,7 +89,7 @@ async def _(real, *arguments):
     return True
 
 
-REQUESTS = "durable_core._records.requests"
+REQUESTS = "durable_core._engine.waits.requests"
 
 
 @breaks("RUN-ASK-REFUSED", f"{REQUESTS}:Refusals._objection", "a bad request fails the workflow")
@@ -110,7 +109,7 @@ def _(real, *arguments, **options):
 
 @breaks(
     "RUN-PATCHED",
-    "durable_core._records.read_answers:ReadAnswers.record",
+    "durable_core._engine.waits.read_answers:ReadAnswers.record",
     "an answer that was read does not count",
 )
 async def _(real, *arguments):

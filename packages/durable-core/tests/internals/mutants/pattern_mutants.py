@@ -46,7 +46,7 @@ def _(real, workflow, name, value):
     return repr(value)
 
 
-@breaks("RUN-SEND-START", "durable_core._patterns:Patterns.child_id", "runs share child ids")
+@breaks("RUN-SEND-START", "durable_core._engine.patterns:Patterns.child_id", "runs share child ids")
 def _(real, patterns, name, key):
     return f"{name}/{key}"
 
@@ -100,7 +100,7 @@ def _(real, checkpoints):
 
 @breaks(
     "RUN-CHILDREN",
-    "durable_core._children.fan_out:Batch.part",
+    "durable_core._engine.children.fan_out:Batch.part",
     "each group has all of at_once",
 )
 def _(real, batch, positions, at_once):
@@ -109,15 +109,15 @@ def _(real, batch, positions, at_once):
 
 @breaks(
     "RUN-CHILD-QUEUE",
-    "durable_core._children.starts:ChildStarts._write_input",
+    "durable_core._engine.children.children:Children._write_input",
     "the child runs in its parent's queue",
 )
 def _(real, children, durable, start):
     return real(children, durable, replace(start, queue=""))
 
 
-WRITE_INPUT = "durable_core._children.starts:ChildStarts._write_input"
-AS_INPUT = "durable_core._children.fan_out:Batch.as_input"
+WRITE_INPUT = "durable_core._engine.children.children:Children._write_input"
+AS_INPUT = "durable_core._engine.children.fan_out:Batch.as_input"
 
 
 @breaks("RUN-CHILD-OPTIONS", WRITE_INPUT, "a child has no deadline")

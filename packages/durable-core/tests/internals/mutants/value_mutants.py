@@ -123,7 +123,7 @@ def _(_real, _error):
 
 @breaks(
     "RUN-REJECT",
-    "durable_core._records.rejections:Rejections.record",
+    "durable_core._engine.records.rejections:Rejections.record",
     "a malformed result is replayed on every attempt",
 )
 async def _(_real, _rejections):
@@ -200,7 +200,7 @@ def _(_real, _kind):
 
 @breaks(
     "RUN-STEP-WRAPPED",
-    "durable_core._interpreter.decorators:_runs_loop",
+    "durable_core._introspection.decorators:_runs_loop",
     "a decorator that calls asyncio.run is called in the event loop",
 )
 def _(_real, _wrapper):
@@ -209,7 +209,7 @@ def _(_real, _wrapper):
 
 @breaks(
     "RUN-STEP-WRAPPED",
-    "durable_core._interpreter.decorators:_runs_loop",
+    "durable_core._introspection.decorators:_runs_loop",
     "a decorator that needs the event loop is called in a thread",
 )
 def _(_real, _wrapper):

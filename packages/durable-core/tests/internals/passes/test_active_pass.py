@@ -10,7 +10,7 @@ import pytest
 
 from durable_conformance.memory import MemoryEffect
 from durable_core._claim import Claim
-from durable_core._records.records import Records
+from durable_core._engine.records.records import Records
 from durable_core.contract import Pass
 from durable_core.errors import (
     Fenced,

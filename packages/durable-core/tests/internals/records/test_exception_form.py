@@ -1,7 +1,7 @@
 """Rebuilds an exception from a record that names classes."""
 
 from durable_core import StepFailed
-from durable_core._records.exception_form import form_of_exception, rebuild
+from durable_core._engine.records.exception_form import form_of_exception, rebuild
 
 
 def test_a_class_that_is_gone_is_replaced_by_its_base():

@@ -4,10 +4,10 @@ import threading
 
 from durable_core import Completed, Finished, history
 from durable_core._claim import Claim
+from durable_core._engine.records.exception_form import PartlyRecorded, form_of_exception, rebuild
+from durable_core._engine.records.records import Records
+from durable_core._engine.records.rejections import Rejections
 from durable_core._engine.records.revival import note_revivable, revive_steps
-from durable_core._records.exception_form import PartlyRecorded, form_of_exception, rebuild
-from durable_core._records.records import Records
-from durable_core._records.rejections import Rejections
 from durable_core._values.copies import copy_of
 from durable_core.errors import NotParsed
 from durable_core.execution import ActivePass, read_ahead, resume

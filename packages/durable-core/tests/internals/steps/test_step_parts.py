@@ -19,10 +19,10 @@ from durable_core import (
     start,
     start_many,
 )
+from durable_core._engine.listening.watch import Watch
 from durable_core._engine.steps import attempt, each
 from durable_core._engine.steps.attempt import StepAttempt
 from durable_core._engine.steps.late import LateSteps
-from durable_core._records.watch import Watch
 from durable_core.backend.threads import call_in_background
 from durable_core.contract import Slot
 from durable_core.execution import resume

@@ -5,14 +5,7 @@ from datetime import timedelta
 
 from durable_core import Retry
 from durable_core._flow import load_at_least
-from durable_core._flow.history import (
-    Inspection,
-    Streak,
-    engine_events,
-    events_in,
-    open_streaks,
-    unreadable_streak,
-)
+from durable_core._flow.history import Streak, open_streaks, unreadable_streak
 from durable_core.contract import Checkpointer, Listed, Written
 from durable_flow._history.snoozes import first_period_key, has_snoozed
 
@@ -56,7 +49,7 @@ async def read_step_streak(checkpointer: Checkpointer, one: Listed) -> timedelta
 async def _read_whole_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
     history = await checkpointer.history(one.workflow)
     records = {key: written.value for key, written in history.items()}
-    longest = max(_streaks_without_policy(history, records, one), default=_NONE)
+    longest = _NONE
     for streak in _current_streaks(records, one):
         first = (
             _first_since_snooze(history, records, streak) if has_snoozed(records) else streak.first
@@ -65,32 +58,9 @@ async def _read_whole_streak(checkpointer: Checkpointer, one: Listed) -> timedel
     return longest
 
 
-def _streaks_without_policy(
-    history: Mapping[str, Written], records: Mapping[str, object], one: Listed
-) -> Iterator[timedelta]:
-    """Yields for how long the worker has retried each step that now waits for that."""
-    reader = Inspection(records)
-    for wait in one.waiting:
-        ended = [attempt for attempt in reader.call(wait.key).tries() if attempt.ended]
-        last = ended[-1] if ended else None
-        if last and not last.position and last.failure and last.failure.due:
-            times = [history[attempt.ended].at for attempt in ended if attempt.ended]
-            yield times[-1] - times[-last.failure.number :][0]
-
-
-def _has_retry_by_worker(records: Mapping[str, object], one: Listed) -> bool:
-    awaited = {wait.key for wait in one.waiting}
-    recorded = (records[key] for key in records if key.startswith(engine_events.EVENTS))
-    events = (event for record in recorded for event in events_in(record))
-    raised = (event.call for event in events if isinstance(event, engine_events.Raised))
-    return not awaited.isdisjoint(map(engine_events.key_of, raised))
-
-
 async def _read_ends_of_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
     """A part of a history has no times, so this counts from when the first retry was due."""
     latest = await checkpointer.load(one.workflow, skip=one.records - _MOST_RECORDS)
-    if _has_retry_by_worker(latest, one):  # no key tells which failure was the first
-        return await _read_whole_streak(checkpointer, one)
     streaks = list(_current_streaks(latest, one))
     if not streaks or one.failed_at is None:
         return _NONE

@@ -9,13 +9,13 @@ Test: `test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_rest
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import NoReturn
 
 from durable_core import history, keys
 from durable_core._flow.functions import list_names
 from durable_core._flow.history import WAITING_PREFIXES
-from durable_core._flow.scopes import Records, Scopes
+from durable_core._flow.sagas import SagaPass
 from durable_core.errors import Nondeterministic
 from durable_core.events import log
 from durable_flow._history.sagas import COMPLETED, Decision, decision_key, decisions_in
@@ -36,10 +36,9 @@ class NondeterministicSaga(Nondeterministic):
 class Decisions:
     """The decisions of earlier passes, and the blocks that have claimed them in this one."""
 
-    def __init__(self, scopes: Scopes, records: Records, called: Iterable[str]) -> None:
-        self._scopes = scopes
-        self._records = records
-        self._recorded = decisions_in(records)
+    def __init__(self, active: SagaPass) -> None:
+        self._active = active
+        self._recorded = decisions_in(active.records)
         self._numbers = {one.number for one in self._recorded}
         self._by_place = {one.place: one for one in self._recorded}
         self._by_undo = {undo: one for one in self._recorded for undo in one.own_undos}
@@ -50,7 +49,7 @@ class Decisions:
         self._holders: dict[int, Block] = {}  # by the number of the decision
         self._held_back: dict[int, Block] = {}  # likewise, but known only by their place
         self._doubted: dict[Block, Decision] = {}  # see `check_new_call`
-        self._called = set(called)
+        self._called = set(active.called)
 
     def take_number(self) -> int:
         """Returns the number for a new decision."""
@@ -81,7 +80,7 @@ class Decisions:
         """Identifies a block by an undo that it declares."""
         if (decision := self._by_undo.get(step)) is not None:
             self._claim(block, decision, step)
-        elif COMPLETED + step in self._records:
+        elif COMPLETED + step in self._active.records:
             self._release(block)
             self._doubted.pop(block, None)
 
@@ -123,7 +122,7 @@ class Decisions:
                 self.refuse(decision, f"{key!r} would run in its place")
 
     def _has_begun_elsewhere(self, key: str, decision: Decision) -> bool:
-        records = self._records
+        records = self._active.records
         if key in decision.stopped or key in decision.cancelled:
             return False
         return (
@@ -136,7 +135,7 @@ class Decisions:
         """Lets a block go on that was held back for its place alone."""
         if block.guess is None:
             return
-        if block.added_calls or block.scope.is_stopping:
+        if block.added_calls or block.is_stopping:
             self.refuse(block.guess, "another saga is in its place now")
         del self._held_back[block.guess.number]
         block.decision = None
@@ -156,9 +155,9 @@ class Decisions:
             log.warning(
                 "%s: %r has run in the undone saga in %s, because a change without `run.patched` "
                 "has moved that block. Check whether its new calls need an undo by hand",
-                self._records.workflow,
+                self._active.workflow,
                 block.last_new_call,
-                block.entry,
+                block.line,
             )
         block.decision = decision
         block.is_recognized = True
@@ -167,22 +166,23 @@ class Decisions:
     def check_return(self) -> None:
         """Refuses to finish a workflow that owes an undo."""
         for decision in self._recorded:
-            if decision.owed(self._records):
+            if decision.owed(self._active.records):
                 self.refuse(decision, "the function returns without having run its undos")
 
     def refuse(self, decision: Decision, why: str) -> NoReturn:
         """Fails the pass, whatever the workflow catches."""
+        self._active.raise_if_over()
         self.warn_of_owed()
         key = decision_key(decision.number)
-        self._scopes.refuse(NondeterministicSaga(self._records.workflow, key, why))
+        self._active.abort(NondeterministicSaga(self._active.workflow, key, why))
 
     def warn_of_owed(self) -> None:
         """Names the undos that a failing pass leaves behind."""
-        for decision in decisions_in(self._records):
-            if owed := decision.owed(self._records):
+        for decision in decisions_in(self._active.records):
+            if owed := decision.owed(self._active.records):
                 log.warning(
                     "%s: its function has ended, but its saga still owes %s. That runs only if a "
                     "retry or `cancel` reaches the saga's block",
-                    self._records.workflow,
+                    self._active.workflow,
                     list_names(owed),
                 )

@@ -6,9 +6,8 @@ from contextlib import suppress
 from durable_core import keys
 from durable_core._flow.functions import mark_caution
 from durable_core._flow.history import command_line
-from durable_core._flow.scopes import Records
+from durable_core._flow.sagas import SagaPass
 from durable_core.errors import DurableError
-from durable_core.hooks.note import Notes
 from durable_flow._history.sagas import (
     WAITED,
     OpenBlock,
@@ -21,19 +20,20 @@ from durable_flow._history.sagas import (
 
 
 async def report_owed(
-    notes: Notes, error: BaseException, owed: dict[str, OpenBlock], declared: Collection[str]
+    active: SagaPass, error: Exception, owed: dict[str, OpenBlock], declared: Collection[str]
 ) -> None:
     """Records what has changed since the last failure, and gives the error its text for the log.
 
     An undo of an earlier pass stays listed if this one has not declared it, as after a bad deploy.
 
     Args:
-        notes: The note hook.
-        error: The failure of the workflow function.
+        active: The pass.
+        error: Its failure.
         owed: The undos that `cancel` would run, each with its block.
         declared: All undos of this pass.
     """
-    noted = noted_open(notes)
+    records = active.records
+    noted = noted_open(records)
     unreached = {
         undo: block._replace(has_finish=False)  # which would promise that `cancel` runs the undo
         for undo, block in noted.items()
@@ -41,33 +41,32 @@ async def report_owed(
     }
     changes = open_changes(noted, owed | unreached, [*declared, *unreached])
     if undos := [*owed, *unreached]:
-        advice = _advice(notes, owed.values(), is_reached=not unreached)
+        advice = _advice(active, owed.values(), is_reached=not unreached)
         mark_caution(error, f"{describe_open(undos[::-1])}. {advice}")
-    if changes:
+    if changes and not active.is_run_by_tool:
         with suppress(DurableError):  # a store's size limit must not replace the error
-            await notes.note(next_open_key(notes), changes)
+            await records.note(next_open_key(records), changes)
 
 
-def waiting_markers(records: Records, first_undos: Sequence[str]) -> list[str]:
-    """Returns what says that the workflow waits inside these blocks. One stands for all of them.
-
-    A healthy saga pays for no write. Test: `test_twin_a_block_that_only_waits_writes_no_marker`.
-    """
-    if not records.has_failures or any(WAITED + undo in records for undo in first_undos):
-        return []
+async def note_waiting(active: SagaPass, first_undos: Sequence[str]) -> None:
+    """Records that the workflow waits inside these blocks. One marker stands for all of them."""
+    records = active.records
+    if not first_undos or any(WAITED + undo in records for undo in first_undos):
+        return
     if keys.CANCEL in records or records.limits.records is not None:
-        return []  # a note for operators must neither delay the undos nor use up a limit
-    return [WAITED + undo for undo in first_undos[:1]]
+        return  # a note for operators must neither delay the undos nor use up a limit
+    with suppress(DurableError):
+        await records.note(WAITED + first_undos[0], None)
 
 
-def _advice(notes: Notes, blocks: Collection[OpenBlock], *, is_reached: bool) -> str:
+def _advice(active: SagaPass, blocks: Collection[OpenBlock], *, is_reached: bool) -> str:
     keep = "Do not fork or delete it"
     if not is_reached:
         return (
             f"{keep}. The replay does not reach all of these: restore the code before you cancel. "
             "A step without an undo stays done, so check first whether one took effect"
         )
-    if keys.CANCEL in notes:  # another line says what holds up the cancellation
+    if keys.CANCEL in active.records:  # another line says what holds up the cancellation
         return keep
-    effect = describe_cancel(notes, blocks)
-    return f"{keep}. {effect}. To cancel it: `{command_line('cancel', notes.workflow)}`"
+    effect = describe_cancel(active.records, blocks)
+    return f"{keep}. {effect}. To cancel it: `{command_line('cancel', active.workflow)}`"

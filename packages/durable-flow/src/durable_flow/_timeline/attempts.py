@@ -92,14 +92,7 @@ class Attempts:
         ]
 
     def _of_call(self, call: str) -> Iterator[Attempt]:
-        tries = list(self._inspection.call(call).tries())
-        attempts = self._of_tries(call, tries)
-        if all(one.position for one in tries):
-            return attempts
-        return iter(sorted(attempts, key=lambda one: one.ended))  # a note names no event
-
-    def _of_tries(self, call: str, tries: Sequence[Try]) -> Iterator[Attempt]:
-        for one in tries:
+        for one in self._inspection.call(call).tries():
             if one.begun is None:
                 yield from self._without_marker(call, one)
             else:
@@ -139,7 +132,7 @@ class Attempts:
         attempt = Attempt(began_of(written), written.at, reason, failed.due, written.worker)
         if one.is_lost:
             return replace(attempt, end="lost", has_start=False, worker="")
-        return attempt if one.position else replace(attempt, has_start=False)
+        return attempt
 
     def _has_result(self, step: str) -> bool:
         """Returns false also for a result that an operator has supplied."""

@@ -26,8 +26,7 @@ from durable_core.hooks.attempt import internal_step
 from durable_flow._carry import starts_carry
 from durable_flow._history.answers import question_of
 from durable_flow._history.entities import RequestInput
-from durable_flow._old_saga.block import entered as entered_on_old_engine
-from durable_flow._saga.block import entered, sparing
+from durable_flow._saga.block import entered
 from durable_flow.entities._address import Address
 from durable_flow.entities._errors import OnceReused
 from durable_flow.entities._messages import stored_message
@@ -109,17 +108,16 @@ class EntityCall(ABC):
         async def attempt() -> object:
             return await posting.attempt()
 
-        with copying(), sparing(run):
+        with copying():
             await run.step(name, attempt, retry=Retry.forever())
 
     def _spare_from_sagas(self) -> None:
         """Lets the step go on while a saga around it stops for the failure of another branch."""
-        for block in entered_on_old_engine.get():
+        for block in entered.get():
             block.spared.add(self.name)
 
     def _warn_if_abandoned(self) -> None:
-        is_in_saga = entered.get() and not self.hooks.turns.is_closing
-        if is_in_saga or any(not block.active.is_over for block in entered_on_old_engine.get()):
+        if any(not block.active.is_over for block in entered.get()):
             log.warning(
                 "%s: a timeout or a TaskGroup has abandoned %r, whose message may still be "
                 "handled, so its saga misses an undo that follows the call. Use asyncio.gather, "

@@ -16,7 +16,6 @@ from durable_core import keys
 from durable_core._flow.functions import list_names
 from durable_core._flow.history import (
     CALLED,
-    FORCED,
     Inspection,
     command_line,
     count_numbered,
@@ -105,24 +104,23 @@ def _begun_except(request: History, called: Collection[str]) -> list[str]:
             raise
 
     The same code does not get to "alert" again if the retry succeeds. Any other failure that is
-    retried without `force` has had no handler, so a step that is recorded after it is of a
-    parallel branch.
+    retried has had no handler, so a step that is recorded after it is of a parallel branch.
     Test: `test_the_handler_of_a_failure_does_not_count_after_a_retry`.
     """
     begun: list[str] = []
     begun_before: dict[str, int] = {}  # how many of them precede the caught exception of a call
     reader = Inspection(request)
-    is_forced = any(key.startswith(FORCED) for key in request)
     for key in request:
         names = [key.removeprefix(CALLED)] if key.startswith(CALLED) else reader.work_shown_by(key)
-        begun += (name for name in names if name not in called)
-        for event in reader.events_at(key):
-            if event.call not in called:
-                begun += [event.call] if event.what == "attempt failed" else []
-            elif event.what == "attempt failed" and (is_forced or reader.is_caught(key)):
-                begun_before[event.call] = len(begun)
+        for name in names:
+            if name not in called:
+                begun.append(name)
+            elif (event := reader.event(key)) is None:
+                continue
+            elif event.what == "attempt failed" and reader.is_caught(key):
+                begun_before[name] = len(begun)
             elif event.what == "reopened":
-                del begun[begun_before.pop(event.call, len(begun)) :]
+                del begun[begun_before.pop(name, len(begun)) :]
     return [name for name in dict.fromkeys(begun) if not name.startswith(_OF_LIBRARY)]
 
 

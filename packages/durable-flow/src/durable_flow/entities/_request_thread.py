@@ -16,7 +16,7 @@ from types import FrameType
 from durable_core._flow.functions import LIBRARY_PACKAGES, frames_of_thread, share_with_thread
 from durable_core._flow.history import command_line
 from durable_core.backend.threads import call_in_background
-from durable_core.errors import Cancelled, DurableError, Fenced
+from durable_core.errors import Cancelled, Fenced
 from durable_core.events import log
 from durable_core.hooks.note import Notes
 from durable_flow._history.entities import WHOLE_REQUEST
@@ -71,9 +71,6 @@ class RequestThread:
         for key, value in self._draft.history.copy().items():
             if key not in self._records:  # a marker, which a retry needs [RUN-ENTITY-NEW]
                 await self._records.note(key, value)
-        if isinstance(ending, SystemExit):  # which in a task would end the worker's loop
-            what = f"the function of {self._records.workflow!r} raised SystemExit({ending})"
-            raise DurableError(what) from ending
         raise ending
 
     async def _watch(self) -> None:

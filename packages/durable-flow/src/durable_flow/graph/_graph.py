@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from datetime import timedelta
 from typing import Generic, ParamSpec, TypeAlias, TypeGuard, TypeVar, cast, overload
 
 from durable_core import Run, keys
 from durable_core.contract import Checkpointer, Pass
-from durable_core.errors import Cancelled, Contended, DurableError, shortened
+from durable_core.errors import Contended, DurableError, shortened
 from durable_core.execution import ALIVE, BUDGET, resume
 from durable_core.frozen import add_note
 from durable_flow.graph._verifying import VerifyingCheckpointer
@@ -248,9 +247,7 @@ async def run_durably(
         ```
     """
     keys.check_limit(limit)
-    verifying = VerifyingCheckpointer(checkpointer, await checkpointer.load(holder.workflow))
-    # with it the function would not be called, and it need not be the value of `output`
-    verifying.seen.pop(keys.OUTCOME, None)
+    verifying = VerifyingCheckpointer(checkpointer)
     values: list[T] = []
 
     async def workflow_function(run: Run[E]) -> None:
@@ -269,16 +266,18 @@ async def run_durably(
 
         values.append(await _evaluate(output, step, limit))
 
+    records = await checkpointer.load(holder.workflow)
+    # with it the function would not be called, and it need not be the value of `output`
+    records.pop(keys.OUTCOME, None)
     try:
-        with suppress(Cancelled):
-            await resume(
-                cast("Checkpointer[E]", verifying),
-                holder,
-                workflow_function,
-                budget=budget,
-                alive=alive,
-                records=dict(verifying.seen),
-            )
+        await resume(
+            cast("Checkpointer[E]", verifying),
+            holder,
+            workflow_function,
+            budget=budget,
+            alive=alive,
+            records=records,
+        )
     except BaseExceptionGroup as group:
         failure = _primary_failure(group.exceptions)
     else:

@@ -42,7 +42,7 @@ class Parking:
     def __init__(self) -> None:
         self._connections = ConnectionWatch()
         self._has_connection = False
-        self._parked: set[Parking] = set()
+        self._parked = _parked.setdefault(asyncio.get_running_loop(), set())
 
     def note_call(self) -> None:
         """In the thread: notes that it is about to block."""
@@ -54,7 +54,6 @@ class Parking:
             return _HAS_CONNECTION
         if (guarded_line := find_guarded_line()) is not None:
             return Obstacle.around(guarded_line, _OR_AGAIN)
-        self._parked = _parked.setdefault(asyncio.get_running_loop(), set())  # the worker's loop
         if len(self._parked) >= _MOST_THREADS and self not in self._parked:
             return _IS_FULL
         self._parked.add(self)

@@ -10,7 +10,7 @@ from django.db import DatabaseError, IntegrityError, connection, connections, tr
 from ledger.models import Entry
 
 from durable_core import Finished, GiveUp, Retry, checkpoint, last_checkpoint
-from durable_core.errors import Misconfigured, RetryRefused
+from durable_core.errors import Misconfigured
 from durable_core.history.messages import replies_of
 from durable_flow import workflow
 from durable_flow.django import atomic, client, store_url
@@ -280,10 +280,7 @@ def test_a_parent_and_its_child_are_revived_in_one_transaction(settle):
     client.start(payroll, 1)
     settle(payroll, payout)
     with transaction.atomic():
-        try:
-            assert client.revive(payout, 1)
-        except RetryRefused:  # a child alone
-            assert client.revive(payout, 1, force=True)
+        assert client.revive(payout, 1)
         assert client.revive(payroll, 1)
     settle(payroll, payout)
     assert client.status(payroll, 1).state == "failed"

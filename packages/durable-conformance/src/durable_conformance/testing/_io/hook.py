@@ -18,7 +18,7 @@ from weakref import WeakKeyDictionary
 from durable_conformance.testing._io import kinds
 from durable_conformance.testing._io.origins import Found, Origin, Watch, module_of
 from durable_conformance.testing._patches import shared
-from durable_core.execution.frames import task_creator
+from durable_core.execution.frames import TASK_CREATOR
 from durable_core.frozen import contextmanager
 
 Function: TypeAlias = Callable[..., object]
@@ -31,7 +31,7 @@ _POOLS = (
     ("durable_flow.django.testing", "_CallersThread", "submit"),
 )
 _START_THREAD = ("threading", "start")
-_FUNCTION_NAMES = kinds.FUNCTION_NAMES | {"_create_task", "create_task", _START_THREAD[1]}
+_FUNCTION_NAMES = kinds.FUNCTION_NAMES | {TASK_CREATOR.co_name, _START_THREAD[1]}
 _BUILTIN_NAMES = kinds.BUILTIN_NAMES | {"setprofile", "enable"}
 
 _of_task: ContextVar[Origin | None] = ContextVar("durable_io_origin", default=None)
@@ -170,7 +170,7 @@ def _working_for(origin: Origin, work: Function) -> Function:
 
 def _innermost(work: object) -> object:
     """Returns the function inside a `partial`, also inside that of `asyncio.to_thread`."""
-    while isinstance(work := getattr(work, "errand", work), partial):  # which the engine wraps
+    while isinstance(work, partial):
         bound = cast("partial[object]", work)  # its result does not matter
         is_context_run = isinstance(getattr(bound.func, "__self__", None), Context)
         work = bound.args[0] if is_context_run and bound.args else bound.func
@@ -214,7 +214,7 @@ def _replaces_hook(name: str, owner: object) -> bool:
 
 def _on_function(frame: FrameType) -> None:
     function = module_of(frame), frame.f_code.co_name
-    if frame.f_code is task_creator():
+    if frame.f_code is TASK_CREATOR:
         _on_new_task(frame)
     elif function == _START_THREAD:
         _on_new_thread(frame.f_locals["self"], frame.f_back)

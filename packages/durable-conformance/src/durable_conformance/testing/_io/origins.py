@@ -14,7 +14,7 @@ from durable_core.execution.frames import calls_workflow, runs_workflows
 # These modules run a workflow's code as the engine does, so nothing further out belongs to it.
 _RUNNERS = (
     "durable_flow.entities._inline",
-    "durable_conformance.testing._observing",
+    "durable_conformance.testing._interceptor",
     "durable_conformance.testing._io.hook",
 )
 # All that these call is allowed. Not listed are the modules that run the application's own code:

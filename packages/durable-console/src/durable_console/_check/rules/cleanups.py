@@ -1,16 +1,15 @@
 """Rules for a cleanup that a cancellation skips or cuts short."""
 
 import ast
+import re
 from collections.abc import Iterator
 
-from durable_console._check.calls import CHILDREN
+from durable_console._check.calls import CHILDREN, STEPS
 from durable_console._check.program import Mistake, Program, Search
 from durable_console._check.rules.handlers import (
     CATCH_CANCELLED,
-    WORK,
     caught_by,
     durable_tries,
-    has_timeout,
     is_below_finish,
     is_passed_to,
     is_shielded,
@@ -23,6 +22,8 @@ from durable_console._check.syntax import (
     variable_name,
     walk,
 )
+
+_TIMEOUT = re.compile(r"(asyncio\.timeout(_at)?|anyio\.(fail_after|move_on_after|CancelScope))\(\)")
 
 
 def skipped_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
@@ -49,7 +50,7 @@ def skipped_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
 
 def _serves_own_cancellation(program: Program, scope: Scope, node: ast.Try | ast.TryStar) -> bool:
     """Returns whether the workflow itself raises `asyncio.CancelledError` in a `try`."""
-    if has_timeout(program, scope, node) or program.is_ever_under(_may_be_stopped, scope):
+    if _has_timeout(program, scope, node) or program.is_ever_under(_may_be_stopped, scope):
         return True
     if not _cancels_tasks(scope):
         return False
@@ -63,8 +64,8 @@ def _serves_own_cancellation(program: Program, scope: Scope, node: ast.Try | ast
 def _may_be_stopped(program: Program, scope: Scope, call: ast.Call) -> bool:
     """Returns whether a call has a timeout, or becomes a task that the workflow may cancel."""
     if isinstance(scope.parents[call], ast.Await):
-        return has_timeout(program, scope, call)
-    if has_timeout(program, scope, call) or is_passed_to(program, scope, call, "asyncio.wait_for"):
+        return _has_timeout(program, scope, call)
+    if _has_timeout(program, scope, call) or is_passed_to(program, scope, call, "asyncio.wait_for"):
         return True
     if is_passed_to(program, scope, call, "asyncio.gather") and scope.is_inside(call, ast.Await):
         return False
@@ -79,8 +80,21 @@ def _cancels_tasks(scope: Scope) -> bool:
     return "cancel" in scope.methods_called
 
 
+def _has_timeout(program: Program, scope: Scope, inner: ast.AST) -> bool:
+    return any(
+        _TIMEOUT.fullmatch(program.name(scope, item.context_expr))
+        for node, _ in scope.around(inner)
+        if isinstance(node, ast.With | ast.AsyncWith)
+        for item in node.items
+    )
+
+
 def _is_interruptible(program: Program, scope: Scope, call: ast.Call) -> bool:
     return program.kind(scope, call) in (*CHILDREN, "read", "pending", "sleep")
+
+
+def _does_work(program: Program, scope: Scope, call: ast.Call) -> bool:
+    return program.kind(scope, call) in (*STEPS, *CHILDREN, "ask", "send")
 
 
 def _is_unguarded(
@@ -102,6 +116,7 @@ def _is_unguarded(
 
 
 _INTERRUPTIBLE = Search(_is_interruptible, through=_is_unguarded)
+_WORK = Search(_does_work)
 
 
 def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
@@ -113,7 +128,7 @@ def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
             continue
         work: list[ast.Call] = []
         for call in reversed(calls_in(*node.finalbody)):
-            if program.find(WORK, scope, call):
+            if program.find(_WORK, scope, call):
                 work.append(call)
             has_work_left = any(
                 one is call or not scope.are_alternatives(call, one) for one in work

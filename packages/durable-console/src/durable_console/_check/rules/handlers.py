@@ -1,15 +1,13 @@
 """What the rules on failures and cancellations ask about a `try`."""
 
 import ast
-import re
 from collections.abc import Iterator
 
-from durable_console._check.calls import CHILDREN, SAGA, STEPS
-from durable_console._check.program import DURABLE_CALL, Program, Search
+from durable_console._check.calls import SAGA
+from durable_console._check.program import DURABLE_CALL, Program
 from durable_console._check.scopes import Scope
 from durable_console._check.syntax import (
     FUNCTIONS,
-    LOOPS,
     TRIES,
     field_of,
     start,
@@ -20,49 +18,6 @@ CANCELLED = "durable.Cancelled"
 STEP_FAILED = "durable.StepFailed"
 CATCH_CANCELLED: set[Value] = {"BaseException", CANCELLED}
 CATCH_STEP_FAILED: set[Value] = {"BaseException", "Exception", "durable.DurableError", STEP_FAILED}
-
-_TIMEOUT = re.compile(r"(asyncio\.timeout(_at)?|anyio\.(fail_after|move_on_after|CancelScope))\(\)")
-
-
-def _does_work(program: Program, scope: Scope, call: ast.Call) -> bool:
-    return program.kind(scope, call) in (*STEPS, *CHILDREN, "ask", "send")
-
-
-WORK = Search(_does_work)
-
-
-def is_work_left(program: Program, scope: Scope, call: ast.Call) -> bool:
-    """Returns whether a step or a child may follow a call, in its function or in a caller."""
-    for function, place in (scope, call), *program.callers[scope]:
-        statement = next(node for node, _ in function.around(place) if isinstance(node, ast.stmt))
-        inner = set(ast.walk(statement))
-        later = (one for one in function.calls if start(one) > start(place) and one not in inner)
-        if function.is_inside(place, LOOPS):
-            later = (one for one in function.calls)
-        if any(program.find(WORK, function, one) for one in later):
-            return True
-    return False
-
-
-def has_timeout(
-    program: Program, scope: Scope, inner: ast.AST, inside: ast.AST | None = None
-) -> bool:
-    """Returns whether a node is in a `with` block that has a timeout, and lies `inside` a node."""
-    for node, _ in scope.around(inner):
-        if node is inside:
-            break
-        items = node.items if isinstance(node, ast.With | ast.AsyncWith) else ()
-        if any(_TIMEOUT.fullmatch(program.name(scope, item.context_expr)) for item in items):
-            return True
-    return False
-
-
-def is_under_timeout(
-    program: Program, scope: Scope, call: ast.Call, inside: ast.AST | None = None
-) -> bool:
-    """Returns whether a call `has_timeout`, or goes to `asyncio.wait_for`."""
-    is_given = is_passed_to(program, scope, call, "asyncio.wait_for")
-    return is_given or has_timeout(program, scope, call, inside)
 
 
 def durable_tries(program: Program, scope: Scope) -> Iterator[ast.Try | ast.TryStar]:

@@ -13,7 +13,6 @@ from durable_console._check.rules.handlers import (
     durable_tries,
     is_in_cleanup,
     is_shielded,
-    is_work_left,
 )
 from durable_console._check.scopes import Scope
 from durable_console._check.syntax import (
@@ -34,53 +33,19 @@ _TASK_CANCEL = Search(lambda _program, _scope, call: receiver(call, "cancel"))
 
 def swallowed_cancellation(program: Program, scope: Scope) -> Iterator[Mistake]:
     """`gather(return_exceptions=True)`, `task.exception()`, or a bare `except`."""
-    if not program.is_always_under(_is_protected, scope):
-        for call, what, remedy in _as_values(program, scope):
-            yield Mistake(scope, call, f"{what} returns `Cancelled`, {_HARM}: {remedy}")
-        yield from _bare_handlers(program, scope)
-
-
-def ignored_cancellation(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """A step after `Cancelled` as a value, which the engine refuses, or a bare `except`."""
     if program.is_always_under(_is_protected, scope):
         return
-    for call, what, remedy in _as_values(program, scope):
-        if is_work_left(program, scope, call):
-            harm = "so the next step of a cancelled workflow fails with `Swallowed`"
-            yield Mistake(scope, call, f"{what} returns `Cancelled`, {harm}: {remedy}")
-    yield from _bare_handlers(program, scope)
-
-
-def suspension_handler(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """`except Suspended`, whose block never runs."""
-    for handler in (handler for node in scope.tries for handler in node.handlers):
-        first = handler.body[0]
-        only_raises = isinstance(first, ast.Raise) and not first.exc
-        if "durable.Suspended" in caught_by(program, scope, handler) and not only_raises:
-            yield Mistake(
-                scope,
-                handler,
-                "a wait does not raise `Suspended`, so this never catches it: to go on without "
-                "an answer, give the wait a `timeout=`",
-            )
-
-
-def _as_values(program: Program, scope: Scope) -> Iterator[tuple[ast.Call, str, str]]:
-    """Yields each call that may return `Cancelled` unnoticed, with its name and a remedy."""
     for call in scope.calls:
         if _gathers_exceptions(program, scope, call):
-            what = "`gather`"
             remedy = "drop `return_exceptions`, and catch `StepFailed` in each branch"
+            text = f"`gather` returns `Cancelled`, {_HARM}: {remedy}"
         elif _takes_exception(program, scope, call):
-            what = "`exception()`"
             remedy = "call `result()`, and catch `StepFailed`"
+            text = f"`exception()` returns `Cancelled`, {_HARM}: {remedy}"
         else:
             continue
         if not _is_protected(program, scope, call) and not _raises_outcome(program, scope, call):
-            yield call, what, remedy
-
-
-def _bare_handlers(program: Program, scope: Scope) -> Iterator[Mistake]:
+            yield Mistake(scope, call, text)
     for node in durable_tries(program, scope):
         catching = (
             one

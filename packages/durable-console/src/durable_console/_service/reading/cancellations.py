@@ -10,7 +10,6 @@ from durable_console._service.reading.entities import read_roles
 from durable_console._service.reading.screening import may_have_record
 from durable_core import NotParsed, Store, keys
 from durable_core._flow import prefers
-from durable_core._flow.history import Inspection
 from durable_core.contract import Excerpts, Listed, RecordSearch, offers
 from durable_core.history.reader import Reader
 from durable_flow._timeline.entities import is_cancel_ignored
@@ -46,20 +45,6 @@ async def _has_cancellation(store: Store, workflow: str) -> bool:
     if prefers(checkpointer, Excerpts, to="load"):
         return keys.CANCEL in await checkpointer.excerpt(workflow, [keys.CANCEL])
     return keys.CANCEL in await checkpointer.load(workflow)
-
-
-async def find_held_up(store: Store, workflows: Sequence[Listed]) -> list[Listed]:
-    """Returns those whose cancellation waits for a protected call."""
-    cancelling = await find_cancelling(store, [one.workflow for one in workflows])
-    found: list[Listed] = []
-    for one in workflows:
-        with suppress(NotParsed):
-            records = (
-                await store.checkpointer.load(one.workflow) if one.workflow in cancelling else {}
-            )
-            if records and Inspection(records).hold_up is not None:
-                found.append(one)
-    return found
 
 
 async def find_outliving(store: Store, workflows: Sequence[Listed]) -> list[Listed]:

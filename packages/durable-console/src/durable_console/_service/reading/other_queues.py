@@ -61,8 +61,8 @@ async def make_due(
 
 
 async def _request_pass(store: Store, one: Listed) -> None:
-    """Ends the worker's backoff, so that the wakeup is not postponed. [RUN-WORK-THROTTLE-URGENT]"""
-    if one.state == "failed" or (one.attempt == 1 and not one.reason):
+    """Keeps a worker from postponing the wakeup that follows. [RUN-WORK-THROTTLE-URGENT]"""
+    if one.state == "failed" or one.attempt == 1:
         return
     with suppress(NotParsed):  # a client with another codec must not write to this history
         if request := wake_request_key(await store.checkpointer.load(one.workflow)):

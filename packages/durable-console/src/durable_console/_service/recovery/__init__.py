@@ -13,7 +13,6 @@
 | `offers` | what an action and the advice consist of |
 | `retries`, `endings`, `new_runs`, `failed_children` | the actions of each kind |
 | `entities` | how a request is skipped, and what the commands do to an entity |
-| `refusals` | which of those need `--force` or `--dismiss` |
 | `advice` | all of that for one workflow, and which action is advised |
 | `surveys` | which of many workflows are safe to retry |
 | `supplying` | whether a call takes a result, and whether its workflow then resumes |

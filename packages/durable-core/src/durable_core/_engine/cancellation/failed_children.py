@@ -28,9 +28,9 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 
 from durable_core import history, keys
+from durable_core._engine.records.records import Records
 from durable_core._log import log
 from durable_core._operations.store_calls import listed_in
-from durable_core._records.records import Records
 from durable_core.backend import _sizes
 from durable_core.contract import Catalog, Durable, Finished, Listed, offers
 from durable_core.errors import NotParsed

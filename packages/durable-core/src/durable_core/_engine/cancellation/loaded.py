@@ -22,7 +22,7 @@ from itertools import takewhile
 
 from durable_core import keys
 from durable_core._engine.cancellation.cleanups import Cleanups
-from durable_core._records.records import Records
+from durable_core._engine.records.records import Records
 from durable_core.history._calls import start_of
 from durable_core.history.messages import NO_START
 

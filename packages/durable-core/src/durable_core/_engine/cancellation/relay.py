@@ -22,10 +22,10 @@ from typing import Protocol
 from durable_core import keys
 from durable_core._engine.cancellation.cleanups import Cleanups
 from durable_core._engine.cancellation.shields import Shields
+from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Call, Calls
 from durable_core._log import log
 from durable_core._operations.family import cancel_children_of
-from durable_core._records.records import Records
 from durable_core.contract import Durable
 from durable_core.errors import Fenced
 from durable_core.history._cancellation import cancel_reason, give_up_command

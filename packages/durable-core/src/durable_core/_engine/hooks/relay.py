@@ -8,8 +8,8 @@ from typing import Never
 
 from durable_core._engine.passes import ActivePass
 from durable_core._engine.passes.read_ahead import ReadAhead
-from durable_core._interpreter.threads import share_with_thread
 from durable_core._introspection.callers import frame_above
+from durable_core._introspection.futures import share_with_thread
 from durable_core._introspection.tasks import Task
 from durable_core._introspection.unwinding import obstacle_in, obstacle_in_thread
 from durable_core.hooks._relay import FindObstacle, Obstacle

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from durable_core import keys
 from durable_core._engine.order.recorded import OrderLog
+from durable_core._engine.records.records import Records
 from durable_core._introspection.tasks import Task
-from durable_core._records.records import Records
 from durable_core.codec import is_same_value
 from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history._order import Event

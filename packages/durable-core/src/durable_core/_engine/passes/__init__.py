@@ -1,13 +1,15 @@
 """One pass: calls the workflow function, and finds out how the function ended."""
 
-from durable_core._engine.passes.active_pass import ActivePass, PassResult
-from durable_core._engine.passes.worker_pass import WorkerPass, as_old_pass
+from durable_core._engine.passes.active_pass import BUDGET, ActivePass, PassResult
+from durable_core._engine.passes.restart import prepare_restart
+from durable_core._engine.passes.worker_pass import WorkerPass
 
 __all__ = [
+    "BUDGET",
     "ActivePass",
     "PassResult",
     "WorkerPass",
-    "as_old_pass",
+    "prepare_restart",
 ]
 
 PassResult.__module__ = __name__  # stored pickles name this path

@@ -1,1 +1,1 @@
-"""What only this engine adds to the records of `durable_core._records`."""
+"""The records of a workflow, as known to one pass, and the pass's additions."""

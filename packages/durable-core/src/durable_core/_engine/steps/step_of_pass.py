@@ -2,18 +2,17 @@
 
 from asyncio import AbstractEventLoop
 
+from durable_core._engine.records.records import Records
 from durable_core._engine.steps.attempt import StepAttempt
 from durable_core._functions.step_contexts import bound_at
 from durable_core._functions.streams import Stream
-from durable_core._records.records import Records
-from durable_core._seam import WatchedStep
 from durable_core._steps.checkpoints import StepCheckpoints
 from durable_core.contract import Recorded
 from durable_core.errors import StepFailed, TooLarge
 from durable_core.hooks._policies import FlowPolicy
 
 
-class StepOfPass(WatchedStep):
+class StepOfPass:
     """Implements `CallingStep`, on the tables of `Steps`. It is made anew for each use."""
 
     def __init__(

@@ -4,14 +4,8 @@ from datetime import datetime
 from typing import Literal, NamedTuple, TypeAlias
 
 from durable_core import keys
-from durable_core.history import _engine_events as events
 from durable_core.history._cancellation import has_raised_cancelled, skipped_steps
-from durable_core.history._children import (
-    child_end_key,
-    child_failure_kind,
-    child_of,
-    read_child_result,
-)
+from durable_core.history._children import child_end_key, child_of, read_child_result
 from durable_core.history._order import names_call
 from durable_core.history._records import History, checkpoint_count, checkpoint_key
 from durable_core.history._results import VALUE_PREFIXES
@@ -23,19 +17,17 @@ from durable_core.history._retries import (
     failure_key,
     is_outcome_unknown,
     last_attempt,
+    next_attempt_due,
+    read_attempt,
     read_caught,
     read_failure,
 )
 from durable_core.history._revived_children import is_following
 from durable_core.history._times import background_key, background_retries, moment_at
-from durable_core.history.reader._event_log import EventLog, LoggedEnding
 from durable_core.history.reader._events import Kind, kind_of
-from durable_core.history.reader._tries import ended_tries
 from durable_core.history.waiters import awaited_by
 
-How: TypeAlias = Literal[
-    "value", "failed", "gave up", "raised", "cancelled", "interrupted", "skipped", "unknown"
-]
+How: TypeAlias = Literal["value", "failed", "gave up", "raised", "cancelled", "skipped", "unknown"]
 
 _OWN_PREFIXES = (
     *VALUE_PREFIXES,
@@ -51,9 +43,8 @@ class Ending(NamedTuple):
     | `"value"` | it has returned |
     | `"failed"` | a step has raised one of its `failures` |
     | `"gave up"` | a step has used up its attempts, or a child has ended without a result |
-    | `"raised"` | it has raised an exception of its own, and no retry is planned |
+    | `"raised"` | a step has raised an exception, which the workflow has caught |
     | `"cancelled"` | it has raised `Cancelled` |
-    | `"interrupted"` | the workflow has cancelled the task of a step, which has no result |
     | `"skipped"` | a cancelled workflow has passed over a step that a deploy had added |
     | `"unknown"` | an `at_most_once` step has begun, and has no end. It may still be running |
 
@@ -79,11 +70,10 @@ class RecordedCall:
         name: The name that the workflow gave the call.
     """
 
-    __slots__ = ("_log", "_records", "name")
+    __slots__ = ("_records", "name")
 
-    def __init__(self, records: History, name: str, log: EventLog | None = None) -> None:
+    def __init__(self, records: History, name: str) -> None:
         self._records = records
-        self._log = EventLog(records) if log is None else log
         self.name: str = name
 
     def __repr__(self) -> str:
@@ -96,13 +86,7 @@ class RecordedCall:
         It is `"unknown"` without a record. The answer to a wait without a timeout looks like the
         result of a step.
         """
-        kind = kind_of(self._records, self.name)
-        return kind or ("step" if self.keys or self._has_run_as_step else "unknown")
-
-    @property
-    def _has_run_as_step(self) -> bool:
-        of_steps = events.Raised | events.FailedWith | events.WasInterrupted
-        return any(isinstance(one.ending, of_steps) for one in self._log.endings(self.name))
+        return kind_of(self._records, self.name) or ("step" if self.keys else "unknown")
 
     @property
     def keys(self) -> frozenset[str]:
@@ -127,7 +111,7 @@ class RecordedCall:
 
         This reads the whole history.
         """
-        return bool(self._log.of_call(self.name)) or names_call(self._records, self.name)
+        return names_call(self._records, self.name)
 
     # Its end
 
@@ -138,13 +122,11 @@ class RecordedCall:
         A sleep may be over without an ending, and so may a call whose task was cancelled.
         """
         records, name = self._records, self.name
-        if (key := self._failure_key) is not None:  # it outranks a result
+        if (key := failure_key(records, name)) is not None:  # it outranks a result
             return self._failure_at(key)
         for prefix in VALUE_PREFIXES:
             if prefix + name in records:
                 return Ending("value", prefix + name, records[prefix + name])
-        if (logged := self._log.last_ending(name)) and (ending := self._ending_of(logged)):
-            return ending
         if has_raised_cancelled(records, name):
             return Ending("cancelled", keys.CANCELLED)
         if keys.TOLD + name in records:
@@ -154,36 +136,7 @@ class RecordedCall:
         if name in skipped_steps(records):
             return Ending("skipped", keys.SKIPPED)
         runs_again = attempt_count(records, name) or is_following(records, name)
-        return None if runs_again or self._is_child_retried else self.child_ending
-
-    @property
-    def _failure_key(self) -> str | None:
-        key = failure_key(self._records, self.name)
-        return None if key is None or self._log.is_withdrawn(self.name, key) else key
-
-    @property
-    def _is_child_retried(self) -> bool:
-        key = child_end_key(self._records, self.name)
-        if key is None or key not in self._records:
-            return False
-        has_failed = child_failure_kind(self._records[key]) == "Failed"
-        return has_failed and self._log.is_withdrawn(self.name, key)
-
-    def _ending_of(self, logged: LoggedEnding) -> Ending | None:
-        """Returns `None` for a wait that has returned, whose own records have the value."""
-        match logged.ending:
-            case events.Raised(error=error):
-                failure = RecordedFailure(error.kind, error.message)
-                return Ending("raised", logged.key, failure=failure)
-            case events.FailedWith(failure=record):
-                how = "failed" if self.child is None else "gave up"
-                return Ending(how, logged.key, failure=read_failure(record))
-            case events.WasCancelled():
-                return Ending("cancelled", logged.key)
-            case events.WasInterrupted():
-                return Ending("interrupted", logged.key)
-            case events.Returned() | events.Unknown():
-                return None
+        return None if runs_again else self.child_ending
 
     def _failure_at(self, key: str) -> Ending:
         record = self._records[key]
@@ -211,12 +164,7 @@ class RecordedCall:
     @property
     def has_failed(self) -> bool:
         """Whether a failure of its own is final. The first end of a child does not count."""
-        if self._failure_key is not None:
-            return True
-        logged = self._log.last_ending(self.name)
-        if logged is None or self.has_result or self.child is not None:
-            return False
-        return isinstance(logged.ending, events.Raised | events.FailedWith)
+        return failure_key(self._records, self.name) is not None
 
     @property
     def is_outcome_unknown(self) -> bool:
@@ -227,8 +175,6 @@ class RecordedCall:
     def is_cancelled(self) -> bool:
         """Whether it has raised `Cancelled`."""
         records, name = self._records, self.name
-        if any(isinstance(one.ending, events.WasCancelled) for one in self._log.endings(name)):
-            return True
         return keys.TOLD + name in records or has_raised_cancelled(records, name)
 
     # While it is open
@@ -236,22 +182,19 @@ class RecordedCall:
     @property
     def attempts(self) -> list[Attempt]:
         """Its failed attempts, oldest first, including those from before it was reopened."""
-        tries = ended_tries(self._records, self._log, self.name)
-        return [one.failure for one in tries if one.failure is not None]
+        records = self._records
+        found = (read_attempt(records[key]) for key in attempt_keys(records, self.name))
+        return [attempt for attempt in found if attempt is not None]
 
     @property
     def last_attempt(self) -> Attempt | None:
         """Its last failed attempt, unless it was reopened since."""
-        if not self._log.of_call(self.name):  # a month of retries leaves thousands of records
-            return last_attempt(self._records, self.name)
-        tries = ended_tries(self._records, self._log, self.name)
-        return tries[-1].failure if tries else None
+        return last_attempt(self._records, self.name)
 
     @property
     def retry_due(self) -> datetime | None:
         """When the attempt after the `last_attempt` is due, if there is one."""
-        last = self.last_attempt
-        return None if last is None else last.due
+        return next_attempt_due(self._records, self.name)
 
     @property
     def deadline(self) -> datetime | None:

@@ -8,10 +8,8 @@ from durable_core.history._cancellation import (
     cancellation_warnings,
     is_cancellation_pending,
 )
-from durable_core.history._engine_events import TIMER
 from durable_core.history._records import History
-from durable_core.history.reader._event_log import EventLog
-from durable_core.history.reader._events import logged_events, read_event
+from durable_core.history.reader._events import read_event
 
 
 class Cancellation:
@@ -41,18 +39,13 @@ class Cancellation:
     def call(self) -> str | None:
         """The name of the call at which it has landed. A shield there puts `Cancelled` off."""
         point = cancellation_point(self._records)
-        if point is None:
-            return None
-        return "" if point.call.startswith(TIMER) else point.call
+        return None if point is None else point.call
 
     @property
     def earlier_calls(self) -> set[str]:
         """The calls that have a record from before the request. This reads the whole history."""
-        records = self._records
-        log = EventLog(records)
-        earlier = list(takewhile(keys.CANCEL.__ne__, records))
-        events = [read_event(records, key, ()) for key in earlier]
-        events += (event for key in earlier for event in logged_events(records, log, key))
+        earlier = takewhile(keys.CANCEL.__ne__, self._records)
+        events = (read_event(self._records, key, ()) for key in earlier)
         return {event.call for event in events if event is not None}
 
     @property

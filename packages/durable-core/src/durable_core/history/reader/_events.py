@@ -1,16 +1,14 @@
 """What each record says about a call."""
 
-from collections.abc import Container, Iterator
+from collections.abc import Container
 from typing import Literal, NamedTuple, TypeAlias
 
 from durable_core import keys
-from durable_core.history import _engine_events as events
 from durable_core.history._cancellation import cancellation_point, has_raised_cancelled
 from durable_core.history._reads import is_empty_read
 from durable_core.history._records import History
 from durable_core.history._retries import read_attempt
 from durable_core.history._times import moment_at
-from durable_core.history.reader._event_log import EventLog, Withdrawal
 
 Kind: TypeAlias = Literal["step", "wait", "sleep", "clock", "read", "child", "result_of", "unknown"]
 What: TypeAlias = Literal[
@@ -50,7 +48,6 @@ _BEFORE_RESULT = (keys.WAITS_FOR, keys.CHILD, keys.UNTIL)  # of calls that retur
 _BOOKKEEPING = (
     keys.INBOX,
     keys.ORDER,
-    events.EVENTS,
     keys.ASKED,
     keys.CHECKPOINT,
     keys.STARTING,
@@ -67,7 +64,7 @@ _BOOKKEEPING = (
 
 
 class Event(NamedTuple):
-    """What a record says about a call. One record may hold the events of several calls.
+    """What one record says about a call.
 
     | `what` | Meaning |
     | --- | --- |
@@ -87,8 +84,7 @@ class Event(NamedTuple):
         kind: As `RecordedCall.kind`, as far as this record shows it.
         what: What has happened.
         position: Counts a step's checkpoints from 1, and likewise its attempts and reopenings. The
-            start and the failure of an attempt have the same position. Other events have 0, and so
-            has a failure or a reopening outside the step's own `retry=`.
+            start and the failure of an attempt have the same position. Other events have 0.
     """
 
     key: str
@@ -123,30 +119,6 @@ def read_event(records: History, key: str, of_format_1: Container[str]) -> Event
     return _numbered_event(records, key)
 
 
-def logged_events(records: History, log: EventLog, key: str) -> Iterator[Event]:
-    """Yields what a record of the engine's events says about calls. A timer is none."""
-    for call, what in _happenings(records, log, key):
-        if _is_call(call):
-            kind = kind_of(records, call) or ("unknown" if what == "ended" else "step")
-            yield Event(key, call, kind, what)
-
-
-def _happenings(records: History, log: EventLog, key: str) -> Iterator[tuple[str, What]]:
-    """A wait that returns has its own records, and the worker's retry is part of an attempt."""
-    for logged in log.in_record(key):
-        if isinstance(logged, Withdrawal):
-            for name in () if logged.is_by_worker else logged.void.calls:
-                yield events.key_of(name), "reopened"
-            continue
-        call = events.key_of(logged.ending.call)
-        if isinstance(logged.ending, events.Raised):
-            yield call, "attempt failed"
-        elif isinstance(logged.ending, events.FailedWith) and keys.CHILD + call not in records:
-            yield call, "failed"
-        elif not isinstance(logged.ending, events.Returned):
-            yield call, "ended"
-
-
 def _cancelled_event(records: History, key: str) -> Event | None:
     call = key.removeprefix(keys.TOLD)
     if key == keys.CANCELLED:
@@ -160,8 +132,7 @@ def _cancelled_event(records: History, key: str) -> Event | None:
 
 
 def _is_call(name: str) -> bool:
-    is_of_engine = keys.is_reserved(name) or name.startswith(events.TIMER)
-    return name not in ("", keys.INPUT) and not is_of_engine
+    return name not in ("", keys.INPUT) and not keys.is_reserved(name)
 
 
 def _numbered_event(records: History, key: str) -> Event | None:

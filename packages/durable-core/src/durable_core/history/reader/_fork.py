@@ -6,8 +6,6 @@ from typing import NamedTuple
 from durable_core import keys
 from durable_core._exceptions import EffectTorn, NotParsed
 from durable_core.contract import Torn, Written
-from durable_core.history._engine_events import EVENTS
-from durable_core.history._engine_mark import has_later_engines_mark
 from durable_core.history._forks import (
     PATH_MARKERS,
     answer_keys,
@@ -20,7 +18,6 @@ from durable_core.history._forks import (
 )
 from durable_core.history._order import truncate_order
 from durable_core.history._results import has_result, progress_keys, result_keys
-from durable_core.history.reader._fork_events import first_event_of, keep_deciding_events
 from durable_core.history.reader._fork_signals import keep_pending_signals
 
 
@@ -79,9 +76,6 @@ def copied_before(
     taken = {
         key: records[key] for key in _candidate_keys(records, cut, frozenset(preceding), layer)
     }
-    at_cut = list(records)[cut]
-    if at_cut.startswith(EVENTS) and at_cut != before:  # it may begin with those of other calls
-        taken[at_cut] = records[at_cut]
     possible_steps = [key for key in taken if not key.startswith(layer.uncopied)]
     old_steps = steps_with_reserved_names(records, possible_steps)
     copied = {
@@ -93,9 +87,7 @@ def copied_before(
         if isinstance(value, Torn):
             raise EffectTorn(source, key, value.reason)
     keep_pending_signals(taken, copied, before)
-    keep_deciding_events(records, copied, before, at_cut)
-    if not has_later_engines_mark(copied):  # from the mark on, the history is the order
-        copied |= _end_of_order(source, records, copied)
+    copied |= _end_of_order(source, records, copied)
     if keys.FORMAT in records:  # if it lies behind the cut, all copies are of the old format
         copied.setdefault(keys.FORMAT, records[keys.FORMAT])
     return copied
@@ -120,8 +112,7 @@ def _end_of_order(
 
 def _fork_point(source: str, records: Mapping[str, object], before: str) -> int:
     """Returns the position of a call's result or, without a result, of the call's first record."""
-    first_records = {*progress_keys(before), first_event_of(records, before)}
-    for wanted in result_keys(records, before), first_records:
+    for wanted in result_keys(records, before), progress_keys(before):
         for position, key in enumerate(records):
             if key in wanted:
                 return position

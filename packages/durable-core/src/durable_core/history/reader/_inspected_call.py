@@ -1,22 +1,24 @@
 """What only flow and the console ask about a call: its attempts in detail, and its retry."""
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from durable_core import keys
 from durable_core._details import Details
 from durable_core.history._children import child_end_key, child_failure_kind
 from durable_core.history._details import details_in
-from durable_core.history._engine_events import FailedWith, Raised, WasCancelled, WasInterrupted
 from durable_core.history._records import checkpoint_key
 from durable_core.history._retries import (
+    Attempt,
     RecordedFailure,
     attempt_count,
     attempt_key,
     attempt_keys,
     ends_with_reset,
     failure_key,
-    next_attempt_due,
+    is_lost,
     next_attempt_key,
+    read_attempt,
     read_caught,
     read_failure,
 )
@@ -27,8 +29,23 @@ from durable_core.history._revived_children import (
     is_reopened,
 )
 from durable_core.history.reader._call import RecordedCall
-from durable_core.history.reader._event_log import LoggedEnding
-from durable_core.history.reader._tries import Try, ended_tries, try_at
+
+
+class Try(NamedTuple):
+    """One position among the attempts of a call.
+
+    Attributes:
+        begun: The key of the record that an attempt with `count_lost` has begun.
+        ended: The key of the attempt's failure, or of the reopening that has taken its position.
+        failure: That failure.
+        is_lost: Whether the failure is the loss of a worker.
+    """
+
+    position: int
+    begun: str | None
+    ended: str | None
+    failure: Attempt | None
+    is_lost: bool
 
 
 def first_attempt_key(call: str) -> str:
@@ -72,14 +89,6 @@ class InspectedCall(RecordedCall):
         key = self.declared_failure_key
         return None if key is None else read_failure(self._records[key])
 
-    @property
-    def stop_key(self) -> str | None:
-        """The key of the event with which it was cancelled or interrupted, if that is its end."""
-        logged = self._log.last_ending(self.name)
-        if logged is None or not isinstance(logged.ending, WasCancelled | WasInterrupted):
-            return None
-        return logged.key
-
     def has_checkpoint(self, position: int) -> bool:
         """Returns whether the step has saved its progress so many times."""
         return checkpoint_key(self.name, position) in self._records
@@ -88,33 +97,21 @@ class InspectedCall(RecordedCall):
 
     def tries(self) -> Iterator[Try]:
         """Yields each position that has ended, and then the current one."""
-        records, name = self._records, self.name
-        ended = ended_tries(records, self._log, name)
-        yield from ended
-        current = try_at(records, name, attempt_count(records, name) + 1)
-        if current.begun is not None and ended and self._has_ended_with_event(current.begun):
-            current = current._replace(begun=None)
-        yield current
-
-    def _has_ended_with_event(self, marker: str) -> bool:
-        """An exception that the policy does not retry leaves the marker of its attempt open."""
-        raised = self._exceptions()
-        return bool(raised) and self._log.position(raised[-1].key) > self._log.position(marker)
-
-    def _exceptions(self) -> list[LoggedEnding]:
-        return [one for one in self._log.endings(self.name) if isinstance(one.ending, Raised)]
+        for position in range(1, self.ended_tries + 2):
+            begun = self._recorded(f"{keys.ATTEMPT}{position}:{self.name}")
+            ended = self._recorded(attempt_key(self.name, position))
+            record = None if ended is None else self._records[ended]
+            yield Try(position, begun, ended, read_attempt(record), is_lost(record))
 
     @property
     def ended_tries(self) -> int:
         """How many attempts have failed, plus how often the call was reopened."""
-        if not self._log.of_call(self.name):
-            return attempt_count(self._records, self.name)
-        return len(ended_tries(self._records, self._log, self.name))
+        return attempt_count(self._records, self.name)
 
     @property
     def was_tried(self) -> bool:
         """Whether an attempt has failed, or the call was reopened."""
-        return first_attempt_key(self.name) in self._records or self.ended_tries > 0
+        return first_attempt_key(self.name) in self._records
 
     @property
     def reopenings(self) -> int:
@@ -135,22 +132,14 @@ class InspectedCall(RecordedCall):
     @property
     def last_details(self) -> Details:
         """The details of the last attempt's failure, in their stored form, or `None`."""
-        logged = self._log.last_ending(self.name)
-        match None if logged is None else logged.ending:
-            case Raised(error=error):
-                return details_in(error.form)
-            case FailedWith(failure=failure):
-                return details_in(failure)
-            case _:
-                pass
-        count = attempt_count(self._records, self.name)
+        count = self.ended_tries
         last = self._records[attempt_key(self.name, count)] if count else None
         caught = read_caught(last)
         return details_in(last if caught is None else caught.form)
 
     def ending_of_backoff(self) -> dict[str, object]:
         """Returns the records with which an operator lets a step retry now, if it has to wait."""
-        if self.has_result or next_attempt_due(self._records, self.name) is None:
+        if self.has_result or self.retry_due is None:
             return {}
         return {next_attempt_key(self._records, self.name): None}
 
@@ -162,17 +151,16 @@ class InspectedCall(RecordedCall):
         records = self._records
         if self.child is not None:
             return self.child_end_key if self.child_failure else None
-        for one in ended_tries(records, self._log, self.name):
-            if one.failure is None or one.failure.due is None:
-                return one.ended
+        for key in attempt_keys(records, self.name):
+            attempt = read_attempt(records[key])
+            if attempt is None or attempt.due is None:
+                return key
         return failure_key(records, self.name)
 
     @property
     def was_caught(self) -> bool:
         """Whether the workflow has ever acted on an exception of the step."""
         records = self._records
-        if any(self._log.is_caught(one) for one in self._exceptions()):
-            return True
         return any(read_caught(records[key]) for key in attempt_keys(records, self.name))
 
     @property

@@ -11,15 +11,12 @@ from durable_core.history._cancellation import (
     last_hold_up,
     open_hold_up,
 )
-from durable_core.history._engine_events import EVENTS, FailedWith, Raised, key_of
 from durable_core.history._interruptions import read_interruptions
 from durable_core.history._lost_attempts import counted_steps, unsettled_starts
 from durable_core.history._order import StoredOrder
 from durable_core.history._results import call_at_work, calls_announced_by
 from durable_core.history._retries import read_caught
-from durable_core.history._retry_requests import calls_to_retry, standing_stop
 from durable_core.history._revivals import HAS_WAITED, noted_steps, tried_since_revival
-from durable_core.history.reader._event_log import LoggedEnding
 from durable_core.history.reader._inspected_call import InspectedCall
 from durable_core.history.reader._reader import Reader
 
@@ -29,7 +26,7 @@ class Inspection(Reader):
 
     def call(self, name: str) -> InspectedCall:
         """See `Reader`."""
-        return InspectedCall(self._records, name, self._log)
+        return InspectedCall(self._records, name)
 
     # Data format 1
 
@@ -60,25 +57,9 @@ class Inspection(Reader):
             yield from self.calls_announced_by(key)
         elif (name := call_at_work(key)) is not None:
             yield name
-        else:
-            yield from self._failed_in(key)
-
-    def _endings_in(self, key: str) -> list[LoggedEnding]:
-        logged = self._log.in_record(key) if key.startswith(EVENTS) else ()
-        return [one for one in logged if isinstance(one, LoggedEnding)]
-
-    def _failed_in(self, key: str) -> list[str]:
-        """Returns the calls that fail in a record of events, unless the worker retries them."""
-        return [
-            key_of(one.ending.call)
-            for one in self._endings_in(key)
-            if isinstance(one.ending, Raised | FailedWith) and not one.is_retried_by_worker
-        ]
 
     def is_caught(self, key: str) -> bool:
-        """Returns whether a record has an exception on which the workflow has acted."""
-        if any(map(self._log.is_caught, self._endings_in(key))):
-            return True
+        """Returns whether a record is an exception on which the workflow has acted."""
         return read_caught(self._records[key]) is not None
 
     # Steps and children
@@ -94,8 +75,6 @@ class Inspection(Reader):
                 first.setdefault(call, key)
             elif key not in answers and not keys.is_reserved(key):
                 first.setdefault(key, key)
-            for call in self._failed_in(key):
-                first.setdefault(call, key)
         first.pop(keys.INPUT, None)
         return first
 
@@ -103,7 +82,7 @@ class Inspection(Reader):
     def has_begun_work(self) -> bool:
         """Whether any step or child has a record, or is about to start."""
         return any(
-            call_at_work(key) is not None or key.startswith(keys.STARTING) or self._failed_in(key)
+            call_at_work(key) is not None or key.startswith(keys.STARTING)
             if keys.is_reserved(key)
             else key != keys.INPUT
             for key in self._records
@@ -154,17 +133,7 @@ class Inspection(Reader):
     @property
     def reopened_by_retry(self) -> list[str]:
         """The calls that a retry runs again although their failures are recorded."""
-        if (stop := standing_stop(self._records)) is None:
-            return noted_steps(self._records)
-        calls = () if stop.refusal else calls_to_retry(self._records, stop)
-        names = dict.fromkeys(map(key_of, calls))  # a cancelled or deleted child stays so
-        return [name for name in names if self.call(name).child_failure in ("", "Failed")]
-
-    @property
-    def has_acted_on_failure(self) -> bool:
-        """Whether a worker refuses a plain retry of its last failure."""
-        stop = standing_stop(self._records)
-        return stop is not None and bool(stop.refusal)
+        return noted_steps(self._records)
 
     @property
     def failed_since_retry(self) -> list[str]:

@@ -8,12 +8,7 @@ from durable_core.history.reader._reader import Reader
 def refuse_later_release(workflow: str, records: History, action: str) -> None:
     """Raises `Misconfigured` if a later release has written a history. `action` is a verb."""
     if Reader(records).is_of_later_release:
-        raise of_later_release(workflow, action)
-
-
-def of_later_release(workflow: str, action: str) -> Misconfigured:
-    """Returns that refusal."""
-    return Misconfigured(
-        f"workflow {workflow!r} was written by a later release of durable: upgrade this "
-        f"installation to {action} it"
-    )
+        raise Misconfigured(
+            f"workflow {workflow!r} was written by a later release of durable: upgrade this "
+            f"installation to {action} it"
+        )

@@ -3,14 +3,12 @@
 from collections.abc import Iterator
 from functools import cached_property
 
-from durable_core.history._engine_events import ENGINE, EVENTS, FailedWith
-from durable_core.history._engine_mark import engine_of_mark
+from durable_core.history._engine_mark import has_later_engines_mark
 from durable_core.history._order import has_order
 from durable_core.history._records import History, format_1_keys
 from durable_core.history.reader._call import RecordedCall
 from durable_core.history.reader._cancellation import Cancellation
-from durable_core.history.reader._event_log import EventLog
-from durable_core.history.reader._events import Event, logged_events, read_event, shows_path
+from durable_core.history.reader._events import Event, read_event, shows_path
 
 
 class Reader:
@@ -24,11 +22,10 @@ class Reader:
 
     def __init__(self, records: History) -> None:
         self._records = records
-        self._log = EventLog(records)
 
     def call(self, name: str) -> RecordedCall:
         """Returns what is recorded about a name, which may be nothing."""
-        return RecordedCall(self._records, name, self._log)
+        return RecordedCall(self._records, name)
 
     def calls(self) -> list[RecordedCall]:
         """Returns the calls that have an event, in the order of their first ones."""
@@ -36,37 +33,18 @@ class Reader:
         return [self.call(name) for name in names]
 
     def event(self, key: str) -> Event | None:
-        """Returns what a record says about a call, or `None` if it is about something else.
-
-        Of a record with several events, this is the first. `events_at` has them all.
-        """
-        if self._holds_events(key):
-            return next(logged_events(self._records, self._log, key), None)
+        """Returns what a record says about a call, or `None` if it is about something else."""
         return read_event(self._records, key, self._of_format_1)
-
-    def events_at(self, key: str) -> list[Event]:
-        """Returns all that a record says about calls."""
-        if self._holds_events(key):
-            return list(logged_events(self._records, self._log, key))
-        event = self.event(key)
-        return [] if event is None else [event]
-
-    def _holds_events(self, key: str) -> bool:
-        return key.startswith(EVENTS) and key not in self._of_format_1
 
     def events(self) -> Iterator[Event]:
         """Yields the events of all calls, in the order in which they were stored."""
-        return (event for key in self._records for event in self.events_at(key))
+        return filter(None, map(self.event, self._records))
 
     def value_of(self, event: Event) -> object:
         """Returns the stored form of what a call has `"returned"`, or with which it `"failed"`.
 
         For a read, that is the key of its last message, or `None` if it has found none.
         """
-        if self._holds_events(event.key):
-            for logged in self._log.endings(event.call):
-                if logged.key == event.key and isinstance(logged.ending, FailedWith):
-                    return logged.ending.failure
         return self._records[event.key]
 
     def path(self) -> list[str]:
@@ -89,7 +67,7 @@ class Reader:
 
         The other answers may then be wrong or incomplete.
         """
-        return engine_of_mark(self._records) not in (None, ENGINE)
+        return has_later_engines_mark(self._records)
 
     @cached_property
     def _of_format_1(self) -> frozenset[str]:

@@ -10,15 +10,13 @@ from typing import Generic, TypeVar
 
 from durable_core.hooks import Hooks
 from durable_core.hooks._checked.attempt import CheckedAttempts
-from durable_core.hooks._checked.note import CheckedNotes, NotesView
+from durable_core.hooks._checked.note import CheckedNotes
 from durable_core.hooks._checked.wait import CheckedWaits
 from durable_core.hooks.attempt import Attempts
 from durable_core.hooks.gate import Gates
 from durable_core.hooks.note import Notes
 from durable_core.hooks.turn import TurnListener, Turns
 from durable_core.hooks.wait import Waits
-
-__all__ = ["CheckedHooks", "NotesView"]
 
 _Listener = TypeVar("_Listener", bound=TurnListener)
 

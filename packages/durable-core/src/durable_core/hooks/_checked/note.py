@@ -16,13 +16,21 @@ from durable_core.hooks.note import Notes
 _OF_DURABLE_AI = f"{keys.CHECKPOINT}1:{keys.INPUT}"
 
 
-class NotesView:
-    """Implements `Notes` by asking others."""
+class CheckedNotes:
+    """Implements `Notes` over those of the engine."""
 
     def __init__(self, notes: Notes) -> None:
         self._notes = notes
 
     async def note(self, key: str, value: object, /) -> None:
+        keys.check_name(key, "the key of a marker", workflow=self.workflow)
+        if not key.startswith(LIBRARY) and key != _OF_DURABLE_AI:
+            raise Misconfigured(
+                f"workflow {self.workflow!r} cannot note {key!r}: begin the key of a marker with "
+                f"{LIBRARY!r} and the name of your library"
+            )
+        if self.claim._is_given_back:  # pyright: ignore[reportPrivateUsage]
+            raise Fenced(self.workflow, self.claim.holder.token, key)
         await self._notes.note(key, value)
 
     def __contains__(self, key: str, /) -> bool:
@@ -82,18 +90,3 @@ class NotesView:
 
     def crossing(self) -> AbstractContextManager[None]:
         return self._notes.crossing()
-
-
-class CheckedNotes(NotesView):
-    """Implements `Notes` over those of the engine."""
-
-    async def note(self, key: str, value: object, /) -> None:
-        keys.check_name(key, "the key of a marker", workflow=self.workflow)
-        if not key.startswith(LIBRARY) and key != _OF_DURABLE_AI:
-            raise Misconfigured(
-                f"workflow {self.workflow!r} cannot note {key!r}: begin the key of a marker with "
-                f"{LIBRARY!r} and the name of your library"
-            )
-        if self.claim._is_given_back:  # pyright: ignore[reportPrivateUsage]
-            raise Fenced(self.workflow, self.claim.holder.token, key)
-        await self._notes.note(key, value)

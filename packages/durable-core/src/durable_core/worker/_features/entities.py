@@ -11,7 +11,7 @@ from durable_core._operations.entities import SLICE, has_turn, lead_since, repor
 from durable_core.contract import Checkpointer, Failed, Wait
 from durable_core.errors import Fenced
 from durable_core.history._cancellation import read_outcome
-from durable_core.history._entities import ENDING, is_given_up_whole, skipped_ending
+from durable_core.history._entities import ENDING, skipped_ending
 from durable_core.hooks._entities import Handover, LineOutcome, LineRestart, LineTurn
 from durable_core.hooks.note import Notes
 from durable_core.worker._decisions import Decision, Finish, HandBack, Pause, Paused
@@ -74,10 +74,6 @@ class Request(Feature):
         self._due = delivery.due
         self._handover = Handover(delivery.lapses, may_log_messages(turn.settings))
         records.handover = self._handover
-
-    def may_owe_cleanup(self) -> bool:
-        """Not if an operator skips it, whatever it has done. [RUN-ENTITY-CANCEL]"""
-        return not is_given_up_whole(self._notes)
 
     async def replace_pass(self, *, may_run: bool) -> Decision | None:
         """Ends a request that must not run again."""

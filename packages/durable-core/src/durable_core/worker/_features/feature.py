@@ -12,10 +12,6 @@ class Feature:
     A crash can follow any store call, so a feature relies on what has happened before each moment.
     """
 
-    def may_owe_cleanup(self) -> bool:
-        """If not, a cancellation ends the workflow although its function fails."""
-        return True
-
     # Before the pass. The first decision stands in place of the pass. A cached pass skips these.
 
     async def refuse(self) -> Decision | None:

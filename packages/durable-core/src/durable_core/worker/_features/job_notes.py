@@ -23,10 +23,6 @@ class JobNotes(Feature):
         self._lease = turn.lease
         self._records = records
 
-    def may_owe_cleanup(self) -> bool:
-        """A job has none."""
-        return False
-
     def adjust_backoff(
         self, again_in: timedelta | None, failures: int, error: BaseException | None
     ) -> timedelta | None:

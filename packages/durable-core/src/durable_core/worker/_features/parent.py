@@ -6,25 +6,17 @@ from contextlib import suppress
 from durable_core import history
 from durable_core._details import attach_details, details_of
 from durable_core._operations.family import is_ending, is_left_over, report_end, wake_parent
-from durable_core._operations.retry_checks import (
-    has_guarded_retries,
-    has_parent_ended,
-    is_followed,
-    is_retried_alone,
-    parent_has_ended,
-    retry_the_parent,
-)
+from durable_core._values.plain_form import is_list
 from durable_core.backend.crossings import on_behalf_of
 from durable_core.contract import Failed, Finished
 from durable_core.errors import Fenced, GiveUp
 from durable_core.history._cancellation import cancel_reason
 from durable_core.history._children import starting_link
 from durable_core.history._details import as_noted
-from durable_core.history._records import is_failure_report, last_failure_id, reported_trace
-from durable_core.history._retry_requests import has_leave_to_retry, has_reported_failure
-from durable_core.keys import CANCEL, INPUT, PARENT
+from durable_core.history._records import last_failure_id, reported_trace
+from durable_core.keys import CANCEL, INPUT, LIFE, PARENT
 from durable_core.worker._decisions import Decision, Fail, Finish
-from durable_core.worker._failure_line import StaysFailed
+from durable_core.worker._failure_line import RetryRefused
 from durable_core.worker._features.feature import Feature
 from durable_core.worker._features.view import TurnView
 
@@ -71,43 +63,28 @@ class ParentLink(Feature):
             # its start was interrupted, and nobody will complete that [RUN-CHILD-ORPHAN]
             return Finish.cancelled(cancel_reason(records))
         reported = history.reported_failure(records)
-        if reported is None and has_guarded_retries() and has_reported_failure(records):
-            records = _last_report(records)  # an operator has supplied a result since
-            reported = history.reported_failure(records)
         if reported is None:
             return None
-        is_retried = not history.is_cancellation_pending(self._records)  # else it runs to end
-        if is_retried and (again := await self._fail_again(parent, reported, records)) is not None:
-            return again
+        if not history.is_cancellation_pending(records):  # a cancelled child runs in order to end
+            if self._lease.turn.delivery.lapses:
+                # its worker died after the parent had the failure, and before the store had it
+                return Fail(reported, None, error=GiveUp(reported), trace=reported_trace(records))
+            # the parent of a cancelled child does not wait for a cleanup that has failed
+            if not self._is_cancelled and await self._has_parent_ended(parent, records[PARENT]):
+                why = f" ({parent}, which started it, has ended without it: start another one)"
+                reason = reported.removesuffix(why) + why  # it may have been refused before
+                return Fail(reason, None, error=RetryRefused(reason), trace=reported_trace(records))
         # it runs again, so the failure that it reported is void
         holder = self._lease.turn.holder
         await self._store.checkpointer.record(holder, history.began_key(holder.token), None)
         return None
 
-    async def _fail_again(
-        self, parent: str, reported: str, report: Mapping[str, object]
-    ) -> Fail | None:
-        """Returns the reported failure, unless the child may run again."""
-        records = self._records
-        trace = reported_trace(report)
-        if self._lease.turn.delivery.lapses and not has_leave_to_retry(records):
-            # its worker died after the parent had the failure, and before the store had it
-            return Fail(reported, None, error=GiveUp(reported), trace=trace)
-        if self._is_cancelled:  # its parent does not wait for a cleanup that has failed
-            return None
-        refusals = [parent_has_ended(parent), retry_the_parent(parent)]
-        if await has_parent_ended(self._store, parent, records[PARENT]):
-            why = parent_has_ended(parent)
-        elif is_retried_alone(records) and not await is_followed(
-            self._store, parent, records[PARENT]
-        ):
-            why = retry_the_parent(parent)
-        else:
-            return None
-        for earlier in refusals:  # it may have been refused before
-            reported = reported.removesuffix(f" ({earlier})")
-        reason = f"{reported} ({why})"
-        return Fail(reason, None, error=StaysFailed(reason), trace=trace)
+    async def _has_parent_ended(self, parent: str, link: object) -> bool:
+        """Returns whether the iteration of the parent that started this workflow is over."""
+        if isinstance(await self._store.result(parent), Finished):
+            return True
+        life = (await self._store.checkpointer.load(parent)).get(LIFE)
+        return life is not None and is_list(link) and list(link[2:]) != [life]
 
     async def announce_end(self, end: Finish | Fail) -> None:
         """Notifies the parent. A failure is first noted in the child's records."""
@@ -155,9 +132,3 @@ class ParentLink(Feature):
         records = await self._store.checkpointer.load(parent)
         workflow = self._lease.turn.holder.workflow
         return CANCEL in records or workflow in history.children(records).values()
-
-
-def _last_report(records: Mapping[str, object]) -> Mapping[str, object]:
-    """Returns a history with nothing but the last report of a failure."""
-    last = [key for key in records if is_failure_report(key)][-1]
-    return {last: records[last]}

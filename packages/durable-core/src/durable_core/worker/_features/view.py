@@ -2,18 +2,15 @@
 
 from collections.abc import Collection, Mapping
 from datetime import datetime
-from typing import Protocol, cast
+from typing import Protocol
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_core import execution as execution
-from durable_core._engine.passes import WorkerPass, as_old_pass
-from durable_core._hold_slots import as_enclosing
-from durable_core._records.early_answers import EarlyAnswers
-from durable_core._records.records import Records
-from durable_core._seam import AtGates, NewPass, TurnPass
+from durable_core._engine.passes import WorkerPass
+from durable_core._engine.records.records import Records
+from durable_core._engine.waits.early_answers import EarlyAnswers
 from durable_core.contract import Durable
-from durable_core.execution._holds import HoldersNotes, free_unneeded
-from durable_core.execution._old_holds import free_ended
+from durable_core.execution._holds import HoldersNotes, free_ended
 from durable_core.history._holds import Held
 from durable_core.history.signals import Signal
 from durable_core.worker._decisions import Fail
@@ -56,8 +53,7 @@ class TurnView:
     function: object = None
     passed_over: Fail | None = None
     _records: Records | None = None
-    _pass: TurnPass | None = None
-    _old_pass: WorkerPass | None = None
+    _pass: WorkerPass | None = None
 
     def __init__(self, settings: WorkerSettings, lease: Lease) -> None:
         self.settings: WorkerSettings = settings
@@ -65,15 +61,14 @@ class TurnView:
         self.lease: Lease = lease
         self.workflow: str = lease.turn.holder.workflow
 
-    def attach(self, records: Records, active: TurnPass | None = None) -> None:
+    def attach(self, records: Records, active: WorkerPass | None = None) -> None:
         """For the worker: shows the features its records, and later its pass."""
         self._records = records
         self._pass = active
-        self._old_pass = as_old_pass(active)
 
     def detach(self) -> None:
         """For the worker: drops all that may refer back to the turn, as a traceback does."""
-        self._records = self._pass = self._old_pass = self.passed_over = None
+        self._records = self._pass = self.passed_over = None
 
     # The records
 
@@ -119,32 +114,23 @@ class TurnView:
     async def reset_attempts(self, error: BaseException | None) -> None:
         """Lets a revival run the calls again that have failed the workflow with this error."""
         if self._pass is not None:
-            await self._pass.failure.reset_attempts(error)
+            await self._pass.reset_attempts(error)
 
     def has_left(self, held: Held) -> bool:
         """Returns whether the function has left the block of a hold without an exception."""
-        if self._old_pass is not None:
-            return self._old_pass.has_left(held)
-        holds = None if self._pass is None else as_enclosing(self._at_gates.guard)
-        return holds is not None and holds.has_left(held)
-
-    @property
-    def _at_gates(self) -> AtGates:
-        return cast("NewPass", self._pass).at_gates  # if it is no `_old_pass`
+        return self._pass is not None and self._pass.has_left(held)
 
     @property
     def has_ended_holds(self) -> bool:
         """Whether such a block has ended, and the pass goes on with a step outside."""
-        return self._old_pass is not None and self._old_pass.has_ended_holds
+        return self._pass is not None and self._pass.has_ended_holds
 
     async def free_ended_holds(self) -> None:
         """Frees the slots of such blocks."""
-        if self._old_pass is not None:
-            await self._old_pass.free_ended_holds()
+        if self._pass is not None:
+            await self._pass.free_ended_holds()
 
     async def free_unneeded_holds(self, *, has_failed: bool) -> None:
         """Frees the slots that the workflow does not need during a pause, or until a retry."""
-        if self._old_pass is not None:
-            await free_ended(self._old_pass, has_failed=has_failed)
-        elif self._pass is not None:
-            await free_unneeded(self._pass.records, self._at_gates, has_failed=has_failed)
+        if self._pass is not None:
+            await free_ended(self._pass, has_failed=has_failed)

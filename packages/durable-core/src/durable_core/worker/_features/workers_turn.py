@@ -7,8 +7,8 @@ from itertools import takewhile
 from typing import cast
 
 from durable_core import keys
-from durable_core._children.restart import prepare_restart
-from durable_core._records.records import Records
+from durable_core._engine.passes import prepare_restart
+from durable_core._engine.records.records import Records
 from durable_core.contract import Durable, Filer, Wait
 from durable_core.events import PassBegan, PassEnded, notify
 from durable_core.history._entities import DELETES
