@@ -2,8 +2,8 @@
 
 | Key | Written by | Value |
 | --- | --- | --- |
-| `life:refused:<n>` | a failing pass | a `Refusal` |
-| `life:refused:<n>` | a later pass | `None`: the refusal before it no longer holds |
+| `life:followed:<n>` | a failing pass | a `Refusal` |
+| `life:followed:<n>` | a later pass | `None`: the refusal before it no longer holds |
 | `ended:durable:revive/force/<id>` | `revive(force=True)` | `None` |
 
 A fork copies none of these records. An earlier release ignores a refusal, and takes the request for
@@ -17,7 +17,7 @@ from typing import cast
 from durable_core.history._records import History, count_numbered
 from durable_core.history._revivals import REVIVED
 
-REFUSED = "life:refused:"
+REFUSED = "life:followed:"
 FORCED = f"{REVIVED}force/"
 
 
