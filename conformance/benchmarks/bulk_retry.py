@@ -55,7 +55,7 @@ def main() -> None:
     options = parser.parse_args()
     logging.disable(logging.ERROR)
     retry = ["-m", "durable_console", "retry", "--all", "--yes"]
-    commands = {"retry": [sys.executable, *retry], "--safe": [sys.executable, *retry, "--safe"]}
+    commands = {"--force": [sys.executable, *retry, "--force"], "retry": [sys.executable, *retry]}
     if options.against:
         commands["the other release"] = [options.against, *retry]
     elapsed = defaultdict[str, list[float]](list)

@@ -107,7 +107,9 @@ async def test_cancel_of_such_a_failed_group_skips_its_handler(agency, failed_gr
 
 
 async def test_revive_of_such_a_failed_group_fails_again(agency, failed_group):
-    assert not (await agency.revive()).cancelled
+    agency.down.clear()
+    await agency.store.revive(agency.trip.id(1))  # `revive` refuses it after a step in `finally`
+    assert not (await agency.settle()).cancelled
 
 
 @pytest.mark.parametrize("down", [{"flight"}, set()], ids=["failed", "waiting"])

@@ -6,7 +6,7 @@ from textwrap import indent
 import pytest
 
 from durable_conformance.testing import simulate
-from durable_core import Finished, revive, start, workflows
+from durable_core import Finished, RetryRefused, revive, start, workflows
 from examples.tests.effects import Effects
 from examples.tests.pages import Page
 from examples.tests.reference_shop import ReferenceShop
@@ -17,11 +17,12 @@ def shop(durable):
     return ReferenceShop("limited_programs.py", durable)
 
 
-async def test_a_retry_ships_a_refunded_order(shop):
+async def test_a_retry_does_not_ship_a_refunded_order(shop):
     await shop.start("refunds_by_hand", down={"ship"})
     assert await shop.outcome() == ("failed", ["charge", "refund"])
-    await shop.retry()
-    assert await shop.outcome() == ("finished", ["charge", "refund", "ship"])
+    with pytest.raises(RetryRefused):
+        await shop.retry()
+    assert await shop.outcome() == ("failed", ["charge", "refund"])
 
 
 async def test_a_cancellation_refunds_a_shipped_order(shop):
@@ -41,13 +42,12 @@ async def test_cancelling_a_failed_workflow_skips_its_cleanup(shop):
     assert await shop.outcome() == ("cancelled", ["charge"])
 
 
-@pytest.mark.parametrize("command", [ReferenceShop.retry, ReferenceShop.cancel])
-async def test_a_compensation_runs_out_of_attempts(shop, command):
+async def test_a_second_cancel_adds_no_refund_to_the_voucher(shop):
     await shop.start("refunds_or_credits")
     await shop.cancel()
     assert await shop.outcome(down={"refund"}) == ("failed", ["charge", "a voucher"])
-    await command(shop)
-    assert await shop.outcome() == ("cancelled", ["charge", "a voucher", "refund"])
+    await shop.cancel()
+    assert await shop.outcome() == ("failed", ["charge", "a voucher"])
 
 
 @pytest.mark.parametrize(

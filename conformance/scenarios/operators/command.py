@@ -8,7 +8,7 @@ _OPTIONS_WITH_A_VALUE = "--give-up", "--before", "--state"
 
 @dataclass(frozen=True)
 class Command:
-    """A line such as `durable retry order/1 --safe`.
+    """A line such as `durable retry order/1 --force`.
 
     Attributes:
         arguments: The workflow comes first. A bulk command has none.
@@ -45,6 +45,9 @@ class Command:
 
     @property
     def is_safe(self) -> bool:
+        """Whether it checks for cautions: a retry does by default, and `supply` on request."""
+        if self.verb == "retry":
+            return "--force" not in self.options
         return "--safe" in self.options
 
     @property

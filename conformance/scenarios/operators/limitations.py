@@ -32,13 +32,14 @@ def _has_retried_parent_and_child(move: Move) -> bool:
     """One retry has paid the child's refund, and the other has shipped."""
     has_refunded = any(kind_of(service) == "refund" for service, _ in move.effects)
     is_in_the_child = all(attempt.workflow != ROOT for attempt in move.attempts)
-    return move.command == Command.parse("retry --all") and has_refunded and is_in_the_child
+    return move.command == Command.parse("retry --all --force") and has_refunded and is_in_the_child
 
 
-def _has_retried_only_a_descendant(move: Move) -> bool:
+def _has_forced_only_a_descendant(move: Move) -> bool:
     """It has shipped while the root was failed."""
     shipping = next(one for one in move.way if "ship" in one.after.world.done)
-    return ROOT in shipping.before.failed and shipping.command.workflow not in (ROOT, None)
+    is_alone = ROOT in shipping.before.failed and shipping.command.workflow not in (ROOT, None)
+    return is_alone and not shipping.command.is_safe
 
 
 def _has_failed_with_give_up(move: Move) -> bool:
@@ -56,15 +57,15 @@ def _has_ended_a_child_first(move: Move) -> bool:
     )
 
 
-_SHIPS_REFUNDED = "a-retry-ships-a-refunded-order"
-_REFUNDS_SHIPPED = "a-cancellation-refunds-a-shipped-order"
+_SHIPS_REFUNDED = "a-fixed-bug-ships-a-refunded-order"
+_REFUNDS_SHIPPED = "a-cancellation-refunds-what-a-forced-child-has-shipped"
 _SKIPPED_CLEANUP = "cancelling-a-failed-workflow-skips-its-cleanup"
 
 EXCUSES = [
     Excuse(_SHIPS_REFUNDED, rules.ships_nothing_refunded, _was_warned),
     Excuse(_SHIPS_REFUNDED, rules.ships_nothing_refunded, _has_retried_parent_and_child),
     Excuse(_REFUNDS_SHIPPED, rules.refunds_nothing_shipped, _was_warned),
-    Excuse(_REFUNDS_SHIPPED, rules.refunds_nothing_shipped, _has_retried_only_a_descendant),
+    Excuse(_REFUNDS_SHIPPED, rules.refunds_nothing_shipped, _has_forced_only_a_descendant),
     Excuse(_SKIPPED_CLEANUP, rules.owes_no_refund, _has_failed_with_give_up),
     Excuse(_SKIPPED_CLEANUP, rules.owes_no_refund, _has_ended_a_child_first),
 ]

@@ -38,8 +38,9 @@ def commands_for(family: Family, state: State) -> list[Command]:
 
 
 def _with_safe_toggled(command: Command) -> Command:
-    others = tuple(option for option in command.options if option != "--safe")
-    return replace(command, options=others if command.is_safe else (*others, "--safe"))
+    flag = "--force" if command.verb == "retry" else "--safe"
+    others = tuple(option for option in command.options if option != flag)
+    return replace(command, options=others if flag in command.options else (*others, flag))
 
 
 def printed_in(text: str) -> Iterator[Command]:
@@ -63,10 +64,10 @@ def forms_in(member: str, page: str) -> Iterator[Command]:
         fields = {name: html.unescape(value) for name, value in _FIELD.findall(form)}
         label = re.sub(r"<[^>]*>", "", form)
         match action:
-            case "revive" if "safe" in fields:
-                yield Command("retry", (member,), ("--safe",), label)
+            case "revive" if "force" in fields:
+                yield Command("retry", (fields["workflow"],), ("--force",), label)
             case "revive":
-                yield Command("retry", (member,), offer=label)
+                yield Command("retry", (fields["workflow"],), offer=label)
             case "cancel" if "step" in fields:
                 yield Command("cancel", (member,), ("--give-up", fields["step"]), label)
             case "cancel" | "delete":

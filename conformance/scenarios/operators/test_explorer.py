@@ -29,12 +29,13 @@ def test_the_log_and_show_and_the_console_are_each_understood():
     assert give_up in forms_in("order/1", Desk(state.memory).page_of("order/1"))
 
 
-def test_retry_and_supply_are_played_with_and_without_safe():
+def test_retry_and_supply_are_played_with_and_without_their_checks():
     family = children.at_most_once
     state = play(family, None, START, {"ship": DIES}).after
     played = {str(command) for command in commands_for(family, state)}
-    for line in "retry order/1", "retry --all", "supply parcel/1 ship null":
-        assert {line, f"{line} --safe"} <= played
+    for line in "retry order/1", "retry --all":
+        assert {line, f"{line} --force"} <= played
+    assert {"supply parcel/1 ship null", "supply parcel/1 ship null --safe"} <= played
 
 
 def test_a_warning_excuses_no_strict_family():

@@ -85,7 +85,7 @@ async def test_a_safe_bulk_retry_ships_nothing_that_a_parent_has_refunded(stage,
     await stage.deploy(refunding_parent)
     await arrange_failure(stage, refunding_parent, at="ship")
     assert phrases.DOES_NOT_UNDO.search((await cli("retry --all --dry-run")).text)
-    await cli("retry --all --safe")
+    await cli("retry --all")
     await stage.all_end()
     assert world.done == ["ship", "refund"]
 

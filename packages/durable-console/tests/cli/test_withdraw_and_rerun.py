@@ -41,13 +41,13 @@ def test_a_withdrawn_job_runs_again_only_if_it_is_named(printer):
     handle = printer.enqueue()
     assert printer.durable("withdraw label/7") == (0, "label/7 is withdrawn: it had not begun\n")
     printer.work()
-    assert "`durable retry label/7` runs it again" in printer.durable("show label/7")[1]
+    assert "`durable retry label/7 --force` runs it again" in printer.durable("show label/7")[1]
     printer.durable("retry --all --yes")
     printer.durable("retry --name label --yes")
-    assert printer.durable("retry label/7 --dry-run")[0] == 0
-    assert printer.durable("retry label/7 --safe")[0] == 1
+    assert printer.durable("retry label/7 --force --dry-run")[0] == 0
+    assert printer.durable("retry label/7")[0] == 1
     assert handle.result().cancelled
-    assert printer.durable("retry label/7")[0] == 0
+    assert printer.durable("retry label/7 --force")[0] == 0
     printer.work()
     assert handle.result() == Finished(None)
     assert printer.durable("withdraw label/7") == (1, "durable: label/7 has ended already\n")

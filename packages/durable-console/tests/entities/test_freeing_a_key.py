@@ -26,7 +26,7 @@ async def commands_for(desk, workflow):
 async def test_the_first_command_retries_the_request(desk, bank, place):
     await bank.hold_up(place)
     retry, _ = await commands_for(desk, "account/7")
-    assert retry == "durable retry account/7/bad --safe"
+    assert retry == "durable retry account/7/bad"
     bank.down.clear()
     assert "retried 1" in await desk.cli(*shlex.split(retry)[1:])
     await bank.work()
@@ -68,7 +68,7 @@ async def test_a_plain_cancel_says_that_it_does_not_skip(desk, bank, place):
     await bank.work()
     assert await bank.cents() == 100
     assert await commands_for(desk, "account/7") == [
-        "durable retry account/7/bad --safe",
+        "durable retry account/7/bad",
         _SKIPS[place],
     ]
 
@@ -76,14 +76,14 @@ async def test_a_plain_cancel_says_that_it_does_not_skip(desk, bank, place):
 async def test_a_safe_retry_of_all_takes_a_failed_request(desk, bank):
     await bank.hold_up("in step")
     bank.down.clear()
-    assert "left out" not in await desk.cli("retry", "--safe", "--all", "--yes")
+    assert "left out" not in await desk.cli("retry", "--all", "--yes")
     await bank.work()
     assert await bank.cents() == 123
 
 
 async def test_a_retry_of_the_key_names_its_request(desk, bank):
     await bank.hold_up("before")
-    assert "durable retry account/7/bad --safe" in await desk.cli("retry", "account/7")
+    assert "durable retry account/7/bad" in await desk.cli("retry", "account/7")
 
 
 async def test_a_refused_call_of_then_is_named_and_the_key_is_retried(desk, bank):
@@ -95,12 +95,12 @@ async def test_a_refused_call_of_then_is_named_and_the_key_is_retried(desk, bank
     shown = await desk.cli("show", "account/7")
     assert shown.startswith("account/7 entity, held up")
     assert "its call of `then` to ledger/main keeps failing" in shown
-    assert await commands_for(desk, "account/7") == ["durable retry account/7 --safe"]
+    assert await commands_for(desk, "account/7") == ["durable retry account/7"]
     assert 'href="workflow?id=ledger/main"' in await desk.page("workflow?id=account/7")
     await bank.work(HOUR)
     assert await desk.verdicts("the entity account/7 is held up") == ["note"]
 
     set_limits(desk.store, SizeLimits())
-    await desk.cli("retry", "--safe", "account/7")
+    await desk.cli("retry", "account/7")
     await bank.work()
     assert (await desk.cli("show", "account/7")).startswith("account/7 entity, idle")

@@ -60,7 +60,7 @@ async def test_the_advice_leads_to_the_key_that_is_held_up(desk, bank, order):
         assert "free that key: durable show account/7\n" in await desk.cli(command, "order/1")
     assert "on the page of account/7" in text_of(await desk.page("workflow?id=order/1"))
     bank.down.clear()
-    await desk.cli("retry", request, "--safe")
+    await desk.cli("retry", request)
     await bank.work()
     assert await state_of(desk) == "finished"
 
@@ -144,7 +144,7 @@ async def test_twin_a_retry_helps_a_workflow_that_has_caught_a_refusal(desk, ban
     bank.functions["order"] = tolerant
     await tolerant.start(desk.store, 1)
     await bank.work()
-    assert "To retry it: durable retry order/1 --safe" in await desk.cli("show", "order/1")
+    assert "To retry it: durable retry order/1" in await desk.cli("show", "order/1")
 
 
 async def test_the_stuck_list_names_a_request_and_a_workflow_that_wait_for_each_other(desk, bank):

@@ -121,7 +121,7 @@ async def test_a_late_failure_of_a_few_children_takes_a_result_after_a_retry(out
     await outage.do("delete invoice/1 --yes")
     supply = "supply --safe gathered/1 'bill 1' 0"
     assert "no result yet" in await outage.cli(supply, 1)
-    for command in "retry --safe gathered/1", supply, "retry --safe gathered/1":
+    for command in "retry gathered/1", supply, "retry gathered/1":
         await outage.do(command)
     assert await result(outage.store, "gathered/1") == Finished([0, 0])
 
@@ -135,7 +135,7 @@ async def test_twin_a_late_child_that_has_refunded_is_a_caution(outage):
 
     await fail_in_turn(billing, "gathered/1", 12, invoice)
     outage.down.clear()
-    assert "'refund' of invoice/5" in await outage.do("retry --safe --all --yes")
+    assert "'refund' of invoice/5" in await outage.do("retry --all --yes")
     assert outage.done == ["refund"]
 
 
@@ -177,10 +177,10 @@ async def test_a_call_takes_a_result_once_its_child_has_ended(outage, size, endi
     assert "first cancel it" in await outage.cli(supply, 1)
     await outage.do(f"{ending} {await billing.id_of(1)} --yes")
     assert "a whole number" in text_of(await outage.page("workflow?id=children/1"))
-    assert commands_in(await outage.do(supply)) == ["retry children/1 --safe"]
+    assert commands_in(await outage.do(supply)) == ["retry children/1"]
     assert 2 not in billing.charged
     assert "has a result already" in await outage.cli(supply, 1)
-    await outage.do("retry --safe children/1")
+    await outage.do("retry children/1")
     assert await result(outage.store, "children/1") == Finished(list(range(size)))
 
 
@@ -200,7 +200,7 @@ async def test_a_result_is_compared_with_those_of_the_siblings(
     billing.result_of = lambda _: returned
     await outage.fail(f"{shape}/1", 2)
     billing.down.clear()
-    await outage.do(f"retry --safe {shape}/1")
+    await outage.do(f"retry {shape}/1")
     await outage.do(f"delete {await billing.id_of(1)} --yes")
     assert "is refused" in await outage.cli(f"supply --safe {shape}/1 'bill 1' '{wrong}'", 1)
     await outage.cli(f"supply --safe {shape}/1 'bill 1' '{right}'")
@@ -210,7 +210,7 @@ async def test_the_result_of_an_only_child_is_said_to_be_unchecked(outage):
     await outage.fail("order/1", "shipment/1")
     await outage.do("delete shipment/1 --yes")
     assert "not checked" in await outage.follow(await outage.cli("show order/1"), "supply")
-    await outage.do("retry --safe order/1")
+    await outage.do("retry order/1")
     assert await result(outage.store, "order/1") == Finished("by hand")
 
 
@@ -220,7 +220,7 @@ async def test_a_cleanup_goes_on_without_its_failed_child(outage, ending):
     await outage.do("cancel returnable/1 --yes")
     await outage.do(f"{ending} shipment/1 --yes")
     await outage.do("supply --safe returnable/1 deliver null")
-    await outage.do("retry --safe returnable/1")
+    await outage.do("retry returnable/1")
     assert (await result(outage.store, "returnable/1")).cancelled
 
 
@@ -230,7 +230,7 @@ async def test_a_child_that_was_ended_before_any_failure_takes_no_result(outage,
     await outage.do(f"{ending} waits/1 --yes")
     assert "without having failed" in await outage.cli("supply order/1 deliver null", 1)
     outage.functions["order"] = outage.functions["tolerant_order"]
-    await outage.do("retry --safe order/1")
+    await outage.do("retry order/1")
     assert await result(outage.store, "order/1") == Finished(None)
 
 
@@ -291,7 +291,7 @@ async def test_twin_children_that_refund_for_a_step_are_a_caution(outage, refund
 
     outage.functions["order"] = order
     await outage.fail("order/1")
-    assert "does not undo 'refund 0'" in await outage.cli("retry --safe order/1", 1)
+    assert "does not undo 'refund 0'" in await outage.cli("retry order/1", 1)
 
 
 async def test_a_sibling_whose_start_is_recorded_after_a_failure_is_no_caution(outage, monkeypatch):
@@ -312,7 +312,7 @@ async def test_a_sibling_whose_start_is_recorded_after_a_failure_is_no_caution(o
                 await asyncio.sleep(0.01)
             has_failed.set()
     billing.down.clear()
-    assert commands_in(await outage.cli("show gathered/1")) == ["retry gathered/1 --safe"]
+    assert commands_in(await outage.cli("show gathered/1")) == ["retry gathered/1"]
 
 
 @pytest.mark.slow
@@ -320,9 +320,9 @@ async def test_a_family_that_is_too_large_for_a_page_has_the_safe_retry(outage):
     billing = Billing(outage, down=range(220))
     await outage.fail("children/1", 220)
     (form,) = re.findall(r'action="revive">.*?</form>', await outage.page("workflow?id=children/1"))
-    assert 'name="safe"' in form
+    assert 'name="force"' not in form
     shown = await outage.cli(f"show {await billing.id_of(7)}")
-    assert commands_in(shown) == ["retry children/1 --safe"]
+    assert commands_in(shown) == ["retry children/1"]
 
 
 @pytest.mark.slow
@@ -340,8 +340,8 @@ async def test_many_children_are_listed_only_on_request(outage):
     assert "57 more children" in await outage.cli("show refunded/1")
     for flag in "--full", "--values":
         assert len(re.findall("^bill ", await outage.cli(f"show refunded/1 {flag}"), re.M)) == 60
-    assert "left out invoice/" not in await outage.cli("retry --safe --all --yes")
-    assert (await outage.cli("retry --safe --all --dry-run")).count("left out invoice/") == 60
+    assert "left out invoice/" not in await outage.cli("retry --all --yes")
+    assert (await outage.cli("retry --all --dry-run")).count("left out invoice/") == 60
 
 
 async def test_a_few_children_may_be_one_order_so_going_on_has_a_condition(outage):

@@ -27,7 +27,7 @@ async def test_a_failed_refund(outage, action):
     await outage.fail("refunding/1")
     await assert_named(outage, action, "refunding/1", "at 'refund', which may be a refund")
     outage.down.clear()
-    await outage.do("retry --safe refunding/1")
+    await outage.do("retry refunding/1")
     assert outage.done == ["refund"]
     assert "may be a refund" not in await outage.cli(f"{action} refunding/1 --dry-run")
 
@@ -37,7 +37,7 @@ async def test_a_failed_child_that_is_a_cleanup(outage):
     await outage.do("cancel returnable/1 --yes")
     await assert_named(outage, "cancel", "shipment/1", "is the failed cleanup of returnable/1")
     outage.down.clear()
-    await outage.do("retry --safe --all --yes")
+    await outage.do("retry --all --yes")
     assert (await outage.state("returnable/1"), outage.done) == ("finished", ["ship"])
 
 
@@ -54,7 +54,7 @@ async def test_a_cleanup_that_may_not_run(outage):
 async def test_a_failed_child_that_has_finished_since(outage, child):
     await outage.fail("order/1", child)
     outage.down.clear()
-    await outage.do("retry shipment/1")
+    await outage.do("retry shipment/1 --force --yes")
     await assert_named(outage, "cancel", "order/1", "shipment/1 has finished since")
 
 
@@ -102,7 +102,7 @@ async def test_a_fork_names_its_original_and_the_parent_on_each_store(stored):
 def test_the_help_lists_each_command_under_a_task():
     said = CliRunner().invoke(main, ["--help"]).output
     assert "Recover:\n  retry " in said
-    assert "durable retry --safe" in said
+    assert "durable retry" in said
     assert all(said.count(f"\n  {name}  ") == 1 for name in main.commands)
 
 

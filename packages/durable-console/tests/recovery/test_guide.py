@@ -97,7 +97,7 @@ async def test_a_batch(outage):
     assert "durable supply billing/1 'bill 7' VALUE --safe" in await outage.do("show billing/1")
     await outage.do("supply billing/1 'bill 7' 0 --safe")
     assert await outage.state("billing/1") == "failed"
-    await outage.do("retry billing/1 --safe")
+    await outage.do("retry billing/1")
     # As the runbook says, children that have failed after their parent need further retries.
     assert set(await billing.follow_advice("billing/1")) <= {"retry"}
     assert sorted(billing.charged) == [n for n in range(40) if n != 7]

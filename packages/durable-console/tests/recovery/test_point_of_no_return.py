@@ -91,7 +91,7 @@ async def test_a_repaired_run_before_that_point_is_undone_or_completed(outage, c
     checkout = Checkout(outage, bug="before")
     await outage.fail("checkout/1")
     commands = await advice(outage, "before")
-    assert commands == ["cancel checkout/1", "retry checkout/1 --safe"]
+    assert commands == ["cancel checkout/1", "retry checkout/1"]
     checkout.bug = ""
     await outage.do(f"{commands[choice]} --yes")
     assert outage.done == done
@@ -182,9 +182,9 @@ async def test_a_step_that_is_given_up_takes_no_result_and_is_undone(outage, is_
 async def test_a_run_past_that_point_is_only_offered_a_retry(outage, bug, has_courier):
     checkout = Checkout(outage, "invoice", bug=bug, has_courier=has_courier, retry=ONCE)
     await outage.fail("checkout/1")
-    assert await advice(outage, "past") == ["retry checkout/1 --safe"]
+    assert await advice(outage, "past") == ["retry checkout/1"]
     checkout.bug, outage.down = "", set()
-    await outage.do("retry checkout/1 --safe")
+    await outage.do("retry checkout/1")
     assert outage.done == COMPLETE
 
 

@@ -1,4 +1,4 @@
-"""Whatever offers a retry names a lost attempt first, and still retries."""
+"""Whatever offers a retry names a lost attempt first, and only a forced one repeats it."""
 
 import asyncio
 import re
@@ -111,9 +111,9 @@ class Bank(Desk):
             text_of((await self.page(pages[2])).partition("<button")[0]),
             (await self.cli("show", "w/1")).partition("durable retry")[0],
             (await self.cli("wake", "w/1")).partition("durable retry")[0],
-            (await self.cli("revive", "--prefix", "w/")).partition("[y/N]")[0],
-            (await self.cli("revive", "--all", "--dry-run")).partition("would retry")[0],
-            (await self.cli("revive", "w/1", "--dry-run")).partition("would retry")[0],
+            (await self.cli("revive", "--prefix", "w/", "--force")).partition("[y/N]")[0],
+            (await self.cli("revive", "--all", "--dry-run", "--force")).partition("would retry")[0],
+            (await self.cli("revive", "w/1", "--dry-run", "--force")).partition("would retry")[0],
         ]
 
 
@@ -159,10 +159,10 @@ async def test_twin_a_retry_that_repeats_no_lost_attempt_has_no_caution(bank, sh
         assert CAUTION not in said
 
 
-@pytest.mark.parametrize("words", [["w/1"], ["--all", "--yes"]])
-async def test_twin_a_retry_runs_the_lost_step_again_without_a_question(bank, words):
+@pytest.mark.parametrize("words", ["w/1", "--all"])
+async def test_twin_a_forced_retry_runs_the_lost_step_again(bank, words):
     await bank.fail("cleanup")
-    assert "retried 1 workflow" in await bank.cli("retry", *words)
+    assert "retried 1 workflow" in await bank.cli("retry", words, "--force", "--yes")
     assert (await bank.settle()).cancelled
     assert bank.payments == 2
 
@@ -172,7 +172,8 @@ async def test_a_second_cancel_says_that_it_does_not_repeat_a_counted_step(bank,
     bank.error = error
     await bank.fail("cleanup")
     said = await bank.cli("cancel", "w/1", "--yes")
-    assert "only `durable retry` runs 'pay' again" in said
+    command = "durable retry --force" if error is None else "durable retry"
+    assert f"only `{command}` runs 'pay' again" in said
     assert not (await bank.settle()).cancelled
     assert bank.payments == 1
     for text in said, await bank.cli("show", "w/1"):

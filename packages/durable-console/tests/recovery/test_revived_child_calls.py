@@ -35,7 +35,7 @@ async def test_the_call_is_open_and_then_ends_as_the_child_does(monkeypatch, rev
     await order.start(desk.store, 1)
     for one in revived:
         assert (await settled_call()).status == "failed"
-        await revive(desk.store, one)
+        await revive(desk.store, one, force=one != "order/1")
     assert (await settled_call()).status == "open"
 
     await shipment.signal(desk.store, 1, "delivered", is_delivered)

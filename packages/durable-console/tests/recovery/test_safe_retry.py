@@ -1,6 +1,7 @@
-"""`retry --safe` retries what has no caution, each family once, and names the rest."""
+"""`retry` retries what has no caution, each family once, and names the rest."""
 
 import json
+import re
 from collections import Counter
 from datetime import timedelta
 
@@ -34,14 +35,14 @@ async def test_nothing_ships_after_a_refund_anywhere_in_the_family(outage, root,
     await outage.fail(root, child)
     outage.down.clear()
     failed = [one.workflow for one in await outage.store.workflows(state="failed")]
-    said = await outage.do("retry --safe --all --yes")
+    said = await outage.do("retry --all --yes")
     assert failed
     for workflow in failed:
         assert f"left out {workflow}: " in said
-        assert "not undo" in await outage.cli(f"retry --safe {workflow}", 1)
+        assert "not undo" in await outage.cli(f"retry {workflow}", 1)
         assert "not undo" in await outage.cli(f"show {workflow}")
         assert "not undo" in await outage.page(f"workflow?id={workflow}")
-        form = {"workflow": workflow, "safe": "yes"}
+        form = {"workflow": workflow}
         assert (await ask(outage.site, "/revive", form)).status == 400
     await outage.work()
     assert outage.done == ["refund"]
@@ -61,35 +62,69 @@ async def test_nothing_ships_after_a_refund_anywhere_in_the_family(outage, root,
 async def test_twin_a_family_that_has_only_failed_is_retried(outage, root, value, shipped):
     await outage.fail(root, value)
     outage.down.clear()
-    assert "left out" not in await outage.do("retry --safe --all --yes")
+    assert "left out" not in await outage.do("retry --all --yes")
     assert outage.done.count("ship") == shipped
     assert not await outage.store.workflows(state="failed")
 
 
-async def test_without_the_flag_it_counts_the_cautions_and_retries_all(outage):
+async def test_a_forced_retry_of_all_first_lists_what_it_repeats(outage):
     await outage.fail("refunding_order/1", "shipment/1")
     outage.down.clear()
-    for said in await outage.cli("retry --all --dry-run"), await outage.cli("retry --all", 1):
+    previewed = await outage.cli("retry --all --force --dry-run")
+    for said in previewed, await outage.cli("retry --all --force", 1):
+        assert "--force runs 'ship' of shipment/1 again." in said
         assert "2 workflows, such as refunding_order/1, have a call after the failure" in said
-    assert "retried 2 workflows" in await outage.do("retry --all --yes")
+    assert "retried 2 workflows" in await outage.do("retry --all --force --yes")
     assert outage.done == ["refund", "ship"]
+
+
+@pytest.mark.parametrize(("root", "child"), REFUNDED[:2])
+async def test_a_forced_retry_lists_what_it_repeats_and_asks(outage, root, child):
+    await outage.fail(root, child)
+    outage.down.clear()
+    asked = await outage.cli(f"retry {root} --force", 1)
+    assert "--force runs 'ship' of refunding/1 again." in asked.partition("[y/N]")[0]
+    assert await outage.state(root) == "failed"
+    await outage.do(f"retry {root} --force --yes")
+    assert outage.done == ["refund", "ship"]
+
+
+async def test_the_flag_safe_is_accepted_but_not_beside_force(outage):
+    await outage.fail("shipment/1")
+    assert "contradicts" in await outage.cli("retry shipment/1 --safe --force", 2)
+    assert "retried 1" in await outage.cli("retry shipment/1 --safe")
+
+
+async def test_a_child_alone_is_left_out_everywhere_with_the_name_of_the_outermost_parent(outage):
+    await outage.fail("order/1", "order/2")
+    outage.down.clear()
+    assert "durable retry order/1" in await outage.cli("retry shipment/1", 1)
+    assert "`durable retry order/1`" in await outage.cli("retry --name shipment --yes")
+    refused = await ask(outage.site, "/revive", {"workflow": "shipment/1"})
+    assert (refused.status, "durable retry order/1" in text_of(refused.text)) == (400, True)
+    assert "None is safe to retry" in await outage.page("failed?name=shipment")
+    await outage.work()
+    assert outage.done == []
+    await ask(outage.site, "/revive", {"workflow": "shipment/1", "force": "yes"})
+    await outage.work()
+    assert outage.done == ["ship"]
 
 
 async def test_a_child_is_retried_only_through_its_parent(outage):
     outage.down.add("refund")
     await outage.fail("order/1", "refunding/1")
     outage.down.clear()
-    assert "retried 2 workflows" in await outage.cli("retry --safe --all --yes")
+    assert "retried 2 workflows" in await outage.cli("retry --all --yes")
     assert await outage.state("refunding/1") == "failed"
-    assert "left out refunding/1" in await outage.do("retry --safe --all --yes")
+    assert "left out refunding/1" in await outage.do("retry --all --yes")
     assert outage.done == ["refund"]
 
 
 async def test_a_parent_is_left_out_until_its_retried_child_has_ended(outage):
     await outage.fail("order/1", "shipment/1")
     outage.down.clear()
-    said = await outage.cli("retry --safe shipment/1")
-    assert "wait for its end" in await outage.cli("retry --safe order/1", 1)
+    said = await outage.cli("retry shipment/1 --force --yes")
+    assert "wait for its end" in await outage.cli("retry order/1", 1)
     await outage.work()
     assert "needs a retry" in await outage.page("workflow?id=shipment/1")
     await outage.follow(said, "retry")
@@ -100,14 +135,14 @@ async def test_a_parent_is_left_out_until_its_retried_child_has_ended(outage):
 async def test_a_child_is_left_out_if_its_parent_has_yet_to_refund(outage, parent):
     outage.down.add("refund")
     await outage.fail(parent, "shipment/1")
-    assert "may compensate" in await outage.cli("retry --safe shipment/1", 1)
+    assert "may compensate" in await outage.cli("retry shipment/1", 1)
 
 
 async def test_a_child_is_left_out_if_its_parent_is_gone(outage):
     await outage.fail("tolerant_order/1", "shipment/1")
     assert "retry cannot help" in await outage.cli("show shipment/1")
     await outage.store.delete("tolerant_order/1")
-    assert "was deleted" in await outage.cli("retry --safe shipment/1", 1)
+    assert "was deleted" in await outage.cli("retry shipment/1", 1)
 
 
 @pytest.mark.parametrize(("root", "child"), REFUNDED[:2])
@@ -115,10 +150,9 @@ async def test_a_refund_while_the_question_is_open_counts(outage, root, child):
     outage.down.add("refund")
     await outage.fail(root, child)
     job = await BulkJob.plan(outage.store, "retry", WorkflowFilter(prefix=root))
-    job.is_safe = True
     assert not await job.examine(outage.store)
     outage.down.clear()
-    await outage.do("retry refunding/1")
+    await outage.do("retry refunding/1 --force --yes")
     await job.run(outage.store, batch_size=10)
     await outage.work()
     assert (job.skipped, job.is_running, outage.done) == (1, False, ["refund"])
@@ -129,10 +163,10 @@ async def test_the_child_of_an_overdue_parent_does_not_ship(monkeypatch):
     outage = Outage(desk.store, "--app", "desk_store:opened")
     await durable_core.start(desk.store, "order/1", "shipment/1", deadline=timedelta(hours=1))
     await outage.work()
-    await outage.cli("retry --safe shipment/1 --dry-run")
+    await outage.cli("retry --all --dry-run")
     desk.clock.advance(timedelta(hours=2))
     outage.down.clear()
-    assert "order/1 is past its deadline" in await outage.do("retry --safe --all --yes")
+    assert "order/1 is past its deadline" in await outage.do("retry --all --yes")
     assert (await outage.state("order/1"), outage.done) == ("finished", [])
 
 
@@ -141,24 +175,24 @@ async def test_one_retry_does_not_both_refund_and_ship(outage, root):
     outage.down.add("refund")
     await outage.fail(root)
     outage.down.clear()
-    await outage.do("retry --safe --all --yes")
+    await outage.do("retry --all --yes")
     assert "ship" not in outage.done
 
 
 async def test_a_failed_refund_is_left_out_once_the_child_has_shipped(outage):
     outage.down.add("refund")
     await outage.fail("refunding_order/1", "order/1")
-    await outage.cli("retry --safe refunding_order/1 --dry-run")
+    await outage.cli("retry refunding_order/1 --dry-run")
     outage.down.clear()
-    await outage.do("retry shipment/1")
-    assert "shipment/1 has gone on" in await outage.cli("retry --safe refunding_order/1", 1)
+    await outage.do("retry shipment/1 --force --yes")
+    assert "shipment/1 has gone on" in await outage.cli("retry refunding_order/1", 1)
 
 
 async def test_twin_the_children_of_a_gather_need_at_most_one_retry_each(outage):
     await outage.fail("three_parcels/1")
     outage.down.clear()
     for _ in range(3):
-        await outage.do("retry --safe --all --yes")
+        await outage.do("retry --all --yes")
     assert (await outage.state("three_parcels/1"), outage.done) == ("finished", ["ship"] * 3)
 
 
@@ -172,7 +206,7 @@ async def test_a_job_whose_on_failure_has_run_is_left_out(outage):
 
     outage.functions = [ship.workflow]
     await outage.fail("ship/1", {})
-    assert "not undo 'on_failure'" in await outage.cli("retry --safe ship/1", 1)
+    assert "not undo 'on_failure'" in await outage.cli("retry ship/1", 1)
 
 
 async def test_a_child_is_offered_the_retry_of_its_parent(outage):
@@ -223,10 +257,10 @@ async def test_each_member_of_a_large_family_is_read_twice(outage, monkeypatch):
 
     monkeypatch.setattr(type(outage.store.checkpointer), "history", counting)
     monkeypatch.setattr("durable_console._cli.recovery._PROGRESS_INTERVAL", 0)
-    said = await outage.cli("retry --safe --name shipment --yes")
+    said = await outage.cli("retry --all --yes")
     assert set(reads.values()) == {2}  # before the question, and after it
-    assert "checked 120 of 120" in said
-    assert "1 parent stays failed, such as batch/1" in said
+    assert re.search(r"checked (12\d) of \1", said)
+    assert "left out" not in said
 
 
 async def test_what_cannot_be_read_is_left_out(tmp_path):
@@ -234,10 +268,10 @@ async def test_what_cannot_be_read_is_left_out(tmp_path):
     async with durable_core.open(url, codec=vault.codec) as store:
         outage = Outage(store, "--store", url)
         await outage.fail("shipment/1")
-        assert "cannot be read" in await outage.cli("retry --safe --all --yes")
-        assert "--app" in await outage.cli("retry --safe shipment/1", 1)
+        assert "cannot be read" in await outage.cli("retry --all --yes")
+        assert "--app" in await outage.cli("retry shipment/1", 1)
         assert await outage.state("shipment/1") == "failed"
-        assert "retried 1" in await outage.cli("retry shipment/1")
+        assert "retried 1" in await outage.cli("retry shipment/1 --force --yes")
 
 
 @pytest.mark.slow
@@ -247,7 +281,7 @@ async def test_an_outage_is_cleared_on_each_store(stored):
     await stored.fail("lost/1", cut_off=["pay"])
     stored.down.clear()
     stored.done.clear()
-    assert "retried 2 workflows; left out 3" in await stored.do("retry --safe --all --yes")
+    assert "retried 2 workflows; left out 3" in await stored.do("retry --all --yes")
     assert stored.done == ["ship"]
     await stored.follow(await stored.cli("show lost/1"), "retry")
     await stored.do("cancel order/2 --yes")

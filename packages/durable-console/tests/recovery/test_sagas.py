@@ -141,7 +141,7 @@ async def test_an_undone_saga_needs_a_new_id_whatever_its_handler_raises(outage,
     shown, page = await views(outage)
     assert shown.count("cannot ship") == 1
     assert "To retry it" not in shown
-    command = "retry checkout/1 --safe" if raised is KeyError else "cancel checkout/1"
+    command = "retry checkout/1" if raised is KeyError else "cancel checkout/1"
     assert commands_in(shown) == [command]
     again = await outage.cli("start checkout/1"), await outage.cli("delete checkout/1 --dry-run")
     for said in shown, page, *again:
@@ -280,7 +280,7 @@ async def test_a_safe_retry_skips_the_backoff_of_an_undo(outage):
     assert "checkout/1 retrying" in await outage.cli("show checkout/1")
     assert outage.done == ["charge"]
     outage.down.clear()
-    await outage.do("retry checkout/1 --safe")
+    await outage.do("retry checkout/1")
     assert outage.done == ["charge", "refund", "release"]
 
 

@@ -34,12 +34,12 @@ async def test_an_order_whose_child_has_shipped_alone_is_not_started_again(outag
     await outage.fail("cancellable_order/1", "notifying_order/1")
     assert "A new run repeats every step" in await outage.cli("show notifying_order/1")
     outage.down.clear()
-    await outage.do("retry shipment/1 --yes")
+    await outage.do("retry shipment/1 --force --yes")
     shown = await outage.cli("show notifying_order/1")
     assert "new id" not in shown
     assert "by hand, and leave notifying_order/1 failed" in shown
     assert "leave cancellable_order/1 failed" in await outage.cli("cancel cancellable_order/1", 1)
-    assert "left out cancellable_order/1" in await outage.do("retry --safe --all --yes")
+    assert "left out cancellable_order/1" in await outage.do("retry --all --yes")
     assert outage.done == ["notify", "ship"]
 
 
@@ -58,9 +58,9 @@ async def test_no_fork_refunds_what_a_child_has_shipped_alone(outage):
     await outage.fail("billing/1", "shipment/1")
     outage.down.clear()
     assert "durable fork" in await outage.cli("show billing/1")
-    await outage.do("retry shipment/1 --yes")
+    await outage.do("retry shipment/1 --force --yes")
     assert "durable fork" not in await outage.cli("show billing/1")
-    await outage.do("retry --safe --all --yes")
+    await outage.do("retry --all --yes")
     assert outage.done == ["notify", "ship"]
 
 
@@ -71,11 +71,11 @@ async def test_an_overdue_order_whose_child_has_shipped_is_left_failed(monkeypat
     await start(desk.store, order, "shipment/1", deadline=timedelta(hours=1))
     await outage.work()
     outage.down.clear()
-    await outage.do("retry --safe shipment/1")
+    await outage.do("retry shipment/1 --force --yes")
     assert f"retry {order} instead" in await outage.cli(f"cancel {order}", 1)
     desk.clock.advance(timedelta(hours=2))
     assert f"leave {order} failed" in await outage.cli(f"cancel {order}", 1)
-    assert f"left out {order}" in await outage.do("retry --safe --all --yes")
+    assert f"left out {order}" in await outage.do("retry --all --yes")
     assert outage.done == ["ship"]
 
 
@@ -88,13 +88,13 @@ async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(o
     assert "new id" not in shown
     assert "End returns/1. That may skip 'deliver' and the rest of its cleanup" in shown
     if is_retried:
-        await outage.do("retry shipment/1 --yes")
+        await outage.do("retry shipment/1 --force --yes")
         assert "End returns/1 once shipment/1 has finished" in await outage.cli("show returns/1")
     await outage.do("cancel returns/1 --give-up deliver --yes")
     assert await outage.state("returns/1") == "finished"
     for by_hand in ["refund"] if is_retried else ["ship", "refund"]:
         await outage.call(by_hand)
-    await outage.do("retry --safe --all --yes")
+    await outage.do("retry --all --yes")
     assert outage.done == ["notify", "ship", "refund"]
 
 
@@ -132,7 +132,7 @@ async def test_a_child_that_has_failed_after_its_parent_is_retried_through_it(ou
     await outage.fail("parcels/1")
     await outage.do("answer late/1 packed true")
     outage.down.clear()
-    assert "Retry parcels/1 first, with `--safe`." in await outage.cli("show late/1")
+    assert "Retry parcels/1 first." in await outage.cli("show late/1")
     for _ in range(2):  # each retry reaches only the next child
-        await outage.do("retry --safe parcels/1")
+        await outage.do("retry parcels/1")
     assert (await outage.state("parcels/1"), outage.done) == ("finished", ["ship"] * 2)

@@ -18,8 +18,8 @@ async def test_the_refund_of_a_grandparent_is_named(outage):
     await outage.fail("refunding_order/1", "notifying_order/1")
     outage.down.clear()
     shown = await outage.cli("show shipment/1")
-    refused = await ask(outage.site, "/revive", {"workflow": "shipment/1", "safe": "yes"})
-    for said in (shown, await outage.cli("retry --safe shipment/1", 1), unescape(refused.text)):
+    refused = await ask(outage.site, "/revive", {"workflow": "shipment/1"})
+    for said in (shown, await outage.cli("retry shipment/1", 1), unescape(refused.text)):
         assert "'notify' of notifying_order/1" in said
         assert "'refund' of refunding_order/1" in said
     assert "may have run more" in await outage.do("cancel shipment/1 --yes")
@@ -35,7 +35,7 @@ async def test_a_parent_that_may_yet_refund_is_named(outage):
 
 async def test_twin_a_grandparent_that_only_waits_is_not_named(outage):
     await outage.fail("refunding_order/1", "open_order/1")
-    assert "refunding_order/1" not in await outage.cli("retry --safe shipment/1", 1)
+    assert "refunding_order/1" not in await outage.cli("retry shipment/1", 1)
 
 
 async def test_a_passed_deadline_is_named(monkeypatch):
@@ -57,12 +57,12 @@ async def test_a_cancelled_order_ships_only_against_the_advice(outage, root, chi
     outage.down.clear()
     await outage.cli(f"cancel {root} --yes")
     shown = await outage.cli("show shipment/1")
-    refusal = await outage.cli("retry --safe shipment/1", 1)
+    refusal = await outage.cli("retry shipment/1", 1)
     for said in (shown, refusal, await outage.page("workflow?id=shipment/1")):
         assert "was cancelled, and its cleanup may refund" in said
     assert "its work is wanted in spite of the cancellation: durable retry" in shown
     if is_retried:
-        await outage.cli("retry shipment/1 --yes")
+        await outage.cli("retry shipment/1 --force --yes")
     await outage.work()
     assert outage.done.count("refund") == 1
     assert ("ship" in outage.done) == is_retried
@@ -136,7 +136,7 @@ async def test_the_refund_of_one_cancelled_sibling_among_many_is_named_or_counte
     await outage.fail("checkout/1")
     for workflow in ("checkout/1", "shipment/1"):
         assert "'refund' of payment/1" in await outage.cli(f"show {workflow}")
-    listed = await outage.cli("retry --safe --all --dry-run")
+    listed = await outage.cli("retry --all --dry-run")
     assert ("'refund' of payment/1" if names == 1 else "has 5 more cautions") in listed
 
     few = Families(outage.store, most=5)  # as on a page, which keeps what it has found

@@ -57,7 +57,7 @@ async def test_a_declined_card_has_one_command(outage, top):
     assert commands_in(shown) == [f"cancel {top}"]
     assert shown.endswith(f"durable cancel {top}\n")
     assert "durable fork" not in await outage.do(f"retry {top}")
-    assert f"retry {top} --safe" in commands_in(await outage.cli(f"show {top} --full"))
+    assert f"retry {top}" in commands_in(await outage.cli(f"show {top} --full"))
     actions = json.loads(await outage.cli(f"show {top} --json"))["recovery"]["actions"]
     assert {action["kind"] for action in actions} == {"cancel", "fork", "retry"}
     page = await outage.page(f"workflow?id={top}")
@@ -72,7 +72,7 @@ async def test_a_result_of_the_wrong_type_needs_new_code_and_no_fork(outage):
     await outage.fail("quote/1")
     shown = await outage.cli("show quote/1")
     assert "fork" not in shown
-    assert shown.endswith("only if its code has changed: durable retry quote/1 --safe\n")
+    assert shown.endswith("only if its code has changed: durable retry quote/1\n")
 
 
 async def test_a_lost_job_that_took_effect_is_cancelled(outage):
@@ -171,13 +171,13 @@ async def test_a_retry_is_said_to_cancel_an_overdue_run(outage, monkeypatch, way
     desk.clock.advance(timedelta(hours=2))
     outage.down.clear()
     assert "To retry it" not in await desk.cli("show", "order/1")
-    for line in "show order/1", "retry order/1 --dry-run", "retry --safe --all --dry-run":
+    for line in "show order/1", "retry order/1 --dry-run", "retry --all --dry-run":
         assert "Otherwise the deadline cancels it" in await desk.cli(*line.split())
     for path in "workflow?id=order/1", "failed", "bulk?action=retry":
         assert "Otherwise the deadline cancels it" in await desk.page(path)
     assert ("durable fork" in await desk.cli("show", "order/1", "--full")) == bool(policy)
     if way == "retry":
-        assert "Otherwise the deadline cancels it" in await desk.cli("retry", "--safe", "order/1")
+        assert "Otherwise the deadline cancels it" in await desk.cli("retry", "order/1")
     else:
         _, fork = commands_in(await desk.cli("show", "order/1", "--full"))
         await desk.cli(*fork.split())
@@ -222,7 +222,7 @@ async def test_all_overdue_children_are_counted(outage, monkeypatch):
     await Worker(desk.store).settle({**outage.functions, "batch": batch})
     desk.clock.advance(timedelta(hours=2))
     assert "To retry it" not in await desk.cli("show", "batch/1")
-    for line in "show batch/1", "retry --safe batch/1":
+    for line in "show batch/1", "retry batch/1":
         assert re.search("3 workflows, .* deadline cancels them", await desk.cli(*line.split()))
 
 
@@ -256,7 +256,7 @@ async def test_an_overdue_run_with_parallel_steps_is_offered_no_fork(outage, mon
     await Worker(desk.store).settle(outage.functions)
     desk.clock.advance(timedelta(hours=2))
     shown = await desk.cli("show", "beside/1", "--full")
-    assert commands_in(shown) == ["retry beside/1 --safe"]
+    assert commands_in(shown) == ["retry beside/1"]
 
 
 async def test_wake_says_that_a_delay_stays(outage):

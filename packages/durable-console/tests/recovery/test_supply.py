@@ -51,7 +51,7 @@ async def test_it_does_not_resume_after_a_refund(outage, root, workflow):
     await outage.fail(root, workflow, cut_off=["pay"])
     assert "not undo 'refund'" in await outage.do(f"supply --safe {workflow} pay --text paid")
     assert await outage.state(workflow) == "failed"
-    await outage.follow(await outage.cli(f"retry --safe {workflow}", 1), "retry")
+    await outage.follow(await outage.cli(f"retry {workflow}", 1), "retry")
     assert (await outage.state(workflow), outage.done) == ("finished", ["pay", "refund"])
 
 
@@ -90,7 +90,7 @@ async def test_twin_without_the_flag_an_unknown_outcome_takes_any_value_and_resu
 async def test_twin_an_unknown_outcome_that_the_workflow_has_handled_is_no_caution(outage):
     await outage.fail("unknown_handled/1", cut_off=["pay"])
     await outage.cli("supply --safe unknown_handled/1 pay null", 1)
-    assert "retried 1" in await outage.cli("retry --safe unknown_handled/1")
+    assert "retried 1" in await outage.cli("retry unknown_handled/1")
 
 
 @pytest.mark.parametrize("words", ["order/1 deliver", "shipment/1 ship", "shipment/1 outcome:"])
@@ -146,7 +146,7 @@ async def test_a_torn_step_takes_its_result(stored, unlocks):
     stored.functions["torn"] = torn
     await stored.fail("torn/1")
     assert 'action="supply"' in await stored.page("workflow?id=torn/1")
-    said = await stored.follow(await stored.cli("retry --safe torn/1", 1), "supply")
+    said = await stored.follow(await stored.cli("retry torn/1", 1), "supply")
     if unlocks:
         assert "not undo 'unlock'" in said
         await stored.follow(said, "retry")

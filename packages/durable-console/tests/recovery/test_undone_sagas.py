@@ -107,7 +107,7 @@ def test_the_wait_for_a_failed_child_is_not_shown_as_a_crash():
 
 def test_a_bug_after_the_undos_can_be_retried():
     shop = Shop("ship", caught=(Undone,), has_bug=True)
-    assert [str(offer) for offer in printed_in(shop.shown)] == ["retry order/1 --safe"]
+    assert [str(offer) for offer in printed_in(shop.shown)] == ["retry order/1"]
 
 
 def test_cancel_of_an_undone_run_does_not_doubt_its_refund():

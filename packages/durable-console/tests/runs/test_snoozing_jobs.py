@@ -61,7 +61,7 @@ async def test_a_snooze_is_no_time_in_the_queue(desk, snoozing):
 
 
 async def test_retry_ends_one_snooze(desk, snoozing):
-    assert "its snooze is over" in await desk.cli("retry", "poll/1", "--safe")
+    assert "its snooze is over" in await desk.cli("retry", "poll/1")
     assert len(await snoozing()) == 1
     await desk.cli("wake", "poll/1")
     assert await snoozing() == []

@@ -74,6 +74,7 @@ class Outage:
     async def follow(self, text, name):
         """Does the command that a text offers."""
         line = re.search(rf": durable ({name} .*)", text)[1]
+        line = line.replace("--force", "--force --yes")
         return await self.do(line.replace("VALUE", "'\"by hand\"'"))
 
     async def page(self, path):

@@ -294,7 +294,7 @@ def test_the_first_button_of_a_bulk_retry_is_the_safe_one(browser, site, caplog,
     press("button", "without a caution", "shipment/1")
     browser.wait_for("main", "left out 1 with a caution")
     assert outage.done == ["refund", "ship"]
-    assert "safe='yes'" in caplog.text
+    assert "force=" not in caplog.text
     press("button.danger", "Retry", "shipment/2")
     assert outage.done == ["refund", "ship", "ship"]
 

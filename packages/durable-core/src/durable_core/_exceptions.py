@@ -505,6 +505,24 @@ class Nondeterministic(_AtKey, DurableError):
     )
 
 
+class RetryRefused(WithAttributes, DurableError):
+    """A failed workflow is not retried, because that could contradict what followed its failure.
+
+    Attributes:
+        workflow: The id of the workflow.
+        reason: Why it is refused.
+        remedy: What you can do, as a sentence.
+        parent: For a child, the failed ancestor to retry in its place, if there is one.
+    """
+
+    workflow: str
+    reason: str
+    remedy: str
+    parent: str | None = None
+
+    _text = "workflow {workflow!r} is not retried: {reason}. {remedy}"
+
+
 class Misconfigured(DurableError):
     """The library is used or configured in a way that cannot work. The message has the remedy."""
 

@@ -11,6 +11,7 @@ A mark, unlike a wrapper, lets the exception keep its type for the workflow.
 | `durable_killed` | `--kill-after` | the attempt that records the failure |
 | `_durable_undone`, `_durable_open_saga` | a saga | the worker's log |
 | `_durable_grouped` | the attempt that takes a `GiveUp` out of a group; a saga | the worker's log |
+| `_durable_followers` | a step in the handler of a workflow's own exception | retries |
 | `_durable_fallbacks` | a saga | the search for cleanups that a cancellation has cut off |
 | `durable_path` | the readers and writers of values | their error messages |
 | `durable_by_own_class` | the check of a value | the step that records it |
@@ -24,7 +25,9 @@ from collections.abc import Collection
 from inspect import getattr_static
 from typing import cast
 
-NOT_STORED = ("durable_step", "_durable_grouped")
+from durable_core._exceptions import EffectTorn, StepFailed
+
+NOT_STORED = ("durable_step", "_durable_grouped", "_durable_followers")
 """The marks that the record of a caught exception leaves out. A replay sets the first again."""
 
 # Retries
@@ -82,6 +85,19 @@ def mark_killed(error: BaseException) -> None:
 def is_of_killed_attempt(error: BaseException) -> bool:
     """Returns whether an exception has the mark of `mark_killed`."""
     return vars(error).get("durable_killed") is True
+
+
+def new_followers_of(error: BaseException | None) -> dict[str, None] | None:
+    """Returns where to note the calls that follow an exception, unless a call has raised it."""
+    is_of_call = isinstance(error, (StepFailed, EffectTorn))  # a replayed one has no mark
+    if not isinstance(error, Exception) or is_of_call or step_of(error) is not None:
+        return None
+    return vars(error).setdefault("_durable_followers", {})
+
+
+def followers_of(error: BaseException) -> Collection[str]:
+    """Returns the calls that are noted in `new_followers_of`, in their order."""
+    return vars(error).get("_durable_followers", ())
 
 
 # What the log advises when an exception fails its workflow

@@ -326,7 +326,7 @@ async def test_child_that_told_of_its_failure_comes_to_no_other_end_also_when_it
         await Worker(durable).settle({"careful": careful, "broken": unlucky})
     assert await result(durable, "careful/1") == Finished("Failed: no luck")
     assert await result(durable, "broken/1") == Failed("no luck")
-    assert await revive(durable, "broken/1")
+    assert await revive(durable, "broken/1", force=True)
     await Worker(durable).settle({"broken": unlucky})
     assert await result(durable, "broken/1") == REFUSED
 
@@ -344,7 +344,7 @@ async def test_a_refused_retry_of_a_child_keeps_its_reason_and_advises_no_retry(
     await Worker(store).settle(functions)
     for _ in range(2):
         caplog.clear()
-        assert await revive(store, "broken/1")
+        assert await revive(store, "broken/1", force=True)
         await Worker(store, log_messages=log_messages).settle(functions)
         assert await result(store, "broken/1") == REFUSED
         assert "broken/1: the retry is refused" in caplog.text
@@ -361,7 +361,7 @@ async def test_a_refused_retry_of_a_child_keeps_its_details_and_its_traceback():
     await start(store, "careful/1")
     await Worker(store).settle(functions)
     for _ in range(2):
-        assert await revive(store, "broken/1")
+        assert await revive(store, "broken/1", force=True)
         await Worker(store).settle(functions)
         failed = await result(store, "broken/1")
         assert (failed, failed.details_as(int)) == (REFUSED, 2)

@@ -138,7 +138,7 @@ async def test_a_second_cancel_does_not_repeat_a_lost_refund(world, shape):
             await cancel(world.store, "w/1")
             assert is_lost(await world.settle(functions))
         assert world.begun == ["refund"] * rounds
-        await revive(world.store, "w/1")
+        await revive(world.store, "w/1", force="release" in shape)
     world.kills = False
     assert await world.settle(functions) == Failed("stop", cancelled=True)
     assert world.begun == ["refund"] * 3
@@ -148,7 +148,8 @@ async def test_a_second_cancel_does_not_repeat_a_lost_refund(world, shape):
 async def test_a_lost_refund_can_be_given_up(world, shape, caplog):
     functions = refunding(world, shape)
     await world.settle(functions)
-    assert "To retry it: durable retry w/1" in caplog.text
+    retry = "durable retry w/1 --force" if "release" in shape else "To retry it: durable retry w/1"
+    assert retry in caplog.text
     await cancel(world.store, "w/1", give_up="refund")
     assert await world.settle(functions) == Failed("stop", cancelled=True)
     assert world.begun == ["refund"]
@@ -160,7 +161,7 @@ async def test_a_lost_refund_that_was_paid_is_supplied_as_the_log_says(world, sh
     await world.settle(functions)
     assert "durable supply --safe" in caplog.text
     await world.store.checkpointer.supply("refund/1" if shape == "child" else "w/1", "refund", "ok")
-    await revive(world.store, "w/1")
+    await revive(world.store, "w/1", force="release" in shape)
     assert await world.settle(functions) == Failed("stop", cancelled=True)
     assert world.begun == ["refund"]
 

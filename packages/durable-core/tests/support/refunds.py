@@ -1,4 +1,4 @@
-"""A shipment that gives up and refunds, below an order that crashes."""
+"""A shipment that gives up and asks for a refund, below an order that crashes."""
 
 from unittest.mock import AsyncMock
 
@@ -9,7 +9,7 @@ from durable_core import GiveUp, start
 
 
 class Refunds(Shipments):
-    """Its shipment gives up once, and refunds."""
+    """Its shipment gives up once, and asks for a refund."""
 
     def __init__(self, monkeypatch, cache):
         super().__init__(monkeypatch, cache)
@@ -25,7 +25,8 @@ class Refunds(Shipments):
         try:
             await run.step("ship", self.give_up_in_an_outage)
         except GiveUp:
-            await self.step(run, "refund")
+            await run.now("refund")  # a step would keep a retry from shipping
+            self.done += [] if "refund" in self.done else ["refund"]
             raise
 
     def add_level(self):

@@ -73,7 +73,7 @@ class Shipments(Orders):
 
     async def revive(self, *workflows):
         for workflow in workflows:
-            assert await revive(self.store, workflow)
+            assert await revive(self.store, workflow, force=workflow != ORDER)
         return await self.settle()
 
     async def deliver(self):

@@ -90,7 +90,7 @@ class Family:
         self.down -= {"ship a", "ship b"}
 
     async def revive(self, workflow=ORDER):
-        assert await revive(self.store, workflow)
+        assert await revive(self.store, workflow, force=workflow != ORDER)
         await asyncio.sleep(1)
 
     async def cancel(self, wait=30, **options):

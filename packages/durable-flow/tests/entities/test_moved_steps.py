@@ -91,7 +91,7 @@ class Payouts(Bench):
         self.functions, self.ending = [self.versions[version], *self._others], ending
         self.clock.advance(HOUR)
         if await self.ids(state="failed"):
-            await revive(self.store, REQUEST)
+            await revive(self.store, REQUEST, force=True)
         self._mortal = Mortal(self.store)
         working = asyncio.create_task(self.worker(self._mortal.store).settle(self.functions))
         if ending == "interrupted":

@@ -69,7 +69,7 @@ async def test_the_advice_to_retry_names_the_cleanup(shop, order, log_messages, 
     """RUN-WORK-LOG-CLEANUP"""
     await fail(shop, order, log_messages=log_messages)
     [line] = caplog.messages
-    assert "a retry runs 'ship' again and does not undo 'refund'" in line
+    assert "'refund' has run since the failure of 'ship'" in line
     assert line.endswith("durable show order/1")
     assert "durable retry" not in line
 
@@ -82,10 +82,10 @@ async def test_cancel_ends_a_refunded_order_without_shipping(shop, order):
     assert (await order.result(shop.store, 1)).cancelled
 
 
-async def test_twin_the_reason_stays_and_a_revival_runs_the_step(shop, order):
+async def test_twin_the_reason_stays_and_a_forced_retry_runs_the_step(shop, order):
     await fail(shop, order)
     assert await order.result(shop.store, 1) == Failed("OSError: no carrier")
-    await revive(shop.store, order.id(1))
+    await revive(shop.store, order.id(1), force=True)
     await shop.settle(order)
     assert shop.log == ["refund", "ship"]
 
@@ -97,7 +97,7 @@ async def test_twin_a_failure_without_a_cleanup_gets_the_plain_advice(shop, ship
         await asyncio.gather(run.step("ship", ship), run.step("mail", shop.note, "mail"))
 
     await fail(shop, order)
-    assert "undo" not in caplog.text
+    assert "compensated" not in caplog.text
 
 
 async def test_twin_a_step_with_retry_does_not_run_after_its_cleanup(shop, ship, caplog):
@@ -109,18 +109,17 @@ async def test_twin_a_step_with_retry_does_not_run_after_its_cleanup(shop, ship,
             await run.step("refund", shop.note, "refund")
 
     await fail(shop, order)
-    await revive(shop.store, order.id(1))
+    await shop.store.revive(order.id(1))
     await shop.settle(order)
     assert shop.log == ["refund"]
-    assert "a retry runs" not in caplog.text
+    assert "It is not retried without force" in caplog.messages[-1]
 
 
 @pytest.mark.parametrize("order", ["except"], indirect=True)
 async def test_the_log_warns_once_and_does_not_call_the_refund_harmless(shop, order, caplog):
     await order.start(shop.store, 1)
     await shop.settle(order)
-    assert caplog.messages[0].count("does not undo") == 1
-    assert "does not undo" in (await order.result(shop.store, 1)).reason
-    await revive(shop.store, order.id(1))
+    assert caplog.messages[0].count("may have compensated") == 1
+    await revive(shop.store, order.id(1), force=True)
     await shop.settle(order)
     assert "'refund': it was retried after a failure" in caplog.messages[-1]

@@ -15,11 +15,11 @@ RUNS = f"{FLOW}._numbered:NumberedRuns"
 
 @breaks(
     "RUN-WORK-LOG-CLEANUP",
-    f"{ENGINE}.failures.failures:Failures.describe_cleanup",
+    "durable_core.worker._retries:Retries._report_refusal",
     "a retry is advised after a refund",
 )
-def _(*_):
-    return ""
+def _(real, retries, refusal, reason):
+    return reason
 
 
 @breaks(

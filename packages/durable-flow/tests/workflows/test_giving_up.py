@@ -79,7 +79,7 @@ async def test_a_fork_has_given_up_nothing(tmp_path):
 
 @pytest.mark.parametrize("is_compensation", [False, True])
 async def test_a_plain_workflow_is_revived_after_its_deadline(is_compensation):
-    """Its failed step runs again, unless the `finally` has depended on that failure."""
+    """Its failed step runs again after the `finally` only if that is forced."""
     clock = ManualClock()
     store = MemoryDurable(clock=clock)
     outages = [ConnectionError()]
@@ -115,6 +115,9 @@ async def test_a_plain_workflow_is_revived_after_its_deadline(is_compensation):
     await saga.start(store, 1, deadline=timedelta(hours=1))
     await Worker(store).settle([saga])
     clock.advance(timedelta(hours=2))
-    assert await durable_core.revive(store, saga.id(1))
+    if is_compensation:
+        assert await store.revive(saga.id(1))
+    else:
+        assert await durable_core.revive(store, saga.id(1), force=True)
     await Worker(store).settle([saga])
     assert done == (["refund"] if is_compensation else ["unlock", "ship"])

@@ -45,7 +45,7 @@ async def retry_cancelled(store: Store, member: Member, *, is_safe: bool, dry_ru
         raise Trouble(f"{workflow} has not failed, but was cancelled, and cannot run again: {why}")
     if is_safe:
         raise Trouble(
-            f"left out {workflow}, which was cancelled: if its work is still wanted, omit --safe"
+            f"left out {workflow}, which was cancelled: if its work is still wanted, pass --force"
         )
     if dry_run:
         click.echo(f"would retry {one_line(workflow)}, which was cancelled")

@@ -6,6 +6,7 @@ from durable_core._log import is_first, log
 from durable_core.errors import Swallowed
 from durable_core.history._cancellation import UNDOING
 from durable_core.history._entities import role_of
+from durable_core.history._refusals import FIRST_REFUSAL
 from durable_core.history._revivals import has_failed_before
 from durable_core.keys import is_reserved
 
@@ -20,7 +21,7 @@ def log_unasked(workflow: str, names: tuple[str, ...], records: history.History)
     why = "a step that was renamed has run again; one that was removed does no harm"
     if any(name.startswith(UNDOING) for name in names):
         why = "its saga was undone: check whether the work has gone on, or an undo is left out"
-    elif has_failed_before(records):
+    elif FIRST_REFUSAL in records or has_failed_before(records):
         why = (
             "it was retried after a failure: check whether that step has compensated, as a refund "
             "does, for work that has now gone on"

@@ -11,17 +11,21 @@ from durable_core.errors import NotParsed
 from durable_core.history._children import child_end_key
 from durable_core.history._lost_attempts import begun_key, counted_steps
 from durable_core.history._records import History
-from durable_core.history._retries import attempt_key, attempt_keys, is_lost, read_failure
+from durable_core.history._retries import (
+    attempt_key,
+    attempt_keys,
+    exhausted_key,
+    is_lost,
+    read_failure,
+)
 
 LOST_CAUTION = "a lost attempt may have done its work, so check its effect before a retry"
-REVIVAL_CAUTION = (
-    ". Reviving runs the step again, and does not undo what the workflow did about the failure"
-)
 CHECK_LOST = f"{LOST_CAUTION.capitalize()}. "
 SUPPLY_LOST = (
     "If it took effect, record its result with `durable supply --safe`, so that only the rest of "
     "the cleanup runs: `durable show` has the whole command. "
 )
+_OF_WAITS = (keys.SLEEP, keys.UNTIL, keys.CLOCK, keys.READ, keys.WAITS_FOR)
 
 
 def is_lost_attempt(reason: str) -> bool:
@@ -49,6 +53,14 @@ def _has_call_after(records: History, failed: Collection[str]) -> bool:
         marks.update(child_end_key(records, call) or attempt_key(call, 1) for call in failed)
     later = map(keys.call_of, dropwhile(lambda key: key not in marks, records))
     return any(call not in failed and not keys.is_reserved(call) for call in later)
+
+
+def has_step_after(records: History, call: str) -> bool:
+    """Returns whether another step or child has a record that is later than a call's failure."""
+    failure = exhausted_key(records, call) or child_end_key(records, call)
+    later = dropwhile(lambda key: key != failure, records)
+    others = (keys.call_of(key) for key in later if not key.startswith(_OF_WAITS))
+    return any(other != call and not keys.is_reserved(other) for other in others)
 
 
 def _has_lost_attempt(records: History, failed: Collection[str]) -> bool:

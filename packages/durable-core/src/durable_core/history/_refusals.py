@@ -12,12 +12,15 @@ that of a plain retry. `durable_core._engine.failures.followers` has the rule.
 
 import os
 from dataclasses import dataclass
+from itertools import dropwhile
 from typing import cast
 
+from durable_core import keys
 from durable_core.history._records import History, count_numbered
 from durable_core.history._revivals import REVIVED
 
 REFUSED = "life:followed:"
+FIRST_REFUSAL = f"{REFUSED}1"
 FORCED = f"{REVIVED}force/"
 
 
@@ -33,16 +36,25 @@ class Refusal:
         may_force: Whether a forced retry overrides the refusal. It does not reopen an undone saga.
         is_futile: Whether a plain retry is known to fail again. Otherwise the handler of the
             failure has raised another exception, and a plain retry gets past that after a fix.
+        failure: The reason of the failure, if a retry does not run the function.
     """
 
     calls: tuple[str, ...]
     follower: str
     may_force: bool = True
     is_futile: bool = True
+    failure: str = ""
+
+    @property
+    def keeps_function_from_running(self) -> bool:
+        """Whether the exception has no record, so that a replay of fixed code would go on."""
+        return self.may_force and not self.calls
 
     @property
     def reason(self) -> str:
         """What has happened, as a clause."""
+        if not self.may_force:
+            return "its saga is undone"
         failure = "an exception of the workflow function"
         if self.calls:
             failure = f"the failure of {self.calls[0]!r}"
@@ -52,13 +64,18 @@ class Refusal:
     def remedy(self) -> str:
         """What an operator can do, as a sentence."""
         if not self.may_force:
-            return "Its saga is undone, so start a new run"
-        return "If it has undone nothing, use `durable retry --force`. Otherwise start a new run"
+            return "Start a new run"
+        return "If it has, cancel the workflow. Otherwise use `durable retry --force`"
+
+    def add_to(self, failure: str, most: int) -> str:
+        """Returns the reason of a failure, which ends with this refusal, in `most` characters."""
+        addition = f". It is not retried without force, because {self.reason}. {self.remedy}"
+        return failure.removesuffix(addition)[: most - len(addition)] + addition
 
     def as_record(self) -> dict[str, object]:
         """Returns the value to record under `next_refusal_key`."""
-        flags = {"force": self.may_force, "futile": self.is_futile}
-        return {"calls": list(self.calls), "follower": self.follower} | flags
+        flags = {"force": self.may_force, "futile": self.is_futile, "failure": self.failure}
+        return {"calls": list(self.calls), "follower": self.follower, **flags}
 
 
 def next_refusal_key(records: History) -> str:
@@ -73,12 +90,31 @@ def last_refusal_key(records: History) -> str:
 
 def standing_refusal(records: History) -> Refusal | None:
     """Returns the refusal that holds for the workflow's last permanent failure, if any."""
-    match records.get(last_refusal_key(records)):
-        case {"calls": names, "follower": str(follower), "force": may_force, "futile": is_futile}:
+    key = last_refusal_key(records)
+    match records[key] if key in records else None:  # noqa: SIM401 - a history has no `get`
+        case {
+            "calls": names,
+            "follower": str(follower),
+            "force": bool(may_force),
+            "futile": bool(is_futile),
+            "failure": str(failure),
+        }:
             calls = tuple(cast("list[str]", names))  # as the failing pass wrote it
-            return Refusal(calls, follower, bool(may_force), bool(is_futile))
+            return Refusal(calls, follower, may_force, is_futile, failure)
         case _:
             return None
+
+
+def refusal_to_run(records: History) -> Refusal | None:
+    """Returns the refusal for which a workflow fails again without a pass, if it has to.
+
+    A cancellation that is later than the failure has to get to the cleanup.
+    """
+    refusal = standing_refusal(records)
+    if refusal is None or not refusal.keeps_function_from_running:
+        return None
+    since = dropwhile(last_refusal_key(records).__ne__, records)
+    return None if keys.CANCEL in since else refusal
 
 
 def force_request() -> tuple[str, None]:

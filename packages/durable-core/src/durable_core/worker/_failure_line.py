@@ -11,7 +11,6 @@ from durable_core._introspection.stacks import keep_bare
 from durable_core._introspection.tracebacks import location_of
 from durable_core._log import enable_loggers, is_first, log
 from durable_core._marks import step_of, take_caution, why_retry_is_futile
-from durable_core._operations.cautions import REVIVAL_CAUTION
 from durable_core.contract import Delivery
 from durable_core.errors import GiveUp, StepFailed
 from durable_core.history._commands import command_line
@@ -58,7 +57,6 @@ def log_failure(
         what = _describe_attempt(delivery, error, policies, is_last=again_in is None)
         next_try = _way_on(delivery.workflow, may_retry_harm=may_retry_harm)
     if caution:
-        reason = reason.removesuffix(REVIVAL_CAUTION)  # one warning is enough
         next_try = f"{caution}; {next_try}"
     if error is not None and not step:
         next_try = _adapt_to(error, next_try)

@@ -23,6 +23,8 @@ from durable_core._failure_report import (
 from durable_core._introspection.tracebacks import innermost_file
 from durable_core._operations.cautions import LOST_CAUTION, fails_with_lost_attempt
 from durable_core.errors import SAME_EVERY_PASS, NotParsed
+from durable_core.history._refusals import FIRST_REFUSAL, Refusal
+from durable_core.history._revivals import has_failed_before
 from durable_core.worker._decisions import Fail, is_bad_call
 from durable_core.worker._failure_log import FailureLog
 from durable_core.worker._features import (
@@ -59,10 +61,13 @@ class Retries:
         """Returns the decision for a failure. [RUN-WORK-RETRY]"""
         failures = self._count_failures()
         again_in = backoff_after(self._settings, failures, error, self._workflow)
+        refusal = None if self.active is None else self.active.refusal_of(error)
         if self.active is not None and self.active.has_final_failure:  # [RUN-CAUGHT-FINAL]
             if again_in is not None and (advice := self.active.advice):
                 reason = f"{reason[: MAX_REASON - len(advice) - 2]}. {advice}"
-            self._log.caution = self.active.caution
+            again_in = None
+        if refusal is not None and refusal.keeps_function_from_running:  # [RUN-RETRY-BUG]
+            reason = reason if again_in is None else refusal.add_to(reason, MAX_REASON)
             again_in = None
         waived = again_in is not None and is_waived(error)
         for feature in *pick_at_end(self._turn, "failed"), *self._features:
@@ -72,6 +77,8 @@ class Retries:
             failures = max(0, failures - (0 if self.is_early else 1))
         elif again_in is None:
             self._note_lost_attempt(reason, error)
+            if refusal is not None and refusal.may_force:  # an undone saga says so itself
+                reason = self._report_refusal(refusal, reason)
         elif not self.is_early:
             kind = reason if error is None else type(error).__name__
             report_if_stuck(self._settings.retry, self._workflow, "the workflow", failures, kind)
@@ -85,6 +92,13 @@ class Retries:
         """Returns whether the workflow would be retried if the pass ended with this error now."""
         failures = self._count_failures()
         return backoff_after(self._settings, failures, error, self._workflow) is not None
+
+    def _report_refusal(self, refusal: Refusal, reason: str) -> str:
+        """Returns the reason. A first failure keeps its own, which the application may show."""
+        self._log.refusal = refusal.reason
+        records = dict[str, object]() if self.active is None else self.active.records.loaded
+        is_retried = FIRST_REFUSAL in records or has_failed_before(records)
+        return refusal.add_to(reason, MAX_REASON) if is_retried else reason
 
     def _note_lost_attempt(self, reason: str, error: BaseException | None) -> None:
         if self.active is None or error is None:

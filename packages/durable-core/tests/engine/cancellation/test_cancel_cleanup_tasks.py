@@ -76,7 +76,7 @@ async def in_full(*legs):
 
 @pytest.mark.parametrize("together", [in_group, in_full, asyncio.gather])
 async def test_the_other_branches_clean_up_if_a_cleanup_uses_up_its_retries(shop, together):
-    """RUN-CANCEL-CLEANUP: and reviving runs that step again, with its retries."""
+    """RUN-CANCEL-CLEANUP: and a forced retry runs that step again, with its retries."""
 
     async def order(run: Run):
         await together(rent(shop, run, "a"), rent(shop, run, "b"))
@@ -85,7 +85,7 @@ async def test_the_other_branches_clean_up_if_a_cleanup_uses_up_its_retries(shop
     ended = await cancelled(shop, order)
     assert (ended.cancelled, shop.done) == (False, ["return b"])
     assert "'return a'" in ended.reason
-    await revive(shop.store, ORDER)
+    await revive(shop.store, ORDER, force=True)
     assert await shop.work(order) == CANCELLED
     assert shop.done == ["return b", "return a"]
 

@@ -500,14 +500,14 @@ COMPENSATIONS = pytest.mark.parametrize(
 
 @COMPENSATIONS
 async def test_a_workflow_that_compensates_and_raises_is_not_retried(shop, block):
-    """RUN-CAUGHT-FINAL: the reason names `retry=`, and reviving runs the step again."""
+    """RUN-CAUGHT-FINAL: the reason names `retry=`, and a forced retry runs the step again."""
     ended = await shop.run(lambda run: block(shop, run), ship=1)
     assert "ship is away" in ended.reason
     assert "retry=" in ended.reason
     assert shop.done == ["refund"]
     assert not (await replay(shop.store, ORDER, lambda run: block(shop, run))).problems
 
-    await revive(shop.store, ORDER)
+    await revive(shop.store, ORDER, force=True)
     assert await shop.work(lambda run: block(shop, run)) == Finished(None)
     assert shop.done == ["refund", "ship"]
 
@@ -623,7 +623,7 @@ async def test_reviving_repeats_a_failed_compensation_and_not_its_step(shop):
 
 
 async def test_reviving_a_parent_runs_the_step_of_its_child_again(shop):
-    """RUN-CAUGHT-FINAL: as often as it takes."""
+    """RUN-CAUGHT-FINAL: as often as it takes, once the child's retry is forced."""
 
     async def order(run: Run):
         if run.workflow == ORDER:
@@ -632,6 +632,7 @@ async def test_reviving_a_parent_runs_the_step_of_its_child_again(shop):
 
     await shop.run(order, ship=2)
     for done in (["refund"], ["refund", "ship"]):
+        await revive(shop.store, "order/child", force=True)
         await revive(shop.store, ORDER)
         await shop.work(order)
         assert shop.done == done

@@ -20,6 +20,6 @@ async def test_reviving_repeats_a_failed_compensation_and_not_the_step_before_it
                 raise
 
     assert isinstance(await shop.run(order, ship=1, refund=1), Failed)
-    await revive(shop.store, ORDER)
+    await revive(shop.store, ORDER, force=True)
     assert await shop.work(order) == Finished("refund")
     assert shop.done == ["alert", "refund"]

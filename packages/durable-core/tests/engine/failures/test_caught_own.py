@@ -1,9 +1,9 @@
-"""An exception that the workflow raises itself postpones no cleanup, and prevents no retry."""
+"""An exception that the workflow raises itself postpones no cleanup, and that ends its retries."""
 
 import pytest
 from orders import ORDER, Orders
 
-from durable_core import Failed, Finished, GiveUp, Run, start
+from durable_core import Failed, Finished, GiveUp, Run, revive, start
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
@@ -58,24 +58,26 @@ def make_order(request):
 async def test_cleanup_runs_in_the_first_attempt(shop, make_order):
     order = make_order(shop, [ValueError("out of stock")])
     await start(shop.store, ORDER)
-    assert await shop.work(order, hours=1) is None
+    assert isinstance(await shop.work(order, hours=1), Failed)
     assert shop.done == ["reserve", "release"]
-    assert list(await shop.records()) == ["input", "reserve", "release"]
+    assert list(await shop.records()) == ["input", "reserve", "release", "life:followed:1"]
 
 
 @pytest.mark.parametrize("reports", [False, True], ids=["finally", "except"])
-async def test_the_workflow_is_retried_after_its_calls(shop, make_order, reports):
+async def test_the_workflow_goes_on_only_by_force_after_its_calls(shop, make_order, reports):
     order = make_order(shop, [ValueError("out of stock")], reports=reports)
-    assert await shop.run(order) == Finished(None)
+    assert isinstance(await shop.run(order), Failed)
+    await revive(shop.store, ORDER, force=True)
+    assert await shop.work(order) == Finished(None)
     assert shop.done == ["reserve", *["report"] * reports, "release", "ship"]
 
 
-async def test_it_fails_after_its_last_attempt(shop, make_order):
+async def test_it_fails_after_its_first_attempt(shop, make_order):
     errors = [ValueError("out of stock") for _ in range(5)]
     ended = await shop.run(make_order(shop, errors, reports=True), attempts=3)
     assert "out of stock" in ended.reason
     assert "retry=" not in ended.reason
-    assert len(errors) == 2
+    assert len(errors) == 4
     assert shop.done == ["reserve", "report", "release"]
 
 

@@ -107,7 +107,7 @@ async def test_a_workflow_that_reports_the_signal_and_raises_reads_the_next_when
 
     shop = await begin(body)
     assert isinstance(await shop.result("w"), Failed)
-    await revive(shop.store, "w")
+    await revive(shop.store, "w", force=True)
     await correct(shop, body)
     assert await shop.result("w") == Finished(True)
 

@@ -10,7 +10,17 @@ import pytest
 from timed_family import ONCE, ORDER, Family, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import CACHES, in_virtual_time, now, seconds
 
-from durable_core import Cancelled, Finished, JsonCodec, Retry, StepFailed, cancel, delete, status
+from durable_core import (
+    Cancelled,
+    Finished,
+    JsonCodec,
+    Retry,
+    StepFailed,
+    cancel,
+    delete,
+    revive,
+    status,
+)
 
 COUNTED = Retry(attempts=1, count_lost=True)
 
@@ -557,7 +567,8 @@ async def test_a_second_cancel_does_not_use_the_revival_of_another_step():
         await family.revive()
         await family.cancel(wait=1)
         assert family.done == ["unlock"]
-        await family.revive()
+        await revive(family.store, ORDER, force=True)
+        await asyncio.sleep(1)
     assert family.done == ["unlock", "refund", "mail"]
 
 
@@ -577,5 +588,6 @@ async def test_a_retry_is_offered_only_if_it_reaches_the_child(is_followed, capl
     async with family.worker():
         await fail_in_the_cleanup(family)
         assert ("To retry it" in caplog.text) is not is_followed
-        await family.revive()
+        await family.store.revive(ORDER)
+        await asyncio.sleep(1)
     assert family.tried["ship a"] == (1 if is_followed else 2)

@@ -20,7 +20,7 @@ def shop(monkeypatch):
 
 async def test_a_child_whose_revival_met_a_crash_is_revived_again(shop):
     await shop.fail()
-    await revive(shop.store, SHIPMENT)
+    await revive(shop.store, SHIPMENT, force=True)
     await shop.crash_on_delivery()
     await shop.settle(HOUR)
     assert (await shop.state(SHIPMENT), shop.tried["ship"]) == ("failed", 1)

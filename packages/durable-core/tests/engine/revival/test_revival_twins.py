@@ -75,7 +75,7 @@ async def test_twin_a_parent_rests_after_it_stops_waiting_for_a_running_child(sh
 
     is_revived = False
     await shop.fail()
-    is_revived = await revive(shop.store, SHIPMENT)
+    is_revived = await revive(shop.store, SHIPMENT, force=True)
     assert await shop.store.begin(SECOND, HOUR)
     await shop.revive(ORDER)
     assert await shop.state(ORDER) == "waiting"

@@ -181,7 +181,7 @@ async def test_reviving_both_repeats_a_step_once_if_the_child_runs_first(shop):
     shop.outages["ship"] = 2
     await shop.fail()
     for workflow in SHIPMENT, ORDER:
-        await revive(shop.store, workflow)
+        await revive(shop.store, workflow, force=workflow != ORDER)
         shop.clock.advance(SECOND)
     assert isinstance(await shop.settle(), Failed)
     assert shop.tried["ship"] == 2
@@ -194,7 +194,7 @@ async def test_a_payment_that_first_fails_while_its_revived_parent_is_queued_beg
     shop.outages["pay"] = 1
     await shop.fail()
     for workflow in SHIPMENT, ORDER:
-        await revive(shop.store, workflow)
+        await revive(shop.store, workflow, force=workflow != ORDER)
         shop.clock.advance(SECOND)
     assert isinstance(await shop.deliver(), Failed)
     assert shop.tried["pay"] == 1
@@ -212,7 +212,7 @@ async def test_a_revival_keeps_its_time_on_the_way_to_a_grandchild(shop):
     shop.outages["ship"] = 2
     await shop.fail(SECOND)
     for workflow in "parcel/1", ORDER:
-        await revive(shop.store, workflow)
+        await revive(shop.store, workflow, force=workflow != ORDER)
         shop.clock.advance(SECOND)
     assert isinstance(await shop.settle(), Failed)
     assert shop.tried["ship"] == 2

@@ -58,16 +58,16 @@ async def test_a_step_that_has_succeeded_holds_up_nothing(shop):
     assert last_hold_up(await shop.records()).steps == ()
 
 
-async def test_a_hold_up_behind_a_finally_is_recorded_as_retried(shop):
+async def test_a_hold_up_behind_a_finally_is_recorded_as_final(shop):
     """RUN-CANCEL-DEADLINE"""
     order = refunding(shop, before_an_unlock, {"retry": SLOWLY})
     await cancel_in_vain(shop, order, 1)
-    assert last_hold_up(await shop.records()).cause == "retried"
-    await revive(shop.store, ORDER)
+    assert last_hold_up(await shop.records()).cause == "final"
+    await revive(shop.store, ORDER, force=True)
     assert not (await shop.work(order)).cancelled
     assert shop.tried["other"] == 6
     shop.outages.clear()
-    await revive(shop.store, ORDER)
+    await revive(shop.store, ORDER, force=True)
     assert (await shop.work(order)).cancelled
     assert shop.done == ["unlock", "other", "refund"]
 
@@ -81,7 +81,7 @@ async def test_a_hold_up_that_was_compensated_is_recorded_as_final(shop, saga):
 
     await fail_after_cancel(shop, order, other=999)
     shop.outages.clear()
-    await revive(shop.store, ORDER)
+    await shop.store.revive(ORDER)
     await shop.work(order)
     assert shop.done == ["refund"]
     assert last_hold_up(await shop.records()).cause == "final"

@@ -198,14 +198,34 @@ def _(real, wait):
     return False
 
 
-@breaks("RUN-COLLECTED-CANCEL", f"{COLLECTED}:CollectedFailures._has_acted", "nothing is refunded")
-def _(real, collected, place, since):
-    return True
+FOLLOWERS = "durable_core._engine.failures.followers:Followers"
+REVIVAL = "durable_core._engine.records.revival"
 
 
-@breaks("RUN-COLLECTED-CANCEL", f"{COLLECTED}:CollectedFailures._has_acted", "it refunds twice")
-def _(real, collected, place, since):
+@breaks("RUN-COLLECTED-CANCEL", f"{FOLLOWERS}.of_call", "nothing is refunded")
+def _(real, followers, key):
+    return "another step"
+
+
+@breaks("RUN-COLLECTED-CANCEL", f"{FOLLOWERS}.of_call", "it refunds twice")
+@breaks("RUN-RETRY-FOLLOWED", f"{FOLLOWERS}.of_call", "a refunded order ships")
+@breaks("RUN-RETRY-BUG", f"{FOLLOWERS}.of_own_error", "fixed code ships a refunded order")
+def _(real, *_):
+    return None
+
+
+@breaks("RUN-RETRY-FORCE", f"{REVIVAL}:is_forced", "force withdraws nothing")
+def _(real, records):
     return False
+
+
+@breaks(
+    "RUN-CAUGHT-RETURN",
+    "durable_core._engine.failures.failures:Failures._record_for_parent",
+    "a crash ships after the parent's refund",
+)
+async def _(real, failures):
+    return None
 
 
 HABITS = "durable_core._engine.lane.habits:Habits"

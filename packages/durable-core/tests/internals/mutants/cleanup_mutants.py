@@ -129,7 +129,7 @@ def _(real, frames):
 
 WAYS_ON = "durable_core._engine.cancellation.ways_on:WaysOn"
 CLEANUPS = "durable_core._engine.cancellation.cleanups:Cleanups"
-REACTIONS = "durable_core._engine.cancellation.reactions:Reactions"
+FOLLOWERS = "durable_core._engine.failures.followers:Followers"
 
 
 @breaks("RUN-CANCEL-GIVE-UP", f"{CLEANUPS}.is_given_up", "no step can be given up")
@@ -147,19 +147,14 @@ async def _(real, ways_on):
     return None
 
 
-@breaks("RUN-CANCEL-DEADLINE", f"{WAYS_ON}.revivable_steps", "a later `finally` drops the step")
+@breaks("RUN-CANCEL-DEADLINE", f"{WAYS_ON}.failed_cleanup_steps", "the deadline drops the step")
 def _(real, ways_on):
     return []
 
 
-@breaks("RUN-CANCEL-DEADLINE", f"{REACTIONS}.has_acted_on", "a compensated step runs again")
-def _(real, reactions, step):
+@breaks("RUN-CANCEL-DEADLINE", f"{FOLLOWERS}.is_refused", "a compensated step runs again")
+def _(real, followers, step):
     return False
-
-
-@breaks("RUN-CANCEL-DEADLINE", f"{BLOCKS}:_conditional_blocks", "no `finally` compensates")
-def _(real, frames, found):
-    return ()
 
 
 @breaks(

@@ -9,9 +9,15 @@ breaks = MUTANTS.breaks
 
 CALL = "durable_core._engine.children.revived:RevivedCall"
 CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
+CHECKS = "durable_core._operations.retry_checks"
 FAILED = "durable_core._engine.cancellation.failed_children"
 LINK = "durable_core.worker._features.parent:ParentLink"
 REVIVAL = "durable_core._engine.records.revival"
+
+
+@breaks("RUN-RETRY-CHILD", f"{CHECKS}:_deciding_parent", "a child is retried alone")
+def _(real, records):
+    return None
 
 
 @breaks("RUN-REVIVED-WAKE", f"{LINK}.follow_up", "a child only reports")

@@ -8,7 +8,8 @@
 | `cut_off` | which steps may have had an effect without a record |
 | `pivots` | on which side of a saga's point of no return a workflow stands |
 | `cautions` | what to know before a retry |
-| `notes` | what else to know, which does not keep `--safe` from retrying |
+| `notes` | what else to know, which does not prevent a plain retry |
+| `forcing` | what `retry --force` repeats, and how it overrides a refusal |
 | `result_types` | what value a step or a child has to return |
 | `offers` | what an action and the advice consist of |
 | `retries`, `endings`, `new_runs`, `failed_children` | the actions of each kind |

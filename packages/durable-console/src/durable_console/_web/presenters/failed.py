@@ -57,7 +57,8 @@ class Cause:
     """The runs of one name that have failed for one reason."""
 
     def __init__(self, group: queries.Group, page: FailedPage) -> None:
-        runs, survey = group.workflows, page.survey
+        runs = group.workflows
+        survey = self._survey = page.survey.for_retry_of(runs)
         self._page = page
         self.group = group
         self.anchor = quote(f"{group.body}/{group.reason}")
@@ -80,9 +81,9 @@ class Cause:
     @property
     def safe_retry_label(self) -> str:
         """The label of the button that leaves out runs with a caution, or "" if all have one."""
-        if self._page.survey.having("unread", self.group.workflows):
+        if self._survey.having("unread", self.group.workflows):
             return "Retry those without a caution"
-        safe = self._page.survey.safe(self.group.workflows)
+        safe = self._survey.safe(self.group.workflows)
         return f"Retry {grouped(len(safe))} without a caution" if safe else ""
 
     @property

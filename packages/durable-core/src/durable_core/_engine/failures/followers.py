@@ -1,0 +1,166 @@
+"""Finds the steps and children that have followed a failure, and so may have compensated for it.
+
+    try:
+        await run.step("ship", ship)  # fails
+    except ConnectionError:
+        await run.step("refund", refund)  # a retry must not ship after this
+        raise
+
+Nothing tells a refund from a harmless step, and a branch can learn of a failure in any way. So each
+later step or child counts, in whichever branch. Tests: `test_refused_retries.py`.
+
+[RUN-RETRY-FOLLOWED] A retry of a failed workflow runs a failed call again only if no branch has
+    made a step or a child since the workflow got that failure. Otherwise the retry replays the
+    failure, and the reason names both calls and the ways on. `run.tag`, `run.tell`, a sleep and
+    a wait do not count. The rule also holds for a workflow that has failed under an earlier
+    release.
+[RUN-RETRY-BUG] If a step or a child runs while an exception of the workflow function is handled,
+    and that exception ends the function, the workflow fails permanently at once. A retry does not
+    call the function, because fixed code would go on after that step. A cancellation does call it.
+    A step that is only replayed, on the way to later records, does not count.
+[RUN-RETRY-FORCE] A forced retry overrides both rules, once. The failed calls run again under their
+    names, and no finished step does. It never reopens a saga that is undone.
+"""
+
+import asyncio
+import sys
+from collections.abc import Collection, Iterable
+from typing import TypeVar
+
+from durable_core import history, keys
+from durable_core._engine.branches import branch
+from durable_core._engine.records.records import Records
+from durable_core._engine.suspension import Calls
+from durable_core._failure_report import origins_of
+from durable_core._introspection.tasks import errors_in_task_groups, errors_of_group_body
+from durable_core._marks import followers_of, new_followers_of
+from durable_core.history._refusals import standing_refusal
+from durable_core.history._revived_children import has_failed_child
+
+F = TypeVar("F")
+
+_UNDOES_NOTHING = "_durable_undoes_nothing"
+
+
+def undoes_nothing(function: F) -> F:
+    """Marks a step function of the engine that only reports, and so is no follower."""
+    setattr(function, _UNDOES_NOTHING, True)
+    return function
+
+
+def is_repeatable(records: Records, call: str) -> bool:
+    """Returns whether a new round would withdraw a call's failure. A declared one is a result."""
+    return history.exhausted_key(records, call) is not None or has_failed_child(records, call)
+
+
+class Followers:
+    """The failures that the workflow has got in one pass, and what it has made since."""
+
+    def __init__(self, calls: Calls, records: Records) -> None:
+        self._calls = calls
+        self._records = records
+        self._unfollowed: dict[str, None] = {}  # the failed calls, in order
+        self._followed: dict[str, str] = {}  # the other failed calls, each with its first follower
+        self._searched_at = -1  # the cause of the lane at which task groups were last searched
+
+    # While the pass runs
+
+    def note_failure(self, key: str) -> None:
+        """Notes that a step or a child raises its failure in the workflow."""
+        self._followed.pop(key, None)
+        self._unfollowed[key] = None
+
+    def note_call(self, key: str, function: object, in_thread: BaseException | None) -> None:
+        """Notes a step or a child. `in_thread` is the exception that a `def` workflow handles."""
+        handled = sys.exception() or in_thread
+        place = branch.get(None)
+        inherited = None if place is None else place.followers
+        if not self._unfollowed and handled is None and inherited is None:
+            return
+        if self._calls.state.is_over or getattr(function, _UNDOES_NOTHING, False) is True:
+            return
+        if key not in self._calls.each_of:
+            self.note_follower(key)
+        if inherited is not None:
+            inherited[key] = None
+        for error in self._behind(handled):
+            if (followers := new_followers_of(error)) is not None:
+                followers[key] = None
+
+    def note_follower(self, key: str) -> None:
+        """Notes a call that follows all failures so far. An `each` is one call, with all items."""
+        self._unfollowed.pop(key, None)  # a repetition compensates for nothing
+        self._followed.update(dict.fromkeys(self._unfollowed, key))
+        self._unfollowed.clear()
+
+    def _behind(self, handled: BaseException | None) -> Iterable[BaseException]:
+        """Returns the exceptions because of which the caller is in a handler.
+
+            async with asyncio.TaskGroup() as group:
+                group.create_task(pack(order["adress"]))  # a bug
+                group.create_task(ship_or_refund())  # is cancelled, and refunds in `finally`
+
+        Test: `test_the_cleanup_of_a_task_that_a_bug_has_cancelled_counts`.
+        """
+        if not isinstance(handled, asyncio.CancelledError):
+            return () if handled is None else origins_of(handled, set())
+        lane = self._calls.lane
+        if self._searched_at == lane.causes:  # once is enough for the many tasks of a group
+            return ()
+        self._searched_at = lane.causes
+        errors: list[BaseException] = []
+        for task in set(lane.branches()) - {self._calls.current_task()}:
+            errors += errors_in_task_groups(task)
+            errors += errors_of_group_body(task, (Exception,))
+        return errors
+
+    # When the workflow fails
+
+    def of_call(self, key: str) -> str | None:
+        """Returns the first follower of a call's failure, if any.
+
+        A deploy may have removed the handler since, so a recorded refusal counts too.
+        Test: `test_a_deploy_that_removes_the_refund_does_not_end_the_refusal`.
+        """
+        if key in self._followed:
+            return self._followed[key]
+        refusal = standing_refusal(self._records)
+        return refusal.follower if refusal is not None and key in refusal.calls else None
+
+    def is_refused(self, key: str) -> bool:
+        """Returns whether only a follower keeps a retry from withdrawing a recorded failure."""
+        return is_repeatable(self._records, key) and self.of_call(key) is not None
+
+    def unrefused(self, calls: Iterable[str]) -> list[str]:
+        """Returns the calls that are not `is_refused`."""
+        return [key for key in calls if not self.is_refused(key)]
+
+    def followed_by(self, follower: str) -> list[str]:
+        """Returns the calls whose failures have a step or a child as their first follower."""
+        return [key for key, first in self._followed.items() if first == follower]
+
+    def of_own_error(self, error: BaseException, reached: Collection[str]) -> str | None:
+        """Returns a call that has run for an exception of the workflow function, if any.
+
+            try:
+                await run.step("pack", pack, order["adress"])  # a deploy has added the bug
+            finally:
+                await run.step("unlock", unlock)  # was recorded after "pack"
+
+        "unlock" has not run for this bug, so a rollback may mend the workflow.
+        Test: `test_a_replayed_cleanup_does_not_end_the_retries_of_a_bad_deploy`.
+        """
+        marked = (key for origin in origins_of(error, set()) for key in followers_of(origin))
+        followers = [key for key in marked if key in reached]
+        loaded = self._records.loaded
+        for key in followers:
+            if self._records.result_of(key) not in loaded:
+                return key
+        if not followers or _has_unreached_call(loaded, reached):
+            return None
+        return followers[0]  # the pass that ran it has crashed or suspended
+
+
+def _has_unreached_call(records: history.History, reached: Collection[str]) -> bool:
+    calls = (keys.call_of(key) for key in records if key != keys.INPUT)
+    return any(call not in reached and not keys.is_reserved(call) for call in calls)
