@@ -73,3 +73,18 @@ async def cancelled(shop, body):
     assert await shop.work(body, hours=1) is None
     await cancel(shop.store, ORDER, "enough")
     return await shop.work(body)
+
+
+async def dismissed(shop, body):
+    """Checks that a cancelled order stays failed before its handler, and then dismisses it."""
+    refused = await shop.work(body)
+    assert not refused.cancelled
+    assert "fails before its `except Cancelled`" in refused.reason
+    await cancel(shop.store, ORDER, dismiss=True)
+    return await shop.work(body)
+
+
+def is_refused_at(ended, call):
+    """Returns whether an order has failed for swallowing `Cancelled`. `""` is its `return`."""
+    following = f"go on with {call!r}" if call else "return"
+    return not ended.cancelled and f"is cancelled, and was about to {following}." in ended.reason

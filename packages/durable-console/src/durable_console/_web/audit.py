@@ -15,7 +15,7 @@ if log.level == logging.NOTSET:  # the root logger's default level would drop ev
 
 # The fields that say what a form is for. The others may hold a workflow's values.
 _TARGETS = (
-    *("workflow", "key", "step", "new", "queue", "name", "action", "count", "force"),
+    *("workflow", "key", "step", "new", "queue", "name", "action", "count", "force", "dismiss"),
     *("body", "prefix", "contains", "tag", "state", "since", "until", "before"),
 )
 

@@ -32,14 +32,14 @@ from durable_core.history._backoffs import (
     next_throttle_key,
     postponed_key,
 )
-from durable_core.history._cancellation import GIVE_UP
+from durable_core.history._cancellation import DISMISSED, GIVE_UP
 from durable_core.worker._decisions import HandBack
 
 _MAX_EARLY_PASSES = 20
 _MAX_CORRECTIONS = 20  # signals for one wait: a failure may cause one of the wrong type each time
 _INTERVAL = timedelta(minutes=1)
 _FIRST_SAMPLE = 32  # failures: the default policy has ended before
-_URGENT = (keys.CANCEL, GIVE_UP, WOKEN)
+_URGENT = (keys.CANCEL, GIVE_UP, DISMISSED, WOKEN)
 
 
 async def postpone_wakeup(records: Records, delivery: Delivery) -> HandBack | None:

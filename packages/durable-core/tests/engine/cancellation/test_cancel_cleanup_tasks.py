@@ -7,12 +7,11 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
-from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled
+from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled, is_refused_at
 
 from durable_core import (
     Cancelled,
     Failed,
-    Finished,
     Retry,
     Run,
     cancel,
@@ -312,7 +311,7 @@ async def test_a_cleanup_that_waits_for_older_tasks_goes_on(shop):
     assert shop.done == ["release"]
 
 
-async def test_a_return_after_it_was_never_raised_is_reported(shop, caplog):
+async def test_a_return_after_it_was_never_raised_is_no_success(shop):
     """RUN-CANCEL-WENT-ON"""
     lines = []
 
@@ -321,13 +320,9 @@ async def test_a_return_after_it_was_never_raised_is_reported(shop, caplog):
         await asyncio.gather(run.awaiting("hotel", bool), return_exceptions=True)
         return "booked"
 
-    assert await cancelled(shop, order) == Finished("booked")
-    [logged] = [message for message in caplog.messages if "goes on" in message]
-    [shown] = await warnings(shop)
-    for text in (logged, shown):
-        assert "to its return" in text
-        assert "return_exceptions" in text
-        assert lines[0] in text
+    ended = await cancelled(shop, order)
+    assert is_refused_at(ended, "")
+    assert lines[0] in ended.reason
 
 
 async def test_a_wait_in_a_cleanup_does_not_get_what_another_branch_has_overlooked(shop):

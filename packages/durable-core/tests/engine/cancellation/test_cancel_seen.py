@@ -1,20 +1,21 @@
 """`Cancelled` counts as caught only if code can have seen it, and going on is never silent."""
 
 import asyncio
-import inspect
 from contextlib import ExitStack, suppress
 
 import pytest
-from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled
+from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled, is_refused_at
 
 from durable_core import (
+    Again,
     Cancelled,
     Failed,
     Finished,
     Run,
     StepFailed,
     cancel,
-    history,
+    keys,
+    revive,
     start,
 )
 
@@ -210,27 +211,107 @@ async def by_asking(run):
     [among_results, among_nested_results, in_another_task, by_asking, until_the_first_exception],
 )
 @pytest.mark.parametrize("in_task", [False, True])
-async def test_going_on_after_it_was_only_returned_is_reported_once(shop, way, in_task, caplog):
-    """RUN-CANCEL-WENT-ON: with the line and the remedy, in the log and in the history."""
-    lines = []
+async def test_going_on_after_it_was_only_returned_fails_the_workflow(shop, way, in_task):
+    """RUN-CANCEL-WENT-ON: with the call and the ways on, whatever the workflow catches."""
 
     async def order(run: Run):
         await way(run)
-        lines.append(f"{__file__}:{inspect.currentframe().f_lineno + 2})")
-        tickets = run.step("tickets", shop.do, "tickets")
-        await (asyncio.gather(tickets) if in_task else tickets)
-        await run.sleep("another pass", HOUR)
+        with suppress(Exception):
+            tickets = run.step("tickets", shop.do, "tickets")
+            await (asyncio.gather(tickets) if in_task else tickets)
         await shop.step(run, "mail")
 
-    assert await cancelled(shop, order) == Finished(None)
-    assert shop.done == ["tickets", "mail"]
-    [logged], [shown] = caplog.messages, history.cancellation_warnings(await shop.records())
-    assert "return_failures=True" in logged
-    assert "was cancelled and went on" in shown
-    for text in (logged, shown):
-        assert "return_exceptions" in text
-        assert "'tickets'" in text
-        assert lines[0] in text
+    ended = await cancelled(shop, order)
+    assert is_refused_at(ended, "tickets")
+    assert __file__ in ended.reason
+    assert "durable cancel order/1 --dismiss" in ended.reason
+    assert shop.done == []
+
+
+FOLLOWING = {
+    "sleep": lambda run: run.sleep("next", HOUR),
+    "wait": lambda run: run.awaiting("next", bool),
+    "read": lambda run: run.receive("next", str, after=None),
+    "child": lambda run: run.child("next", "order/2", returns=object),
+    "each": lambda run: run.each("next", str, "ab"),
+    "shield": lambda run: asyncio.shield(run.step("next", str)),
+}
+
+
+@pytest.mark.parametrize("kind", FOLLOWING)
+async def test_no_kind_of_call_follows_a_swallowed_cancellation(shop, kind):
+    """RUN-CANCEL-WENT-ON"""
+
+    async def order(run: Run):
+        await among_results(run)
+        await FOLLOWING[kind](run)
+
+    assert is_refused_at(await cancelled(shop, order), "next")
+
+
+async def test_a_swallowed_cancellation_is_not_lost_at_again(shop):
+    """RUN-CANCEL-WENT-ON"""
+
+    async def order(run: Run):
+        await among_results(run)
+        return Again(None)
+
+    assert is_refused_at(await cancelled(shop, order), "")
+
+
+@pytest.mark.parametrize("way_on", ["fix", "dismiss"])
+async def test_the_ways_on_from_a_swallowed_cancellation_end_the_workflow(shop, way_on):
+    """RUN-CANCEL-WENT-ON, RUN-CANCEL-DISMISS"""
+    is_fixed = False
+
+    async def order(run: Run):
+        try:
+            [paid] = await asyncio.gather(run.awaiting("paid", bool), return_exceptions=True)
+            if is_fixed and isinstance(paid, BaseException):
+                raise paid
+            await shop.step(run, "tickets")
+        except Cancelled:
+            await shop.step(run, "refund")
+            raise
+
+    assert is_refused_at(await cancelled(shop, order), "tickets")
+    is_fixed = way_on == "fix"
+    await (revive(shop.store, ORDER) if is_fixed else cancel(shop.store, ORDER, dismiss=True))
+    assert await shop.work(order) == CANCELLED
+    assert shop.done == ["refund"] * is_fixed
+
+
+async def test_twin_a_cleanup_and_a_begun_shield_run_before_the_value_is_raised(shop):
+    """RUN-CANCEL-WENT-ON"""
+
+    async def order(run: Run):
+        async def restart():
+            await shop.step(run, "stop")
+            await run.sleep("pause", 3 * HOUR)
+            await shop.step(run, "start")
+
+        restarting = asyncio.shield(restart())
+        try:
+            [paid] = await asyncio.gather(run.awaiting("paid", bool), return_exceptions=True)
+            await restarting
+        finally:
+            await shop.step(run, "unlock")
+        raise paid
+
+    assert await cancelled(shop, order) == CANCELLED
+    assert shop.done == ["stop", "start", "unlock"]
+
+
+async def test_a_workflow_that_an_earlier_release_has_let_go_on_keeps_going(shop):
+    """RUN-CANCEL-WENT-ON"""
+
+    async def order(run: Run):
+        await among_results(run)
+        return await shop.step(run, "tickets")
+
+    await start(shop.store, ORDER)
+    await shop.store.checkpointer.supply(ORDER, keys.WENT_ON + "tickets", "order (shop.py:3)")
+    assert await cancel_and_work(shop, order) == Finished("tickets")
 
 
 async def test_a_function_may_catch_it_from_a_task_whose_creator_is_gone(shop, caplog):

@@ -9,6 +9,7 @@ breaks = MUTANTS.breaks
 PACKAGE = "durable_core._engine.cancellation"
 CANCELLATION = f"{PACKAGE}.cancellation:Cancellation"
 CLEANUPS = f"{PACKAGE}.cleanups:Cleanups"
+UNREACHED = f"{PACKAGE}.unreached:UnreachedHandlers"
 REPORTS = f"{PACKAGE}.reports:Reports"
 
 
@@ -91,6 +92,31 @@ def _(real, error, first_frame):
 @breaks("RUN-CANCEL-WENT-ON", f"{PACKAGE}.strays:Strays.gone_on_from", "it goes on in silence")
 def _(real, strays, task):
     return None
+
+
+@breaks("RUN-CANCEL-WENT-ON", f"{CANCELLATION}._may_follow_swallowed", "a cleanup is refused")
+def _(real, cancellation, call):
+    return False
+
+
+@breaks("RUN-CANCEL-REFUSED", f"{UNREACHED}.skipped_by", "it ends without its cleanup")
+def _(real, handlers, error, *, is_delivered):
+    return None
+
+
+@breaks("RUN-CANCEL-REFUSED", f"{UNREACHED}.note_at_gate", "another branch does not count")
+def _(real, handlers, frames):
+    return None
+
+
+@breaks("RUN-CANCEL-DISMISS", "durable_core.worker._finalization:Finalizer._dismiss", "it stays")
+async def _(real, finalizer, failure, records):
+    return failure
+
+
+@breaks("RUN-CANCEL-SHIELD-BEGUN", f"{PACKAGE}.shield_marks:is_in_own_shield", "it has no marker")
+def _(real, running):
+    return False
 
 
 @breaks("RUN-CANCEL-BRANCHES", f"{PACKAGE}.cancellation:bare_futures", "it misses an own future")

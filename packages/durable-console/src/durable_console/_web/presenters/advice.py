@@ -68,7 +68,7 @@ class AdviceBox:
             return "skip"
         if action.kind == "give up":
             return "give up" if is_own else "other page"
-        if action.kind == "cancel" and is_own and self._recovery.hold_up:
+        if action.kind == "cancel" and is_own and action.dismisses:
             return "end"
         if not self._may_change:
             return "command"
