@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 
 from durable_core._engine.records.records import Records
-from durable_core.contract import Delivery
+from durable_core.contract import Delivery, Durable
+from durable_core.worker._cancelled_parent import await_cancelled_parent
 from durable_core.worker._decisions import Decision
 from durable_core.worker._features import Feature
 from durable_core.worker._throttling import postpone_wakeup
@@ -19,13 +20,14 @@ async def decide_without_pass(features: Sequence[Feature], *, may_run: bool) -> 
 
 
 async def admit(
-    records: Records, delivery: Delivery, features: Sequence[Feature]
+    records: Records, delivery: Delivery, features: Sequence[Feature], durable: Durable
 ) -> Decision | None:
     """Returns `None` if the workflow function is to run now, and otherwise the decision."""
     refusal = None
     for feature in features:
         refusal = refusal or await feature.admit()
     refusal = refusal or await apply_start_options(records)
+    refusal = refusal or await await_cancelled_parent(records, durable)
     for feature in features:
         refusal = refusal or await feature.hold_back()
     return refusal or await postpone_wakeup(records, delivery)

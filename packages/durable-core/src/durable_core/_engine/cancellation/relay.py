@@ -20,6 +20,7 @@ from contextvars import Context
 from typing import Protocol
 
 from durable_core import keys
+from durable_core._engine.cancellation.arrival import note_spared
 from durable_core._engine.cancellation.cleanups import Cleanups
 from durable_core._engine.cancellation.shields import Shields
 from durable_core._engine.records.records import Records
@@ -134,6 +135,7 @@ class Relay:
         """
         records = self._records
         shielded = {call.key for call in self._shields.protected_among(self._calls.all_waits())}
+        await note_spared(records, shielded | self._shields.spared)
         children = records.children()
         starts = {starting_call(records, child) for child in noted_children(records)}
         spared = shielded | self._shields.spared | self.cancelled | (starts - children.keys())
