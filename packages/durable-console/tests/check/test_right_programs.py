@@ -102,6 +102,16 @@ PROGRAMS = {
         done, _ = await asyncio.wait(tasks)
         done.pop().result()
     """,
+    "as_completed gets tasks": """
+        async def ask(item: str) -> str:
+            return await run.step(item, quote, item)
+        for offer in asyncio.as_completed([asyncio.create_task(ask(item)) for item in items]):
+            await offer
+    """,
+    "as_completed gets calls of the run": """
+        for offer in asyncio.as_completed([run.step(item, quote, item) for item in items]):
+            await offer
+    """,
     "as_completed is in a step": """
         async def fastest() -> list[str]:
             return [await one for one in asyncio.as_completed([quote(1), quote(2)])]

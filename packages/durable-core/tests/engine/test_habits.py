@@ -1,12 +1,10 @@
-"""The warnings of `asyncio.as_completed`, and of a cleanup in `except asyncio.CancelledError`."""
+"""The warning of a cleanup in `except asyncio.CancelledError`."""
 
 import asyncio
 import inspect
 import logging
-import sys
 import warnings
 from asyncio import CancelledError as Stopped
-from asyncio import as_completed as as_they_come
 from contextlib import suppress
 from datetime import timedelta
 from types import ModuleType
@@ -43,91 +41,6 @@ async def play(function, *, cancels=False, cache=None):
         ended = await result(store, workflow)
         assert ended in (Finished(None), Failed("withdrawn", cancelled=True))
     return await store.checkpointer.load("order/2")
-
-
-# as_completed
-
-
-async def read(awaitables):
-    for one in as_they_come(awaitables):
-        await one
-
-
-async def of_coroutines(run):
-    await read([run.step(name, do) for name in "ab"])
-
-
-async def of_running_tasks(run):
-    await read([asyncio.create_task(run.sleep(name, DAY)) for name in "ab"])
-
-
-async def of_ended_tasks(run):
-    tasks = [asyncio.create_task(run.step(name, do)) for name in "ab"]
-    await run.sleep("think", DAY)
-    await read(tasks)
-
-
-async def in_a_branch(run):
-    await asyncio.gather(run.sleep("rest", DAY), of_coroutines(run))
-
-
-@pytest.mark.parametrize("function", [of_coroutines, of_running_tasks, of_ended_tasks, in_a_branch])
-async def test_as_completed_is_logged_once_with_its_function(function, caplog):
-    """RUN-HABIT-AS-COMPLETED"""
-    await play(function)
-    (line,) = caplog.messages
-    assert line.startswith(f"read ({__file__}:")
-    assert "uses asyncio.as_completed" in line
-
-
-async def test_as_completed_is_logged_with_a_timeout_for_each_result(caplog):
-    async def function(run):
-        for one in asyncio.as_completed([run.step(name, do) for name in "ab"]):
-            await asyncio.wait_for(one, WEEK)
-
-    await play(function)
-    assert caplog.text.count("uses asyncio.as_completed") == 1
-
-
-@pytest.mark.skipif(sys.version_info < (3, 13), reason="as_completed is no async iterator yet")
-async def test_as_completed_is_logged_in_an_async_for(caplog):
-    async def function(run):
-        async for task in asyncio.as_completed([run.step(name, do) for name in "ab"]):
-            task.result()
-
-    await play(function)
-    assert caplog.text.count("uses asyncio.as_completed") == 1
-
-
-async def in_a_step(run):
-    async def step() -> None:
-        await read([do(), do()])
-
-    await run.step("all", step)
-
-
-async def waits(run):
-    ended = asyncio.create_task(run.step("quote", do))
-    await asyncio.wait([ended])
-    await run.sleep("think", DAY)
-    await asyncio.wait([ended])
-
-
-async def has_its_own_queue(run):
-    done = asyncio.Queue()
-
-    def _on_completion(task):
-        done.put_nowait(task)
-
-    asyncio.create_task(run.step("quote", do)).add_done_callback(_on_completion)
-    await done.get()
-
-
-@pytest.mark.parametrize("function", [in_a_step, waits, has_its_own_queue])
-async def test_twin_other_ways_to_wait_are_quiet(function, caplog):
-    """RUN-HABIT-AS-COMPLETED"""
-    await play(function)
-    assert not caplog.messages
 
 
 # Cleanups that `cancel` skips
@@ -486,11 +399,9 @@ async def test_twin_a_handler_with_another_purpose_is_quiet(function, caplog):
 
 
 async def test_twin_a_framework_is_quiet(caplog, monkeypatch):
-    """RUN-HABIT-AS-COMPLETED, RUN-HABIT-SKIPPED"""
+    """RUN-HABIT-SKIPPED"""
     monkeypatch.setitem(globals(), "__name__", "a_framework")  # a registration lasts for good
     register_framework(ModuleType("a_framework"))
-    await play(of_ended_tasks)
-    await play(of_running_tasks)
     await play(skipped, cancels=True)
     assert not caplog.messages
 
@@ -498,17 +409,12 @@ async def test_twin_a_framework_is_quiet(caplog, monkeypatch):
 # Crash tests
 
 
-async def reads_one(run):
-    await read([run.step("quote", do)])
-
-
-@pytest.mark.parametrize(("function", "text"), [(skipped, SKIPPED), (reads_one, "as_completed")])
-async def test_each_crash_test_warns_whatever_is_logged(function, text, caplog):
+async def test_each_crash_test_warns_whatever_is_logged(caplog):
     """RUN-HABIT-TESTED"""
     caplog.set_level(logging.ERROR, "durable_core")
     for _ in range(2):
-        with pytest.warns(UserWarning, match=text) as caught:
-            await crash_everywhere(function)
+        with pytest.warns(UserWarning, match=SKIPPED) as caught:
+            await crash_everywhere(skipped)
         assert [one.filename for one in caught] == [__file__]
 
 
@@ -518,7 +424,7 @@ async def test_twin_a_crash_test_still_passes_where_warnings_are_errors():
         assert (await crash_everywhere(skipped)).value is None
 
 
-@pytest.mark.parametrize("function", [catches_both, in_its_own_timeout, in_wait_for, waits])
+@pytest.mark.parametrize("function", [catches_both, in_its_own_timeout, in_wait_for])
 async def test_twin_the_crash_test_of_a_right_program_is_quiet(function):
     with warnings.catch_warnings(record=True, action="error") as caught:
         await crash_everywhere(function)

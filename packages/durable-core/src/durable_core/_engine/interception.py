@@ -60,7 +60,7 @@ class StepInterceptor(Generic[E]):
         """
 
     def on_asyncio_warning(self, message: str) -> None:
-        """Is called whenever the pass meets `as_completed`, or a cleanup that `cancel` skips.
+        """Is called whenever the pass warns of asyncio, as for a cleanup that `cancel` skips.
 
         Args:
             message: The warning, which the log gets only once in a process.

@@ -272,8 +272,16 @@ def _(real, skipped, main_task, tasks):
     return None
 
 
-@breaks("RUN-HABIT-AS-COMPLETED", f"{HABITS}.note_completion", "there is no warning")
-def _(real, habits, readers):
+COMPLETIONS = "durable_core._engine.lane.completions:Completions"
+
+
+@breaks("RUN-AS-COMPLETED", f"{COMPLETIONS}.add_report", "ended tasks come in the order of a set")
+def _(real, completions, callback, ready):
+    return False
+
+
+@breaks("RUN-AS-COMPLETED-REFUSED", f"{COMPLETIONS}.check_start", "coroutines start at random")
+def _(real, completions, coroutine):
     return None
 
 

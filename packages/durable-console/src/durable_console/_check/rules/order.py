@@ -150,12 +150,50 @@ def _variables(*nodes: ast.AST) -> set[str]:
 
 
 def as_completed(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """`asyncio.as_completed`, which keeps its arguments in a set."""
+    """Coroutines for `asyncio.as_completed`, which starts them in the order of a set."""
     for call in scope.calls:
-        if program.name(scope, call.func) == "asyncio.as_completed":
+        is_completion = program.name(scope, call.func) == "asyncio.as_completed"
+        if is_completion and any(_has_coroutine(program, scope, one) for one in call.args[:1]):
             yield Mistake(
                 scope,
                 call,
-                "`asyncio.as_completed` may have another order on a replay: handle each result "
-                "in its own branch, under `asyncio.gather`",
+                "`asyncio.as_completed` would start these coroutines in a random order, so the "
+                "workflow fails: pass tasks, from `asyncio.create_task`",
             )
+
+
+def _has_coroutine(program: Program, scope: Scope, given: ast.expr) -> bool:
+    """Returns whether a collection visibly has a coroutine that is not a call of the run."""
+    sources = [(scope, given)]
+    if isinstance(given, ast.Name):
+        bindings = [(owner, owner.parents.get(node)) for owner, node in scope.origins(given)]
+        sources = [
+            (owner, binding.value)
+            for owner, binding in bindings
+            if isinstance(binding, (ast.Assign, ast.AnnAssign)) and binding.value
+        ]
+    return any(
+        _is_async(program, owner, function)
+        for owner, source in sources
+        for function in _makers_of_items(source)
+    )
+
+
+def _makers_of_items(items: ast.expr) -> list[ast.expr]:
+    """Returns the functions whose results are the items of a collection."""
+    match items:
+        case ast.List(elements) | ast.Tuple(elements) | ast.Set(elements):
+            return [one.func for one in elements if isinstance(one, ast.Call)]
+        case ast.ListComp(item) | ast.SetComp(item) | ast.GeneratorExp(item):
+            return [item.func] if isinstance(item, ast.Call) else []
+        case ast.Call(ast.Name("map"), [function, *_]):
+            return [function]
+        case _:
+            return []
+
+
+def _is_async(program: Program, scope: Scope, function: ast.expr) -> bool:
+    if program.name(scope, function) == "asyncio.wait_for":
+        return True
+    found = program.function(scope, function)
+    return found is not None and isinstance(found.node, ast.AsyncFunctionDef)

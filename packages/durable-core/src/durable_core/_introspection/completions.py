@@ -1,0 +1,47 @@
+"""Finds the `asyncio.as_completed` that has called the loop. Tests: `test_as_completed.py`."""
+
+import inspect
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import cast
+
+from durable_core._introspection.owners import is_of_user
+from durable_core._introspection.tasks import format_line
+
+# The function that takes the awaitables, before Python 3.13 and since then, and its parameter.
+_PARAMETERS = {"as_completed": "fs", "_AsCompletedIterator.__init__": "aws"}
+_MOST_FRAMES = 10  # between that function and the lane: asyncio's, the engine's, and a tool's
+
+
+@dataclass(frozen=True, slots=True)
+class Completion:
+    """An `as_completed` that is taking its awaitables.
+
+    Attributes:
+        given: The awaitables, if they came in a collection with an order of its own.
+        line: Where the application uses it, or `None` if a framework does.
+    """
+
+    given: Collection[object]
+    line: str | None
+
+
+def calling_completion() -> Completion | None:
+    """Returns the `as_completed` on whose behalf the caller runs, if there is one."""
+    frame = inspect.currentframe()
+    for _ in range(_MOST_FRAMES):
+        if frame is None or (frame := frame.f_back) is None:
+            return None
+        parameter = _PARAMETERS.get(frame.f_code.co_qualname)
+        if parameter is not None and frame.f_globals.get("__name__") == "asyncio.tasks":
+            given = _if_ordered(frame.f_locals.get(parameter))
+            while frame.f_back is not None and frame.f_globals.get("__name__") == "asyncio.tasks":
+                frame = frame.f_back
+            line = format_line(frame.f_code, frame.f_lineno) if is_of_user(frame) else None
+            return Completion(given, line)
+    return None
+
+
+def _if_ordered(given: object) -> Collection[object]:
+    is_ordered = isinstance(given, (list, tuple, dict, type({}.keys()), type({}.values())))
+    return cast("Collection[object]", given) if is_ordered else ()  # each of them is one
