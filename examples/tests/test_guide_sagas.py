@@ -124,7 +124,7 @@ def page():
 def test_each_saga_of_the_page_is_simulated():
     functions = re.findall(r"def (\w+)\(run.*\n((?: .*\n)+)", SOURCE)
     sagas = {name for name, body in functions if "Saga(run)" in body}
-    assert sagas == {*SAGAS, "sale", "camera_rental"}
+    assert sagas == {*SAGAS, "sale", "camera_rental", "ride"}
 
 
 @pytest.mark.slow
@@ -163,25 +163,42 @@ async def test_the_counter_is_exact(page, tmp_path, free, refused):
 @pytest.mark.slow
 @pytest.mark.parametrize("refused", ["", "ship"])
 async def test_a_deposit_comes_back_whenever_its_rental_is_cancelled(page, refused):
-    rental, deposit = page["camera_rental"], page["deposit"]
+    rental = page["camera_rental"]
     refunds_after_cancel = []
 
     async def scenario(sim):
         ledger = Ledger(page, refused)
-        await rental.start(sim.store, 1, 1)
+        await rental.start(sim.store, 1)
         await sim.run(until=24 * HOUR)
         if await rental.result(sim.store, 1) is not None and "ship" not in ledger.standing:
             assert ledger.standing == []
             assert refused or sim.cancelled
             return
         assert ledger.standing == ["charge", "ship"]
-        await deposit.signal(sim.store, 1, "returned", True)
+        await rental.signal(sim.store, 1, "returned", True)
         assert await sim.run(until=rental.id(1)) == Finished("shipped")
         assert ledger.standing == ["ship"]
         refunds_after_cancel.append(sim.cancelled)
 
-    await simulate(scenario, [rental, deposit])
+    await simulate(scenario, [rental])
     assert refused or any(refunds_after_cancel)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_unlocked", [False, True])
+async def test_a_ride_is_invoiced_or_refunded(page, is_unlocked):
+    ride = page["ride"]
+
+    async def scenario(sim):
+        ledger = Ledger(page, "")
+        await ride.start(sim.store, 1)
+        if is_unlocked:
+            await ride.signal(sim.store, 1, "unlocked", True)
+        is_ridden = await sim.run(until=ride.id(1)) == Finished("ridden")
+        assert ledger.standing == (["charge", "send_invoice"] if is_ridden else [])
+        assert is_ridden == is_unlocked or sim.cancelled
+
+    await simulate(scenario, [ride])
 
 
 NEXT_LINE = "\n" + " " * 12

@@ -56,6 +56,13 @@ def with_undecoded_details(failed: Failed, workflow: str) -> Failed:
     return marked
 
 
+def with_saga(failed: Failed, ending: str) -> Failed:
+    """Returns the failure, with its details, and with that value of `saga`."""
+    marked = _FailedWithDetails(failed.reason, failed.cancelled)
+    vars(marked).update(vars(failed), _durable_saga=ending)
+    return marked
+
+
 def details_of(failure: object) -> Details:
     """Returns the details of a failure."""
     while isinstance(failure, BaseExceptionGroup):

@@ -433,3 +433,28 @@ async def test_no_second_carrier_is_asked_after_a_cancel_during_the_refused_atte
         await signal(shop.store, ORDER, "post", True)
         assert (await shop.cancel()).cancelled
     assert shop.books == shop.REFUNDED
+
+
+@each_cache
+@pytest.mark.parametrize("is_fallback", [False, True])
+@in_virtual_time
+async def test_it_does_not_begin_once_cancel_has_returned(is_fallback, cache):
+    """RUN-SAGA-BEGIN"""
+    shop = Checkout()
+
+    async def withdraw() -> None:
+        await cancel(shop.store, ORDER)
+        if is_fallback:
+            raise GiveUp("no such street")
+
+    async def dispatch(run, saga):
+        try:
+            await run.step("withdraw", withdraw, failures=(GiveUp,))
+        except StepFailed:
+            await shop.finish(saga)
+        else:
+            await shop.finish(saga)
+
+    shop.dispatch = dispatch
+    assert (await shop.run_order(cache=cache)).cancelled
+    assert shop.books == shop.REFUNDED

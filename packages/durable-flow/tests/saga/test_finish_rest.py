@@ -9,11 +9,11 @@ from saga_shop import Checkout, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Failed, Finished, GiveUp, Retry
+from durable_core import Failed, Finished, GiveUp
 from durable_core.contract import Wait
 from durable_core.hooks.wait import Pause
 from durable_core.run.current import hooks_of
-from durable_flow._history.sagas import describe_kept, open_undos
+from durable_flow._history.sagas import open_undos
 from durable_flow.limit import Limit
 from durable_flow.saga import Saga, Undone
 
@@ -119,29 +119,6 @@ async def test_the_protection_ends_with_the_block():
         await shop.start(5)
         assert (await shop.cancel(60)).cancelled
     assert shop.books == ("charge", "ship", "bill", "invoice")
-
-
-@each_cache
-@pytest.mark.parametrize("after", [5, 15])
-@pytest.mark.parametrize(
-    "wait",
-    [
-        lambda run: run.awaiting("delivered", bool),
-        lambda run: run.receive("news", object, after=None),
-    ],
-)
-@in_virtual_time
-async def test_a_cancel_ends_a_wait_below_it_with_a_warning(wait, after, cache, caplog):
-    """RUN-SAGA-PAST"""
-    shop = Checkout(below=wait)
-    shop.durations["ship"] = 10
-    async with shop.worker(cache=cache):
-        await shop.start(after)
-        assert (await shop.cancel()).cancelled
-    assert shop.books == ("charge", "ship")
-    assert "Cancelled ends its saga's block after 'ship' has succeeded" in caplog.text
-    (kept,) = describe_kept(await shop.records())
-    assert kept.startswith("The cancellation runs neither 'undo: refund'")
 
 
 @pytest.mark.slow
@@ -262,29 +239,6 @@ async def test_the_wait_of_a_library_below_it_holds_up_no_undo_of_the_saga_besid
         await shop.start(2)
         assert "sold out" in (await shop.after(15)).reason
     assert "refund gift" in shop.books
-
-
-@in_virtual_time
-async def test_a_cancel_reaches_the_wait_of_each_finished_block():
-    shop = Checkout()
-
-    async def parcel(run, item, pause):
-        async with shop.paid(run, item) as saga:
-            await shop.finish(saga, f"ship {item}")
-            await run.sleep(f"pause {item}", seconds(pause))
-            await shop.step(run, f"invoice {item}", Retry.forever())
-            await run.awaiting(f"delivered {item}", bool)
-
-    @shop.define
-    async def order(run):
-        parcels = parcel(run, "a", 1), parcel(run, "b", 1), parcel(run, "c", 20)
-        raise (await asyncio.gather(*parcels, return_exceptions=True))[0]
-
-    async with shop.worker():
-        await shop.start(5)
-        assert (await shop.cancel()).cancelled
-    assert shop.books[-1] == "invoice c"
-    assert len(shop.books) == 9
 
 
 @pytest.mark.parametrize("is_parent_charging", [False, True])

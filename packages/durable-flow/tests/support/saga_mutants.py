@@ -8,11 +8,14 @@ from replacing import Mutants
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
+CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
+DECIDING = "durable_core._engine.waits.deciding:DecidingWait"
 FINISHING = "durable_flow._saga.finishing:Finishing"
 LOG_UNDO = "durable_flow._saga.undo_policy:_log_error"
 PASS = "durable_core.execution._saga_pass:SagaPass"
 SAGAS = "durable_flow._saga.sagas:Sagas"
+SHIELDS = "durable_core._engine.cancellation.shields:Shields"
 UNDOING = "durable_flow._saga.undoing:Undoing"
 
 
@@ -143,3 +146,43 @@ def _(*_):
 )
 def _(*_):
     return nullcontext()
+
+
+@breaks("RUN-SAGA-BEGIN", f"{PASS}.request_poll", "it begins between two polls")
+def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-WAITS", f"{SHIELDS}.saga_protects", "a cancel ends a wait")
+def _(real, shields, call):
+    return call.key not in shields.waits and real(shields, call)
+
+
+@breaks("RUN-SAGA-WAITS", f"{CANCELLATION}.open_waits_of_sagas", "nothing names the wait")
+def _(*_):
+    return []
+
+
+@breaks("RUN-SAGA-SIGNAL", f"{DECIDING}._spare_if_first", "a later cancel overtakes the signal")
+def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-SIGNAL", f"{DECIDING}._is_in_time", "a signal counts after the deadline")
+async def _(*_):
+    return True
+
+
+@breaks("RUN-SAGA-SIGNAL", f"{DECIDING}.decide", "an answer counts after a cancel")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-RESULT", "durable_flow._history.sagas:dropped_in", "a given-up undo has run")
+def _(*_):
+    return set()
+
+
+@breaks("RUN-SAGA-RESULT", "durable_flow._saga.sagas:note_abandoned", "a caught bug is forgotten")
+async def _(*_):
+    pass

@@ -2,6 +2,7 @@
 
 from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Stopped, is_gate
+from durable_core._engine.waits.deciding import DecidingWait
 from durable_core._introspection.awaiters import possible_awaiters
 from durable_core._introspection.cleanup_blocks import Site, site_of_caller, tasks_in_cleanups
 from durable_core._introspection.futures import error_in
@@ -19,6 +20,7 @@ from durable_core._steps.transactional import transactional_call
 from durable_core.execution._saga_pass import SagaPass, sagas_of
 
 __all__ = [
+    "DecidingWait",
     "Records",
     "SagaPass",
     "Site",

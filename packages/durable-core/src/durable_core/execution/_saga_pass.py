@@ -9,11 +9,13 @@ from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from contextvars import Context
+from datetime import timedelta
 from typing import Never, NoReturn, TypeVar, cast
 
 from durable_core._engine.branches import branch
 from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Call, SagaHooks, is_gate
+from durable_core._engine.waits.deciding import DecidingWait
 from durable_core._functions.scope import scope
 from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_outside
 from durable_core._introspection.tasks import (
@@ -25,10 +27,11 @@ from durable_core._introspection.tasks import (
 )
 from durable_core._marks import mark_out_of_group, take_step_of_group
 from durable_core._operations.carrying import context_within
-from durable_core.contract import Recorded, Wait
+from durable_core.contract import Recorded, T, Wait
 from durable_core.errors import Cancelled, Nondeterministic
 from durable_core.history._context import Carried
 from durable_core.hooks._policies import StepPolicies
+from durable_core.parsing import Parser
 from durable_core.run import Run
 
 SagasT = TypeVar("SagasT", bound=SagaHooks)
@@ -51,6 +54,7 @@ class SagaPass:
         self._around_worker = active._around_worker  # pyright: ignore[reportPrivateUsage]
         self._replay = active.replay
         self._calls = self._replay.calls
+        self._waits = active.waits
         self.records: Records = self._replay.records
         self.policies: StepPolicies = active.steps.policies
         self.workflow = run.workflow
@@ -184,6 +188,12 @@ class SagaPass:
 
         await self.call(key, write)
 
+    def deciding_wait(
+        self, key: str, returns: Parser[T], timeout: timedelta | None
+    ) -> DecidingWait[T]:
+        """Returns the next wait for a signal, as one that races a cancellation by arrival."""
+        return DecidingWait(self._replay, self._waits, key, returns, timeout)
+
     async def before_write(self, call: Call) -> None:
         """Waits until such a call may change something."""
         await self._replay.before_write(call, is_protectable=True)
@@ -231,6 +241,15 @@ class SagaPass:
     def protect(self, line: str | None) -> None:
         """Makes the calling task's next steps a cleanup at that line, or else ordinary steps."""
         self._replay.cancellation.cleanups.declare(self._calls.current_task(), line)
+
+    def request_poll(self) -> None:
+        """Has the next call look for a cancellation in the store, before it writes."""
+        self._replay.cancellation.request_poll()
+
+    @property
+    def has_raised_cancelled(self) -> bool:
+        """Whether the pass has raised `Cancelled` in any branch."""
+        return self._replay.cancellation.is_delivered
 
     def leave_handlers(self) -> None:
         """Ends the protection of the calling task, if only `except` blocks have given it."""

@@ -4,6 +4,8 @@ Before its first attempt, `Saga.finish` records the call `durable:begun <step>`.
 the records of any step, which say how it has ended. Once one has succeeded, the block is complete,
 and a further `finish` in it records nothing of its own.
 
+`Saga.finish_on` records the same call after its wait, once the signal is known to have come first.
+
 A fork copies the record only together with the end of its step.
 """
 

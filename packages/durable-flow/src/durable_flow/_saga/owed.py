@@ -9,6 +9,7 @@ from durable_core._flow.history import command_line
 from durable_core._flow.sagas import SagaPass
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
+    ABANDONED,
     WAITED,
     OpenBlock,
     describe_cancel,
@@ -46,6 +47,13 @@ async def report_owed(
     if changes and not active.is_run_by_tool:
         with suppress(DurableError):  # a store's size limit must not replace the error
             await records.note(next_open_key(records), changes)
+
+
+async def note_abandoned(active: SagaPass, first_undos: Sequence[str]) -> None:
+    """Records that the workflow ends after it has caught the bugs of these blocks."""
+    if first_undos and ABANDONED not in active.records and not active.is_run_by_tool:
+        with suppress(DurableError):
+            await active.records.note(ABANDONED, list(first_undos))
 
 
 async def note_waiting(active: SagaPass, first_undos: Sequence[str]) -> None:

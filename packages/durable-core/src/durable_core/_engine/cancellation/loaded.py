@@ -15,7 +15,8 @@ and no other letter is sent.
 
 [RUN-CANCEL-INBOX] Until `Cancelled` is raised, a read takes no message that came after the
     `cancel`. Only a cleanup that depends on such a message gets it: a shielded read takes any, and
-    a `run.receive` that would have to wait takes those before the first with `start=`.
+    a `run.receive` that would have to wait takes those before the first with `start=`. A read below
+    a saga's point of no return takes any too.
 """
 
 from itertools import takewhile

@@ -1,0 +1,104 @@
+"""`DecidingWait`: a wait whose signal counts if it has arrived before a cancellation.
+
+    await saga.finish_on("collected", bool)  # the signal, then `cancel`, and then a worker
+
+It takes two calls. The wait records the signal. The second call, `BEGUN` and the wait's name,
+records that the signal has come first, or else raises `Cancelled`. The wait alone cannot decide
+that, because a client may write its record after the cancellation.
+Tests: flow's `test_finish_on.py`.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import timedelta
+from functools import partial
+from itertools import takewhile
+from typing import Generic
+
+from durable_core import keys
+from durable_core._engine.replay import NOTHING, Replay
+from durable_core._engine.suspension import Call
+from durable_core._engine.waits.waits import TIMED_OUT, Waits
+from durable_core._functions.timeouts import check_timeout
+from durable_core.codec import is_same_value
+from durable_core.contract import Recorded, T, Written
+from durable_core.errors import NotParsed
+from durable_core.history._cancellation import BEGUN
+from durable_core.history._deadlines import current_deadline
+from durable_core.parsing import Parser, check_parser, parsed
+
+
+class DecidingWait(Generic[T]):
+    """One such wait in one pass.
+
+    Attributes:
+        name: That of the wait, which differs from the signal's if the workflow waits again.
+    """
+
+    def __init__(
+        self, replay: Replay, waits: Waits, key: str, returns: Parser[T], timeout: timedelta | None
+    ) -> None:
+        check_parser(returns)
+        if timeout is not None:
+            timeout = check_timeout(timeout, f"the timeout of {key!r}")
+        self._replay = replay
+        self._records = replay.records
+        self._cancellation = replay.cancellation
+        self._waits = waits
+        self._returns = returns
+        self._timeout = timeout
+        self.name: str = waits.name_for(key, returns, timeout)
+
+    async def wait(self) -> bool:
+        """Makes the first call. Returns whether the signal has come, or else the timeout."""
+        self._cancellation.has_deciding_wait = True
+        self._spare_if_first(self.name)
+        default = NOTHING if self._timeout is None else TIMED_OUT
+        stored = await self._waits.await_named(
+            self.name, self._returns, self._timeout, default, read_as=object
+        )
+        return not is_same_value(stored, TIMED_OUT)
+
+    async def decide(self, record: object) -> None:
+        """Makes the second call, which writes that record or raises `Cancelled`."""
+        key = BEGUN + self.name
+        if key not in self._records:
+            self._spare_if_first(key)
+            self._cancellation.request_poll()
+        await self._replay.call(key, key, object, partial(self._write, record))
+
+    @property
+    def value(self) -> T:
+        """The value of the signal."""
+        return parsed(self._records.workflow, self.name, self._returns, self._records[self.name])
+
+    async def _write(self, record: object, call: Call) -> Recorded:
+        if call.key in self._cancellation.preceded and not await self._is_in_time():
+            self._cancellation.preceded.remove(call.key)
+        await self._replay.before_write(call)
+        return await self._records.record(call.key, record)
+
+    def _spare_if_first(self, key: str) -> None:
+        """Lets a call pass the gate if the signal is stored before the request to cancel."""
+        if keys.CANCEL not in self._records:
+            return
+        before_request = takewhile(keys.CANCEL.__ne__, self._records)
+        if not self._arrivals().isdisjoint(before_request):
+            self._cancellation.preceded.add(key)
+
+    def _arrivals(self) -> set[str]:
+        """Returns the keys that hold the signal, or would hold an answer."""
+        with suppress(NotParsed):  # a mistyped signal may be corrected, and has not come
+            if (signal := self._waits.early.signal_for(self.name, self._returns)) is not None:
+                return {self.name, signal.entry}
+        return {self.name}
+
+    async def _is_in_time(self) -> bool:
+        """Returns whether the signal also precedes the deadline, whose request a worker writes."""
+        records = self._records
+        read = partial(records.checkpointer.history, records.workflow)
+        written: Mapping[str, Written] = await records.claim.insist(None, read)
+        earlier = self._arrivals().intersection(takewhile(keys.CANCEL.__ne__, written))
+        started = written.get(keys.STARTED)
+        deadline = None if started is None else current_deadline(records, started.at)
+        return any(deadline is None or written[key].at < deadline for key in earlier)

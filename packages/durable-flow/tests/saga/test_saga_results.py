@@ -1,0 +1,106 @@
+"""`Failed.saga`: what has become of the sagas of a workflow."""
+
+from contextlib import suppress
+
+import pytest
+from saga_shop import Shop
+from timed_world import in_virtual_time
+
+from durable_core import GiveUp
+from durable_flow import workflow
+from durable_flow._history.sagas import describe_kept
+
+
+async def refused(shop, run):
+    async with shop.paid(run):
+        raise GiveUp("too heavy", details=51)
+
+
+async def bug(shop, run):
+    async with shop.paid(run):
+        raise KeyError("address")
+
+
+async def waiting(shop, run):
+    async with shop.paid(run):
+        await run.awaiting("never", bool)
+
+
+async def caught_bug(shop, run):
+    with suppress(KeyError):
+        await bug(shop, run)
+    await run.awaiting("never", bool)
+
+
+async def caught_bug_and_failure(shop, run):
+    with suppress(KeyError):
+        await bug(shop, run)
+    raise GiveUp("no address")
+
+
+async def completed(shop, run):
+    async with shop.paid(run):
+        pass
+    await run.awaiting("never", bool)
+
+
+async def shipped(shop, run):
+    async with shop.paid(run) as saga:
+        await saga.finish("ship", shop.do, "ship")
+        await run.awaiting("never", bool)
+
+
+async def without_saga(shop, run):
+    raise GiveUp("closed")
+
+
+async def result_of(shop, body, request_=None):
+    @workflow
+    async def order(run) -> None:
+        await body(shop, run)
+
+    shop.define(order)
+    async with shop.worker():
+        await shop.start()
+        if request_ is not None:
+            await shop.cancel(**request_)
+        return await order.result(shop.store, 1)
+
+
+@pytest.mark.parametrize(
+    ("body", "request_", "ending"),
+    [
+        (refused, None, "undone"),
+        (refused, {"give_up": "undo: refund"}, "abandoned"),
+        (bug, None, "abandoned"),
+        (bug, {}, "undone"),
+        (waiting, {}, "undone"),
+        (caught_bug, {}, "abandoned"),
+        (caught_bug_and_failure, None, "abandoned"),
+        (completed, {}, None),
+        (shipped, {"give_up": "never"}, None),
+        (without_saga, None, None),
+    ],
+)
+@in_virtual_time
+async def test_a_result_tells_an_undone_saga_from_an_abandoned_one(body, request_, ending):
+    """RUN-SAGA-RESULT"""
+    shop = Shop(down=["refund"] if "give_up" in (request_ or {}) else [])
+    ended = await result_of(shop, body, request_)
+    assert ended == await shop.after(0)
+    assert (ended.saga, ended.cancelled) == (ending, request_ is not None)
+    assert ("refund" in shop.done) == (ending == "undone")
+
+
+@in_virtual_time
+async def test_the_result_keeps_its_details():
+    ended = await result_of(Shop(), refused)
+    assert (ended.saga, ended.details_as(int)) == ("undone", 51)
+
+
+@in_virtual_time
+async def test_an_operator_learns_of_the_undos_that_a_caught_bug_has_left():
+    shop = Shop()
+    await result_of(shop, caught_bug, {})
+    (said,) = describe_kept(await shop.records())
+    assert "has caught a bug in a saga, so nothing runs 'undo: refund'" in said
