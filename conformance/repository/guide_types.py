@@ -90,7 +90,7 @@ class _Module:
     origins: dict[str, str] = field(default_factory=dict[str, str])
     code: str = ""
 
-    def continued(self, line: int, replaced: set[str]) -> "_Module":
+    def continued(self, line: int, replaced: set[str]) -> _Module:
         """Returns a module that has the names of this one, except those that a block replaces."""
         kept = {name: origin for name, origin in self.origins.items() if name not in replaced}
         imports = [f"from {self.name} import {name}" for name in kept]

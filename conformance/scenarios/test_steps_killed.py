@@ -56,7 +56,7 @@ async def work(folder: Path) -> None:
         await Worker(durable).run({"document": document})
 
 
-def started(folder: Path) -> "subprocess.Popen[bytes]":
+def started(folder: Path) -> subprocess.Popen[bytes]:
     """Start a worker."""
     command = [sys.executable, "-m", "conformance.scenarios.test_steps_killed"]
     return subprocess.Popen(command, env={**os.environ, "FOLDER": str(folder)})

@@ -165,7 +165,7 @@ def test_any_text_is_read_or_refused(name: str) -> None:
     for text in texts:
         try:
             parser.read(text)
-        except (ValueError, Misconfigured):
+        except ValueError, Misconfigured:
             continue
         except Exception as error:
             crashes.append((text[:80], error))

@@ -29,7 +29,7 @@ class Fleet:
         self.place = place
         self.processes: list[subprocess.Popen[bytes]] = []
 
-    def worker(self, who: str, grace: float = 30) -> "subprocess.Popen[bytes]":
+    def worker(self, who: str, grace: float = 30) -> subprocess.Popen[bytes]:
         """Start one."""
         command = [
             sys.executable,
@@ -43,7 +43,7 @@ class Fleet:
         self.processes.append(process)
         return process
 
-    def freeze(self, process: "subprocess.Popen[bytes]") -> None:
+    def freeze(self, process: subprocess.Popen[bytes]) -> None:
         """Stop a worker, but not within a commit to SQLite: nobody could write after that."""
         with ExitStack() as locks:
             for path in self.place.at.folder.glob("*.db"):

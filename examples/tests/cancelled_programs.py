@@ -58,6 +58,6 @@ async def screened_order(run: Run) -> str:
             group.create_task(check())
     except* Undone:
         outcome = "declined"
-    except* (StepFailed, GiveUp):
+    except* StepFailed, GiveUp:
         outcome = "stopped"
     return outcome

@@ -12,13 +12,13 @@ _WORKFLOWS = 100  # so that the time is above the benchmark's floor
 
 @dataclass
 class And:
-    children: "list[And | Or | str]"
+    children: list[And | Or | str]
     kind: Literal["and"] = "and"
 
 
 @dataclass
 class Or:
-    children: "list[And | Or | str]"
+    children: list[And | Or | str]
     kind: Literal["or"] = "or"
 
 

@@ -156,7 +156,7 @@ async def order_whose_refund_keeps_failing(run):
     try:
         await run.step("charge", service.charge)
         await run.step("ship", service.ship, failures=(Refused,))
-    except (StepFailed, Cancelled):
+    except StepFailed, Cancelled:
         await run.step("refund", service.refund, retry=RETRY)
     return "refunded"
 

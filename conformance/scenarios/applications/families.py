@@ -40,7 +40,7 @@ async def order_with_a_child(run):
     await run.step("charge", service.charge)
     try:
         await run.child("parcel", "parcel/1", returns=str)
-    except (StepFailed, Cancelled):
+    except StepFailed, Cancelled:
         await run.step("refund", service.refund)
         return "refunded"
     await run.sleep("trial period", DAY)

@@ -79,7 +79,7 @@ async def tour_that_raises_what_it_gathered(run):
             if isinstance(result, BaseException):
                 raise result
         await run.step("tickets", service.tickets)
-    except (StepFailed, Cancelled):
+    except StepFailed, Cancelled:
         await asyncio.gather(*(run.step(f"unbook {one}", service.unbook, one) for one in ITEMS))
         return "not booked"
     return "booked"
@@ -94,7 +94,7 @@ async def tour_in_a_task_group(run):
                 group.create_task(booking)
         await run.sleep("cooling off", DAY)
         await run.step("tickets", service.tickets)
-    except* (StepFailed, Cancelled):
+    except* StepFailed, Cancelled:
         await run.each("unbook", service.unbook, ITEMS, retry=RETRY)
         outcome = "not booked"
     return outcome
@@ -105,7 +105,7 @@ def plain_tour(run):
     try:
         run.each("book", service.book, ITEMS, at_once=2, failures=(Refused,), retry=RETRY)
         run.step("tickets", service.tickets)
-    except (StepFailed, Cancelled):
+    except StepFailed, Cancelled:
         run.each("unbook", service.unbook, ITEMS, at_once=2)
         return "not booked"
     return "booked"

@@ -57,7 +57,7 @@ async def order_that_catches_everything(run):
     try:
         await run.step("charge", service.charge)
         await run.step("ship", service.ship)
-    except (Exception, Cancelled):
+    except Exception, Cancelled:
         await run.step("refund", service.refund, retry=RETRY)
         return "refunded"
     await run.awaiting("delivered", bool)
@@ -181,7 +181,7 @@ async def transfer(run):
     await run.step("withdraw", service.withdraw, retry=RETRY)
     try:
         await run.step("deposit", service.deposit, failures=(Refused,), retry=RETRY)
-    except (StepFailed, Cancelled):
+    except StepFailed, Cancelled:
         await run.step("pay back", service.pay_back, retry=RETRY)
         raise
     await run.step("receipt", service.send_receipt)

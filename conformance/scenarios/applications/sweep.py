@@ -90,7 +90,7 @@ class Sweep:
     trials: int = 0
     breaks: list[Break] = field(default_factory=list)
 
-    def run(self) -> "Sweep":
+    def run(self) -> Sweep:
         for setting in self.application.settings:
             self._run_setting(setting)
         return self

@@ -61,7 +61,7 @@ class TimedSweep:
             return [one for one in breaks if not _has_arrival_after_cancel(one.faults)]
         return breaks
 
-    def run(self) -> "TimedSweep":
+    def run(self) -> TimedSweep:
         cases = [timing for usual in self._usual_cases() for timing in self._timings_of(usual)]
         if self._timings is not None:
             cases = sorted(cases, key=self._rank)[: self._timings]

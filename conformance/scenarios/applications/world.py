@@ -23,7 +23,7 @@ NOTICE = LEASE / 20  # a running pass looks for a cancellation so often
 _LAST_MOMENT = 0.05  # seconds before the end of a step: too late for a poll, as a rule
 _INTO_BACKOFF = 2 * SECOND
 
-current: ContextVar["World"] = ContextVar("world")
+current: ContextVar[World] = ContextVar("world")
 
 
 class Refused(Exception):

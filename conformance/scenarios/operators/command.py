@@ -21,7 +21,7 @@ class Command:
     offer: str = field(default="", compare=False)
 
     @classmethod
-    def parse(cls, line: str, offer: str = "") -> "Command":
+    def parse(cls, line: str, offer: str = "") -> Command:
         verb, *rest = shlex.split(line.removeprefix("durable "))
         arguments, options = [], []
         words = iter(rest)

@@ -34,7 +34,7 @@ class Move:
     """What the rules judge. `attempts` and `lines` are those of its `Stage`."""
 
     family: Family
-    previous: "Move | None"
+    previous: Move | None
     before: State
     command: Command
     fates: Fates
@@ -48,7 +48,7 @@ class Move:
         return f"{self.command} [{self.fates}]" if self.fates.script else str(self.command)
 
     @property
-    def way(self) -> list["Move"]:
+    def way(self) -> list[Move]:
         """The moves from the start up to this one."""
         return [*self.previous.way, self] if self.previous else [self]
 

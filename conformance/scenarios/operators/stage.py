@@ -34,7 +34,7 @@ class Stage:
         lines: What the workers have logged.
     """
 
-    current: ClassVar["Stage"]
+    current: ClassVar[Stage]
 
     def __init__(self, family: Family, memory: Memory, world: World, fates: Fates) -> None:
         self.family = family

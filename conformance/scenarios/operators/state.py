@@ -29,7 +29,7 @@ class State:
     records: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
 
     @classmethod
-    async def read(cls, memory: Memory, world: World) -> "State":
+    async def read(cls, memory: Memory, world: World) -> State:
         store = MemoryDurable(memory=memory)
         members = {one.workflow: one for one in await workflows(store)}
         records = {member: await store.checkpointer.load(member) for member in members}

@@ -162,7 +162,7 @@ def _lasts(trial, wait, seconds=30):
         await trial.mark(run, "from")
         try:
             await wait(run)
-        except (TimeoutError, StepFailed):
+        except TimeoutError, StepFailed:
             pass
         await trial.mark(run, "to")
 

@@ -257,7 +257,7 @@ async def test_transact_opposite_orders(
                         holder, f"k{number}", lambda cursor: both(cursor, rows)
                     )
                     break
-                except (psycopg.errors.DeadlockDetected, psycopg.errors.SerializationFailure):
+                except psycopg.errors.DeadlockDetected, psycopg.errors.SerializationFailure:
                     failures += 1
         return failures
 

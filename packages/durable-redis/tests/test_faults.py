@@ -219,7 +219,7 @@ async def test_a_taker_that_waits_survives_a_restart(
                 try:
                     for turn in await durable.begin(HOUR, HOUR):
                         return turn.holder.workflow
-                except (RedisError, OSError):
+                except RedisError, OSError:
                     await asyncio.sleep(0.05)
 
         waiting = asyncio.create_task(taken())

@@ -74,7 +74,7 @@ async def test_the_books_balance_under_kills_of_workers_and_of_the_server(
 async def _result(durable: durable_redis.RedisDurable, workflow: str) -> object:
     try:
         return await durable.result(workflow)
-    except (RedisError, OSError):
+    except RedisError, OSError:
         return None
 
 

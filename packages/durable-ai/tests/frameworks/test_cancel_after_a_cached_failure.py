@@ -100,7 +100,7 @@ class Shop:
         try:
             async with asyncio.timeout(self.timeout):
                 await run_graph(self.graph, {"shop": "a"})
-        except (StepFailed, OSError):
+        except StepFailed, OSError:
             how = "by hand"
         await run.step(how, self.note, how)
         try:

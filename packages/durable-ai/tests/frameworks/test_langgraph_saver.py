@@ -69,7 +69,7 @@ async def test_the_suite_of_langgraph_passes_with_all_that_is_declared(store: Du
     """Five capabilities; the three that are left out are refused by LangGraph's own base class."""
 
     @checkpointer_test(name="DurableSaver")
-    async def saver() -> AsyncGenerator[DurableSaver[Any], None]:
+    async def saver() -> AsyncGenerator[DurableSaver[Any]]:
         yield DurableSaver(store)
 
     report = await validate(saver)

@@ -142,7 +142,7 @@ def test_nothing_is_left_running_when_the_parent_is_killed(tmp_path: Path) -> No
             os.kill(child, 0)
             if Path(f"/proc/{child}/stat").read_text().rpartition(")")[2].split()[0] == "Z":
                 return
-        except (ProcessLookupError, FileNotFoundError):
+        except ProcessLookupError, FileNotFoundError:
             return
         time.sleep(0.02)
     pytest.fail(f"process {child} is still there")

@@ -18,7 +18,7 @@ def part_with(reserve, retry, days):
     async def part(run: Run) -> str:
         try:
             return await run.step("reserve", reserve, returns=str, retry=retry)
-        except (GiveUp, KeyError):
+        except GiveUp, KeyError:
             await run.step("report", report)
             for day in range(days):
                 await run.sleep(f"day {day}", timedelta(days=1))

@@ -108,7 +108,7 @@ def _ask(admit: Callable[[HttpRequest], object], request: HttpRequest) -> bool:
     try:
         answer = admit(request)
         return is_yes(async_to_sync(awaited)(answer) if inspect.isawaitable(answer) else answer)
-    except (PermissionDenied, Http404):
+    except PermissionDenied, Http404:
         raise
     except Exception:
         log_failure()

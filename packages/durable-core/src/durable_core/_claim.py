@@ -86,7 +86,7 @@ class Claim:
         """Stops the pass between two steps if its worker shuts down. `None` without a worker."""
         self.store: object = None  # the whole store, where the pass has more than a checkpointer
 
-    def continue_as(self, later: "Claim") -> None:
+    def continue_as(self, later: Claim) -> None:
         """Becomes a later claim of the same workflow, for all that refer to this claim."""
         vars(self).update(vars(later), store=self.store)
 
@@ -95,7 +95,7 @@ class Claim:
         self.shutdown = None
         self._is_given_back = True
 
-    def _write_under(self, later: "Claim") -> None:
+    def _write_under(self, later: Claim) -> None:
         """Lets the steps that still run record under a later claim. The budget is unchanged."""
         self.holder = later.holder
         self._arrived = later._arrived

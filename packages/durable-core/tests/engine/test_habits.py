@@ -174,7 +174,7 @@ async def test_the_warning_names_the_workflow_and_the_line_of_the_handler(cache,
 async def catches_both(run):
     try:
         await run.sleep("rest", DAY)
-    except (asyncio.CancelledError, Cancelled):
+    except asyncio.CancelledError, Cancelled:
         await run.step("refund", do)
         raise
 
@@ -190,7 +190,7 @@ async def catches_a_named_tuple(run):
 async def catches_both_around_a_group(run):
     try:
         await group_of(run.sleep("a", DAY), run.sleep("b", DAY))
-    except* (asyncio.CancelledError, Cancelled):
+    except* asyncio.CancelledError, Cancelled:
         await run.step("refund", do)
         raise
 
@@ -366,7 +366,7 @@ async def returns_through_finally_and_with(run):
 async def catches_a_local_variable(run, stop=Cancelled):
     try:
         await run.sleep("rent", DAY)
-    except (asyncio.CancelledError, stop):
+    except asyncio.CancelledError, stop:
         await run.step("refund", do)
         raise
 

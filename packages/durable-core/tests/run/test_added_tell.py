@@ -248,7 +248,7 @@ async def test_a_handler_that_leaves_the_history_publishes_its_state(shop, is_ca
     async def order(run: Run) -> None:
         try:
             await shop.perform(run, "retry audit", *OLD)
-        except (Cancelled, StepFailed):
+        except Cancelled, StepFailed:
             await shop.perform(run, "tell stopped", "step refund")
             raise
 

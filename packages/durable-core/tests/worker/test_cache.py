@@ -177,7 +177,7 @@ async def in_except_suspended(run, log):
         await three_answers(run)
     except ValueError:
         pass
-    except (KeyError, Suspended):
+    except KeyError, Suspended:
         log.append("ran")
         raise
 

@@ -429,7 +429,7 @@ async def test_a_group_raises_undone_only_if_the_saga_itself_fails(failing, hand
                     await shop.order(run)
         except* Undone:
             await shop.step(run, "apologize")
-        except* (StepFailed, GiveUp):
+        except* StepFailed, GiveUp:
             await shop.step(run, "report")
         await run.sleep("until a replay", seconds(10))
 

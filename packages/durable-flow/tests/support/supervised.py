@@ -19,7 +19,7 @@ def is_alive(pid):
         os.kill(pid, 0)
         if sys.platform == "linux":
             return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-    except (ProcessLookupError, FileNotFoundError):
+    except ProcessLookupError, FileNotFoundError:
         return False
     return True
 

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 if sys.version_info < (3, 14):
     pytest.skip("before Python 3.14 annotations are evaluated at once", allow_module_level=True)
 
-# ruff: noqa: F821 - the names are defined further down
+
 unused = BlockingClient("sqlite:///never-opened.db")
 
 

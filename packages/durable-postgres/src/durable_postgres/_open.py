@@ -58,7 +58,7 @@ async def _check_password_is_whole(url: str) -> None:
 async def _connects(url: str) -> bool:
     try:
         connection = await StoreConnection.connect(url)
-    except (psycopg.Error, OSError, ValueError):
+    except psycopg.Error, OSError, ValueError:
         return False
     await connection.close()
     return True

@@ -99,7 +99,7 @@ def _is_readable(url: str) -> bool:
     """Returns no error, because even a suppressed context would keep the password."""
     try:
         conninfo_to_dict(url)
-    except (psycopg.ProgrammingError, UnicodeError):
+    except psycopg.ProgrammingError, UnicodeError:
         return False
     return "\0" not in url  # at which libpq would stop reading
 

@@ -99,7 +99,7 @@ class Capacity:
         for _ in range(2):
             try:
                 await self._send("EVAL", "return 1", 0, bytes(size))
-            except (RedisConnectionError, ResponseError):
+            except RedisConnectionError, ResponseError:
                 await self._send("EVAL", "return 1", 0)  # in an outage this raises
             else:
                 return True

@@ -138,7 +138,7 @@ class Watchers:
         ends = self._layout.ends(self._partition)
         try:
             await self._server.listen(f"ends of {self._partition}", {ends: last_entry}, _POLL)
-        except (RedisError, RedisClusterException, OSError):
+        except RedisError, RedisClusterException, OSError:
             await sleep(_POLL)  # the poll raises the error if it lasts
 
 

@@ -77,7 +77,7 @@ async def _has_lock(path: str, connection: OrmConnection) -> bool:
             return False
         return await borrowed.run(partial(_is_writing, borrowed.connection, path))
     # It is closed, of another driver or bound to another thread. aiosqlite raises `ValueError`.
-    except (Misconfigured, sqlite3.Error, ValueError):
+    except Misconfigured, sqlite3.Error, ValueError:
         return False
 
 

@@ -177,7 +177,7 @@ async def break_at(wait: int, call: Awaitable[object]) -> bool:
 
     try:
         await waits.follow(call, after_each)
-    except (Exception, asyncio.CancelledError):
+    except Exception, asyncio.CancelledError:
         task = asyncio.current_task()
         if not is_broken or (task is not None and task.cancelling()):
             raise

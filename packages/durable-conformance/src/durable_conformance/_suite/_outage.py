@@ -106,7 +106,7 @@ class _Calls:
             await call()
         except Broken as broken:
             self._broken.append(broken)
-        except (Exception, Fenced):
+        except Exception, Fenced:
             note_progress()
 
     def end_outage(self) -> None:

@@ -119,7 +119,7 @@ def told(calls: Mapping[str, Call], seconds: float) -> str:
             try:
                 async with asyncio.timeout(seconds):
                     await call()
-            except (Misconfigured, NotImplementedError):
+            except Misconfigured, NotImplementedError:
                 continue
             except BaseException as raised:
                 return f"{name} raised {type(raised).__name__}: {raised}"

@@ -92,7 +92,7 @@ async def _outlasts_its_lease(bench: Bench, heartbeat: _Heartbeat) -> None:
         long_turn = _LongTurn(bench, await bench.open(lease=lease), workflow)
         try:
             await long_turn.run(heartbeat)
-        except (Broken, Fenced):
+        except Broken, Fenced:
             if not long_turn.was_late:
                 raise
             await bench.durable.delete(workflow)

@@ -157,9 +157,9 @@ async def answers(call: Awaitable[T], what: str, *, times: int = 1) -> T:
             note_late()
             raise Broken(f"{what}: answers", f"no answer in {within.total_seconds():g} s") from late
         raise Broken(f"{what}: answers", f"{type(late).__name__}: {late}") from late
-    except (Broken, NotApplicable, NotShown):  # the suite's own verdicts
+    except Broken, NotApplicable, NotShown:  # the suite's own verdicts
         raise
-    except (asyncio.CancelledError, KeyboardInterrupt, SystemExit, GeneratorExit):
+    except asyncio.CancelledError, KeyboardInterrupt, SystemExit, GeneratorExit:
         raise
     except BaseException as raised:
         broken = next((one for one in leaves(raised) if isinstance(one, Broken)), None)

@@ -34,7 +34,7 @@ class PgBouncerServer(Server):
     def _answers(self) -> bool:
         try:
             query(self.url, "SELECT 1", seconds=5)
-        except (OSError, QueryError):
+        except OSError, QueryError:
             return False
         return self.running
 

@@ -80,7 +80,7 @@ class PostgresServer(Server):
             return False
         try:
             return query(self.url, "SHOW cluster_name", seconds=5) == [[self._name]]
-        except (OSError, QueryError):
+        except OSError, QueryError:
             return False
 
 

@@ -298,7 +298,7 @@ class Proxy:
         # transports that nobody closes.
         try:
             connection, _ = listener.accept()
-        except (BlockingIOError, ConnectionAbortedError):
+        except BlockingIOError, ConnectionAbortedError:
             return
         connection.setblocking(False)
         handler = self._loop.create_task(self._connect(connection))

@@ -47,7 +47,7 @@ class RedisServer(Server):
         try:
             self.call("PING")  # which is refused while it loads its data; INFO is not
             pid = self.info("server").get("process_id")
-        except (OSError, ReplyError):
+        except OSError, ReplyError:
             return False
         if pids := self.pids:
             return str(pids[0]) == pid

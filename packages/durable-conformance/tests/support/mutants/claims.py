@@ -528,7 +528,7 @@ def applying(success, failure):
 def no_json(value):
     try:
         json.dumps(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return True
     return False
 

@@ -41,7 +41,7 @@ class TypedWorkflow(Protocol[Input_contra, T_co]):
         """The parser of the result."""
         ...
 
-    def id(self, key: "int | str | UUID", /) -> str:
+    def id(self, key: int | str | UUID, /) -> str:
         """Returns the id of the workflow with this key."""
         ...
 

@@ -21,7 +21,7 @@ def frame_above(calls: int) -> FrameType | None:
     """
     try:
         return sys._getframe(calls + 1)  # pyright: ignore[reportPrivateUsage]
-    except (AttributeError, ValueError):
+    except AttributeError, ValueError:
         return None
 
 

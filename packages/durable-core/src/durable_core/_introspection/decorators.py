@@ -40,7 +40,7 @@ _RUNNING_METHOD = "run_until_complete"
 _ADAPTING = frozenset({"get_running_loop", "_get_running_loop", "is_running", "run_in_executor"})
 _SCHEDULING = frozenset({"ensure_future", "create_task"})
 
-_known: "WeakKeyDictionary[FunctionType, bool]" = WeakKeyDictionary()
+_known: WeakKeyDictionary[FunctionType, bool] = WeakKeyDictionary()
 
 
 class _Uses(NamedTuple):

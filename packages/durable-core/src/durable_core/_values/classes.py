@@ -122,7 +122,7 @@ def real_class(kind: type[object]) -> type[object]:
 TIMES: frozenset[object] = frozenset({real_class(datetime), real_class(date), time})
 
 
-def pydantic_fields(kind: type[object]) -> Mapping[str, "FieldInfo"]:
+def pydantic_fields(kind: type[object]) -> Mapping[str, FieldInfo]:
     """Returns the fields of a pydantic model or dataclass, and none for any other class."""
     return (
         cast("type[BaseModel]", kind).model_fields

@@ -37,7 +37,7 @@ ABSENT = object()  # stands for a part that a value lacks
 class Path(NamedTuple):
     """Where a part is in a value: a field, index or key of what is at `outer`."""
 
-    outer: "Path | None"
+    outer: Path | None
     name: object
     owner: type[object] | None = None
 

@@ -38,7 +38,7 @@ def dump(instance: object) -> object:
     return _complete(instance, sys.modules["msgspec"].to_builtins(instance, enc_hook=_as_base))
 
 
-def _dump_model(model: "BaseModel") -> object:
+def _dump_model(model: BaseModel) -> object:
     try:
         # Its warnings quote values. What they are about is found when the value is read back.
         return model.model_dump(mode="json", by_alias=True, warnings=False)

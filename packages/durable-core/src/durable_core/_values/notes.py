@@ -156,7 +156,7 @@ def read_metadata(value: object, space: str) -> object:
             zlib.decompress(text) if data.startswith(_MARKER_COMPRESSED) else text
         ):
             value = _attach(value, path, metadata)
-    except (ValueError, TypeError, LookupError, OverflowError, zlib.error):
+    except ValueError, TypeError, LookupError, OverflowError, zlib.error:
         raise ValueError(
             "the whitespace after the JSON text holds metadata that is corrupt or belongs to "
             "another value"

@@ -108,7 +108,7 @@ def _is_of_pydantic(error: BaseException) -> bool:
     )
 
 
-def _explain_validation(error: "ValidationError") -> str:
+def _explain_validation(error: ValidationError) -> str:
     problems = error.errors()
     lines = [
         (

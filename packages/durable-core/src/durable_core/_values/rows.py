@@ -100,7 +100,7 @@ def _conversions(row: object) -> dict[str, object]:
             continue
         try:
             converted = adapter.validate_json(json.dumps(held))
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             continue  # what the row holds in spite of its annotation
         if not _is_json(converted):  # or "5" would become 5
             conversions[name] = converted
@@ -117,7 +117,7 @@ def _is_json(value: object) -> bool:
 
 
 @cached_by_class
-def _adapters_of(kind: type[object]) -> "dict[str, TypeAdapter[object]]":
+def _adapters_of(kind: type[object]) -> dict[str, TypeAdapter[object]]:
     """Returns what reads each field, if pydantic knows its type."""
     pydantic = sys.modules["pydantic"]
     adapters: dict[str, TypeAdapter[object]] = {}

@@ -40,7 +40,7 @@ class FieldShape(TypedDict):
     """A field of a class. May be given under any of `keys`, and the first key is shown."""
 
     keys: list[str]
-    shape: "Shape"
+    shape: Shape
     optional: NotRequired[bool]
 
 
@@ -56,7 +56,7 @@ class Shape(TypedDict, total=False):
     limits: dict[str, float]  # ge, gt, le, lt, min_length, max_length
     choices: list[object]
     # the items of a tuple, the members of a union, or one for every item of a list or dict
-    parts: list["Shape"]
+    parts: list[Shape]
     keys: str  # of a dict, unless they are any text: int or uuid
     fields: list[FieldShape]
     closed: bool  # a class refuses keys that it does not know
@@ -115,7 +115,7 @@ def _shape(declared: object, reader: _Reader, given_metadata: Iterable[object] =
         if any(getattr(one, "strict", None) is False for one in metadata):
             reader = reader._replace(is_strict=False)
         shape = _bare_shape(annotation, reader)
-    except (NameError, Misconfigured, NotEncodable):
+    except NameError, Misconfigured, NotEncodable:
         # the worker reports it, if a value ever gets there
         return {"type": "any"}
     limits = {

@@ -79,7 +79,7 @@ def _promises_awaitable(function: object) -> bool:
     """Returns whether a function is annotated to return a coroutine, a task or the like."""
     try:
         return issubclass(hints.class_of(hints.return_annotation(function)), Awaitable)
-    except (KeyError, TypeError, NameError):
+    except KeyError, TypeError, NameError:
         return False
 
 
@@ -120,7 +120,7 @@ def _read_return_type(decorated: object) -> Callable[[object], object]:
     name = getattr(function, "__qualname__", repr(function))
     try:
         hint = hints.return_annotation(function)
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         raise Misconfigured(
             f"{name} does not say what it returns: {_how_to_annotate(function, name)}name the type "
             "in the step with returns=. There `returns=None` is the same as no type: for nothing, "

@@ -8,12 +8,12 @@ from typing import TypeGuard
 from durable_core.contract import Durable
 
 
-def can_read(client: object) -> "TypeGuard[Durable]":
+def can_read(client: object) -> TypeGuard[Durable]:
     """Returns whether a client has a store's records."""
     return hasattr(client, "checkpointer")
 
 
-def can_schedule(client: object) -> "TypeGuard[Durable]":
+def can_schedule(client: object) -> TypeGuard[Durable]:
     """Returns whether a client has a store's queue and clock."""
     return hasattr(client, "scheduler")
 

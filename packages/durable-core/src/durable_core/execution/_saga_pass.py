@@ -37,7 +37,7 @@ from durable_core.run import Run
 SagasT = TypeVar("SagasT", bound=SagaHooks)
 
 
-def sagas_of(run: Run[Never], create: Callable[["SagaPass"], SagasT]) -> SagasT:
+def sagas_of(run: Run[Never], create: Callable[[SagaPass], SagasT]) -> SagasT:
     """Returns the sagas of a pass. The first call creates them, and gives them to the engine."""
     calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
     calls.check_caller()

@@ -91,7 +91,7 @@ def last_refusal_key(records: History) -> str:
 def standing_refusal(records: History) -> Refusal | None:
     """Returns the refusal that holds for the workflow's last permanent failure, if any."""
     key = last_refusal_key(records)
-    match records[key] if key in records else None:  # noqa: SIM401 - a history has no `get`
+    match records[key] if key in records else None:
         case {
             "calls": names,
             "follower": str(follower),

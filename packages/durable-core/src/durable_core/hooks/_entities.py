@@ -68,7 +68,7 @@ class LineTurn(EntityTurn, Protocol):
         ...
 
     async def file_and_restart(
-        self, restart: "LineRestart", finished: Histories, wait: Wait, /
+        self, restart: LineRestart, finished: Histories, wait: Wait, /
     ) -> bool:
         """Is `Filer.file_and_restart`. If it returns true, the line returns `wait` immediately."""
         ...

@@ -45,7 +45,7 @@ class Announcer:
         self._is_replaced = True
 
     @staticmethod
-    async def close(announcers: Iterable["Announcer"]) -> None:
+    async def close(announcers: Iterable[Announcer]) -> None:
         """Waits briefly for their last announcements."""
         tasks: list[asyncio.Task[None]] = [one._task for one in announcers if one._task is not None]
         while tasks:  # a driver may answer a cancellation by waiting

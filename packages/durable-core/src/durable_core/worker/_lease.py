@@ -104,7 +104,7 @@ class Lease:
         """Whether the store has confirmed no renewal for a whole lease duration."""
         return self.is_unconfirmed and self.claim.window_left <= 0
 
-    def continue_as(self, later: "Lease") -> None:
+    def continue_as(self, later: Lease) -> None:
         """Holds a later turn of the same workflow from now on. [RUN-WORK-OVERRUN]"""
         self.turn = later.turn
         self.claim._write_under(later.claim)  # pyright: ignore[reportPrivateUsage]

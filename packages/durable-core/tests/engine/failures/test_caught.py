@@ -140,7 +140,7 @@ async def test_a_handler_for_other_exceptions_does_not_make_a_background_failure
     async def ship(run):
         try:
             return await shop.step(run, "ship")
-        except (KeyError, StepFailed):
+        except KeyError, StepFailed:
             return "declined"
 
     async def order(run: Run):

@@ -122,7 +122,7 @@ async def supervising(run):
             await pay(run)
         finally:
             await run.now("ended")
-    except (OSError, StepFailed):
+    except OSError, StepFailed:
         return
 
 

@@ -371,7 +371,7 @@ async def _(_real: object, *_arguments: object) -> None:
 async def _(real: Real, *arguments: object, **options: object) -> object:
     try:
         return await real(*arguments, **options)
-    except (NotEncodable, NotParsed):
+    except NotEncodable, NotParsed:
         return await real(*arguments)
 
 

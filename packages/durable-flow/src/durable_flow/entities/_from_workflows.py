@@ -68,7 +68,7 @@ class EntityCall(ABC):
         return f"run.{self.method}({self.name!r}, ...)"
 
     @abstractmethod
-    def _create_step(self, since: datetime) -> "Posting": ...
+    def _create_step(self, since: datetime) -> Posting: ...
 
     def _check_caller(self) -> None:
         workflow = self._run.workflow

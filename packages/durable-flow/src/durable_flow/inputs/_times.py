@@ -80,7 +80,7 @@ def parse_time(
         )
     except Ambiguous:
         raise
-    except (ValueError, OverflowError, ZoneInfoNotFoundError, OSError):  # a folder of zones
+    except ValueError, OverflowError, ZoneInfoNotFoundError, OSError:  # a folder of zones
         raise ValueError(
             f"{text[:80]!r} is not a time: write 14:00, 30d, 2h, yesterday or 2026-12-01"
         ) from None

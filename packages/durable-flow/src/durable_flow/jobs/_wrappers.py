@@ -41,7 +41,7 @@ class Outside:
     optional: set[str] = field(default_factory=set[str])
     passes_positional: bool = True
 
-    def add(self, wrapper: "_Wrapper") -> None:
+    def add(self, wrapper: _Wrapper) -> None:
         """Applies the next decorator, from the inside out."""
         kinds = [one.kind for one in self.parameters]
         leading = wrapper.count_leading() if self.passes_positional else 0
@@ -67,7 +67,7 @@ def seen_from_outside(function: Callable[..., object], parameters: list[Paramete
     return outside
 
 
-def _wrappers_of(layer: object) -> Iterator["_Wrapper"]:
+def _wrappers_of(layer: object) -> Iterator[_Wrapper]:
     """Yields the wrappers from the outside in, down to the first that declares a signature."""
     while hasattr(layer, "__wrapped__") and not isinstance(layer, MethodType):
         if hasattr(layer, "__signature__"):

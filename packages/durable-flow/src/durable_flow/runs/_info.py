@@ -41,7 +41,7 @@ class Values:
     def result(self) -> object:
         return self._parse_result()
 
-    def attach_to(self, run: "AnyRun") -> None:
+    def attach_to(self, run: AnyRun) -> None:
         vars(run)[_VALUES] = self
 
 

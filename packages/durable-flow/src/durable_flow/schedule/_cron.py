@@ -204,7 +204,7 @@ def _with_fixed_offset(time: datetime) -> datetime:
 def _clocks_of(zone: str) -> ZoneInfo:
     try:
         return ZoneInfo(zone)
-    except (LookupError, ValueError, OSError, RecursionError):
+    except LookupError, ValueError, OSError, RecursionError:
         if not available_timezones():
             raise ValueError(
                 "unknown time zone: this machine has none, so install tzdata"

@@ -37,12 +37,12 @@ class State:
     skipped_since: datetime | None = None
     retries: tuple[Retry, ...] = ()
 
-    def changed_by(self, change: "Change") -> "State":
+    def changed_by(self, change: Change) -> State:
         """Returns the state with the plan and the pause that a message asks for."""
         paused = self.paused if change.paused is None else change.paused
         return replace(self, plan=change.plan or self.plan, paused=paused)
 
-    def with_retry(self, retry: Retry) -> "State":
+    def with_retry(self, retry: Retry) -> State:
         """Returns the state with a retried run in line, unless that is there or there is no room.
 
         There is always room for the last run, because all others wait for that.
@@ -62,7 +62,7 @@ class State:
         settled = min(sent, self.due - timedelta.resolution)
         return max(settled, sent - self.plan.offset(name))
 
-    def due_after(self, moment: datetime) -> "State":
+    def due_after(self, moment: datetime) -> State:
         """Returns the state whose next run is the first after a moment."""
         return replace(self, due=next(times(self.plan, moment)))
 
@@ -118,6 +118,6 @@ class Change:
         """Returns the value to send."""
         return without_metadata(plain(self))
 
-    def as_meant(self) -> "Change":
+    def as_meant(self) -> Change:
         """Returns a message that was read, with its plan in `plan`."""
         return self if self.newer_plan is None else Change(self.newer_plan)

@@ -136,7 +136,7 @@ def _passes_on(wrapper: object) -> bool:
     """Returns whether a decorator's function takes `*args` first, and so names no run itself."""
     try:
         own = signature_of(cast("Callable[..., object]", wrapper), follow_wrapped=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
     kinds = [parameter.kind for parameter in own.parameters.values()]
     return kinds[:1] == [inspect.Parameter.VAR_POSITIONAL]

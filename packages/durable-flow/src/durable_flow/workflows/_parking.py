@@ -28,7 +28,7 @@ _IS_FULL = Obstacle(
     f"Run more processes, {_OR_AGAIN}",
 )
 
-_parked: WeakKeyDictionary[asyncio.AbstractEventLoop, set["Parking"]] = WeakKeyDictionary()
+_parked: WeakKeyDictionary[asyncio.AbstractEventLoop, set[Parking]] = WeakKeyDictionary()
 
 
 def never_park(_find_guarded_line: Callable[[], str | None]) -> Obstacle:

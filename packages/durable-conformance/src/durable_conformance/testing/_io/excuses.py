@@ -27,7 +27,7 @@ def _excused_lines(source: str) -> frozenset[int]:
         if "is_repeat" in source:
             for statement in _guarded_statements(ast.parse(source)):
                 excused.update(range(statement.lineno, (statement.end_lineno or 0) + 1))
-    except (SyntaxError, tokenize.TokenError):  # the code is part of another text, as in a doctest
+    except SyntaxError, tokenize.TokenError:  # the code is part of another text, as in a doctest
         pass
     return frozenset(excused)
 

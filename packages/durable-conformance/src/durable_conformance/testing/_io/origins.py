@@ -97,14 +97,14 @@ class Origin:
     lines: Lines | None
     workflow: str = ""
 
-    def of_caller(self) -> "Origin | None":
+    def of_caller(self) -> Origin | None:
         """Returns it with the id of the calling workflow, or `None` if the caller is no such."""
         if self.watch.find_workflow is None:
             return self
         workflow = self.watch.find_workflow()
         return None if workflow is None else Origin(self.watch, self.lines, workflow)
 
-    def through(self, innermost: FrameType | None) -> "Origin":
+    def through(self, innermost: FrameType | None) -> Origin:
         """Returns the origin of what a frame of this task or thread calls."""
         if self.lines is None:
             return self

@@ -97,7 +97,7 @@ async def _repeat_write(
                 return f"{said}, whose start was lost"
             return f"{said}, which the store does not have. {MAY_RUN_AGAIN}"
         case Loss.LINK:
-            life = records[keys.LIFE] if keys.LIFE in records else None  # noqa: SIM401 - no `get`
+            life = records[keys.LIFE] if keys.LIFE in records else None
             link = history.parent_record(parent, one.call, life)
             await store.checkpointer.supply(one.child, keys.PARENT, link)
             return (

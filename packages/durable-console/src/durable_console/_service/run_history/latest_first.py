@@ -57,7 +57,7 @@ class Position:
         """Reads what `token` has returned. Raises: `ValueError`."""
         try:
             fields: object = json.loads(base64.urlsafe_b64decode(f"{token.strip()}=="))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             fields = None
         match fields:
             case [str(place), str(highest_key), str(part_after), str(part_last)] if (

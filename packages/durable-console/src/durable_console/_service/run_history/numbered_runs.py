@@ -20,7 +20,7 @@ async def is_counter(store: Store, workflow: str) -> bool:
         return False
     try:
         return await Counter(store, fixed).read() is not None
-    except (NotParsed, ValueError):  # another codec has written it, or the id is too long
+    except NotParsed, ValueError:  # another codec has written it, or the id is too long
         return False
 
 

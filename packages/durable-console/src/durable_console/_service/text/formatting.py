@@ -166,7 +166,7 @@ def as_text(value: object, *, lines: bool = False) -> str:
         if lines and len(short) > 72:
             return json.dumps(value, ensure_ascii=False, indent=2)
         return short
-    except (TypeError, ValueError):  # a codec of one's own may carry more than JSON
+    except TypeError, ValueError:  # a codec of one's own may carry more than JSON
         return repr(value)
 
 

@@ -39,7 +39,7 @@ class _Reads:
     """The fate of a future's exception. `sources` have passed the exception to this future."""
 
     first_frame: int | None
-    sources: list["_Reads"] = field(default_factory=list["_Reads"])
+    sources: list[_Reads] = field(default_factory=list["_Reads"])
     is_read: bool = False
     is_raised: bool = False
     is_read_by_callback: bool = False

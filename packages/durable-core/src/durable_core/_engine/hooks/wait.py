@@ -73,7 +73,7 @@ class WaitsOfPass:
         """
         try:
             return await look()
-        except (Misconfigured, NotParsed):  # these come again
+        except Misconfigured, NotParsed:  # these come again
             raise
         except Exception as error:
             self._replay.order.abort(error)

@@ -181,7 +181,7 @@ class Ranking:
         try:
             deadline = datetime.fromisoformat(str(due))
             is_over = deadline <= self._records.claim.now()
-        except (TypeError, ValueError):  # the sleep itself reports that
+        except TypeError, ValueError:  # the sleep itself reports that
             return LIVE
         if is_over or self._order.has_ended_sleep(key):
             return Rank(Source.DUE, deadline.timestamp())

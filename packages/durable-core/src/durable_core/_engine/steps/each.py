@@ -125,7 +125,7 @@ class Window(Generic[T]):
             self._ended[index] = await self._step(name, self._items[index])
         except Exception as error:
             self._ended[index] = error
-        except (KeyboardInterrupt, SystemExit, GeneratorExit):
+        except KeyboardInterrupt, SystemExit, GeneratorExit:
             raise
         except BaseException as interruption:
             self._ended[index] = interruption

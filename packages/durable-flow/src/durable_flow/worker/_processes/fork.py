@@ -140,7 +140,7 @@ def _fork() -> int:
                 lock.release()
 
 
-def _lock_log_handlers() -> "list[threading.RLock]":
+def _lock_log_handlers() -> list[threading.RLock]:
     """A file that another thread is writing to, as a `QueueListener` does, would stay locked."""
     registry: Any = logging  # it has no public list of its handlers
     handlers = [reference() for reference in list(registry._handlerList)]
