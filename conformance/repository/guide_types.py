@@ -5,6 +5,7 @@ Both checkers have their default settings, and mypy also reads functions without
 
 - A block that begins with a file's name, such as `# shop/tasks.py`, belongs to that file, which the
   page's other blocks can import. Any other block continues the one before it.
+- The chapters of `docs/guide` count as one page, since they use the files of earlier chapters.
 - A block may define a name again, such as `main`. From there on, the new definition counts.
 - A function whose body is `...` stands for the reader's own code, and need not return anything.
 - So do the variables and modules that `<!-- given: NAME ... -->` lists above a fragment. The rest
@@ -18,7 +19,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from textwrap import dedent
@@ -26,6 +27,7 @@ from textwrap import dedent
 ROOT = Path(__file__).parents[2]
 _PATTERNS = ("README.md", "docs/**/*.md", "docs/llms.txt", "packages/*/README.md")
 
+_CHAPTERS = ROOT / "docs/guide"
 _DOWNLOADS = ROOT / "docs/how-to/example_store"  # modules that the pages link to, and import
 
 _BLOCK = re.compile(
@@ -56,23 +58,41 @@ def all_pages() -> list[Path]:
     return sorted(page for pattern in _PATTERNS for page in ROOT.glob(pattern))
 
 
-def check(pages: Iterable[Path], cache: Path) -> list[Error]:
+def check(pages: Sequence[Path], cache: Path) -> list[Error]:
     """Returns the errors of both checkers. Mypy keeps what it knows of the libraries in `cache`."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name).resolve()
         for download in _DOWNLOADS.glob("*.py"):
             shutil.copy(download, folder)
-        by_package = {f"page_{number}": page for number, page in enumerate(pages)}
-        for package, page in by_package.items():
-            _write_package(folder / package, page.read_text("utf-8"))
+        by_package = {f"page_{number}": book for number, book in enumerate(_books(pages))}
+        for package, book in by_package.items():
+            _write_package(folder / package, "".join(page.read_text("utf-8") for page in book))
         packages = [package for package in by_package if (folder / package).exists()]
         reports = {"mypy": _mypy(folder, packages, cache), "pyright": _pyright(folder, packages)}
         errors: list[Error] = []
         for checker, report in reports.items():
             for file, line, message in report:
                 package = (folder / file).relative_to(folder).parts[0]
-                errors.append(Error(by_package[package], line, checker, message))
-    return sorted(errors)
+                errors.append(Error(*_place(by_package[package], line), checker, message))
+    return sorted(error for error in errors if error.page in pages)
+
+
+def _books(pages: Sequence[Path]) -> list[list[Path]]:
+    """Groups the pages that are read as one. A chapter brings all chapters before it."""
+    books = [[page] for page in pages if page.parent != _CHAPTERS]
+    if chapters := [page for page in pages if page.parent == _CHAPTERS]:
+        books.append([page for page in sorted(_CHAPTERS.glob("*.md")) if page <= max(chapters)])
+    return books
+
+
+def _place(book: list[Path], line: int) -> tuple[Path, int]:
+    """Returns the page that has a line of the book, and the line's number in that page."""
+    for page in book[:-1]:
+        length = page.read_text("utf-8").count("\n")
+        if line <= length:
+            return page, line
+        line -= length
+    return book[-1], line
 
 
 @dataclass
