@@ -1,4 +1,4 @@
-"""Runs the commands of a tutorial, to compare their output with the page."""
+"""Runs the commands of a chapter, to compare their output with the page."""
 
 import re
 import shlex
@@ -29,3 +29,22 @@ def output_until(command, last, *, kills):
         finally:
             process.kill()
     return printed
+
+
+def follow(block):
+    """Runs the commands of a `console` block, and compares what each prints.
+
+    A program's standard output has to be exactly the lines shown. The `durable` command may
+    print others between them, and a worker is stopped after the last.
+    """
+    for part in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
+        command, *shown = part.splitlines()
+        if command.startswith("durable worker"):
+            printed = output_until(command, shown[-1], kills=False)
+        else:
+            output = subprocess.check_output(shlex.split(command), text=True, timeout=120)
+            printed = output.splitlines()
+        if command.startswith("durable"):
+            assert re.search(r"[\s\S]*".join(map(pattern, shown)), "\n".join(printed)), printed
+        else:
+            assert printed == shown
