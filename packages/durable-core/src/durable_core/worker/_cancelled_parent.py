@@ -8,24 +8,25 @@ child ran first after the outage, it would keep the charge.
 
 [RUN-CANCEL-ARRIVAL-CHILD] The cancellation or the deadline of an ancestor counts for a child from
     its arrival. If a sleep or the timeout of a wait has ended since then, the child waits until it
-    is cancelled too, or spared for a shield. It does not wait for an ancestor that has failed, and
-    for no ancestor longer than ten minutes, which is logged.
+    is cancelled too, or spared for a shield. It does not wait for an ancestor that has failed. A
+    wait of more than ten minutes is logged. A child that is running a step meanwhile does not wait.
 """
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 
 from durable_core import keys
 from durable_core._engine.records.records import Records
 from durable_core._log import log
 from durable_core._operations.cancelled_above import cancelled_above
-from durable_core.contract import Durable, Wait
+from durable_core.client._manage import status
+from durable_core.contract import Catalog, Durable, Wait, offers
 from durable_core.history._arrival import AWAITS_PARENT, after_progress, timer_ends
 from durable_core.history._times import moment_at
 from durable_core.worker._decisions import Pause
 
 _SOONEST_LOOK = timedelta(seconds=1)
-_PATIENCE = timedelta(minutes=10)  # the parent may be in a queue that no worker serves
+_LATEST_LOOK = timedelta(minutes=10)
 
 
 async def await_cancelled_parent(records: Records, durable: Durable) -> Pause | None:
@@ -38,15 +39,14 @@ async def await_cancelled_parent(records: Records, durable: Durable) -> Pause | 
     if AWAITS_PARENT not in records:
         await records.note(AWAITS_PARENT, now.isoformat())
     waited = now - moment_at(records, AWAITS_PARENT)
-    if waited >= _PATIENCE:
+    if waited >= _LATEST_LOOK:
         log.warning(
-            "%s: goes on, because no worker has passed on the cancellation of %r within ten "
+            "%s: waits, because no worker has passed on the cancellation of %r for over ten "
             "minutes. Start a worker for the queue of that workflow",
             records.workflow,
             ancestor,
         )
-        return None
-    due = now + min(max(waited, _SOONEST_LOOK), _PATIENCE - waited)
+    due = now + min(max(waited, _SOONEST_LOOK), _LATEST_LOOK)
     return Pause(due, (Wait("time", "its parent's cancellation", due),), "sleeping")
 
 
@@ -57,9 +57,28 @@ async def _awaited_ancestor(records: Records, durable: Durable) -> str | None:
     if (last_end := max(ends, default=None)) is None:
         return None
     ask = partial(cancelled_above, records.checkpointer, workflow, records, now)
-    for ancestor, arrival in (await claim.insist(None, ask)).items():
-        written = await claim.insist(None, partial(records.checkpointer.history, workflow))
-        if after_progress(arrival, written, claim.holder.token) < last_end:
-            has_failed = await claim.insist(None, partial(durable.result, ancestor)) is not None
-            return None if has_failed else ancestor
+    if not (arrivals := await claim.insist(None, ask)):
+        return None
+    written = await claim.insist(None, partial(records.checkpointer.history, workflow))
+    if after_progress(min(arrivals.values()), written, claim.holder.token) >= last_end:
+        return None
+    for ancestor, arrival in arrivals.items():  # the nearest one passes the cancellation on
+        if await claim.insist(None, partial(durable.result, ancestor)) is None:
+            has_spared = partial(_has_spared, durable, ancestor, arrival, claim.holder.at)
+            return None if await claim.insist(None, has_spared) else ancestor
     return None
+
+
+async def _has_spared(
+    durable: Durable, ancestor: str, arrival: datetime, loaded_at: datetime
+) -> bool:
+    """Returns whether an ancestor ran after its cancellation, and before the child was loaded.
+
+    Some histories have no note of a spared child. The child and its parent would then wait for each
+    other. Test: `test_a_child_goes_on_if_its_parent_has_spared_it_without_a_note`.
+    """
+    listed = await status(durable, ancestor) if offers(durable, Catalog) else None
+    if listed is None or listed.moved is None or listed.state not in ("waiting", "sleeping"):
+        return False
+    awaits_child = any(wait.kind == "child" for wait in listed.waiting)
+    return awaits_child and arrival <= listed.moved < loaded_at

@@ -318,12 +318,32 @@ async def test_twin_a_child_does_not_wait_for_the_deadline_of_a_failed_parent(fa
     assert await result(family.store, "pay/1") == Finished(None)
 
 
-async def test_a_child_does_not_wait_forever_for_a_parent_without_a_worker(family, caplog):
+async def test_a_child_waits_for_a_parent_without_a_worker_and_logs_that(family, caplog):
     """RUN-CANCEL-ARRIVAL-CHILD"""
     await family.begin_family()
     await cancel(family.store, ORDER, "enough")
-    for expected in None, Finished(None):
+    for _ in range(3):
         family.clock.advance(2 * HOUR)
         await family.work_below()
-        assert await result(family.store, "pay/1") == expected
+        assert await result(family.store, "pay/1") is None
     assert "no worker has passed on the cancellation of 'order/1'" in caplog.text
+    assert (await family.work_from_below(), family.refunds) == (CANCELLED, ["tea"])
+
+
+@pytest.mark.parametrize("levels", [1, 2])
+async def test_a_child_goes_on_if_its_parent_has_spared_it_without_a_note(
+    family, levels, monkeypatch
+):
+    """RUN-CANCEL-ARRIVAL-CHILD: as a worker of 0.15 leaves the parent."""
+    record = family.store.checkpointer.record
+
+    async def without_note(holder, key, *rest, **options):
+        return await record(holder, key.replace(":spared:", ":library:"), *rest, **options)
+
+    monkeypatch.setattr(family.store.checkpointer, "record", without_note)
+    await family.begin_family(levels=levels, around=asyncio.shield)
+    await family.cancel_after(HOUR / 2)
+    await family.work_from_below()
+    family.clock.advance(HOUR)
+    assert await family.work_from_below() is not None
+    assert (await result(family.store, "pay/1"), family.refunds) == (Finished(None), [])

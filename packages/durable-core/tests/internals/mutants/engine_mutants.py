@@ -16,6 +16,7 @@ from typing import Any
 
 import added_step_mutants
 import announcement_mutants
+import arrival_mutants
 import cancellation_mutants
 import check_mutants
 import cleanup_mutants
@@ -54,6 +55,7 @@ MUTANTS.extend(setting_mutants.MUTANTS)
 MUTANTS.extend(check_mutants.MUTANTS)
 MUTANTS.extend(announcement_mutants.MUTANTS)
 MUTANTS.extend(queue_mutants.MUTANTS)
+MUTANTS.extend(arrival_mutants.MUTANTS)
 MUTANTS.extend(cancellation_mutants.MUTANTS)
 MUTANTS.extend(cleanup_mutants.MUTANTS)
 MUTANTS.extend(supervision_mutants.MUTANTS)

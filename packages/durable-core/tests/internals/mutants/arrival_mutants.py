@@ -1,0 +1,31 @@
+"""Wrong engines for the clauses about what counts from its arrival."""
+
+from replacing import Mutants
+
+MUTANTS = Mutants()
+breaks = MUTANTS.breaks
+
+ARRIVAL = "durable_core._engine.cancellation.arrival"
+CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
+CANCELLED_PARENT = "durable_core.worker._cancelled_parent"
+SIGNAL = "durable_core.client._signal"
+
+
+@breaks("RUN-CANCEL-ARRIVAL", f"{ARRIVAL}:has_come_before", "a late worker keeps the charge")
+@breaks("RUN-CANCEL-ARRIVAL", f"{CANCELLATION}._was_sleeping_at_choice", "one branch is refunded")
+def _(real, *_):
+    return False
+
+
+@breaks("RUN-CANCEL-ARRIVAL", f"{CANCELLATION}._may_interrupt_sleep", "a cleanup is cut short")
+def _(real, *_):
+    return True
+
+
+@breaks("RUN-CANCEL-ARRIVAL", f"{CANCELLATION}.hold_sleep", "a sleep beside a step returns")
+@breaks("RUN-CANCEL-ARRIVAL-CHILD", f"{CANCELLED_PARENT}:_awaited_ancestor", "the child runs first")
+@breaks("RUN-CANCEL-ARRIVAL-CHILD", f"{CANCELLED_PARENT}:_has_spared", "each waits for the other")
+@breaks("RUN-SIGNAL-DEFAULT", f"{SIGNAL}:_needs_answer", "a lone wait takes its default")
+@breaks("RUN-SIGNAL-DEFAULT", f"{SIGNAL}:_judge_against_default", "the loser is told it is first")
+async def _(real, *_):
+    return None
