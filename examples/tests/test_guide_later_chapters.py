@@ -1,0 +1,446 @@
+"""Chapters 7 to 10 and 12 of the guide print what they show, and their programs survive faults."""
+
+import itertools
+import os
+import re
+import shlex
+import subprocess
+import sys
+from contextlib import suppress
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from durable_conformance.testing import simulate
+from durable_flow import Finished, NotAsked
+from examples.tests.chapters import chapter, shop_after
+from examples.tests.redelivery import NO_FAULTS
+from examples.tests.terminal import follow, pattern
+
+MINUTE, HOUR, DAY = timedelta(minutes=1), timedelta(hours=1), timedelta(days=1)
+SERVICES = ("price_of", "send_mail", "reserve", "charge", "ship", "take_back", "pay_out")
+
+with_and_without_faults = pytest.mark.parametrize(
+    "skip",
+    [pytest.param(NO_FAULTS, id="plain"), pytest.param([], id="faults", marks=pytest.mark.slow)],
+)
+
+
+@pytest.fixture
+def shop(at_root, tmp_path):
+    with shop_after(12, tmp_path) as files:
+        yield files
+
+
+@pytest.fixture
+def shell(shop, monkeypatch):
+    monkeypatch.setenv("DURABLE_URL", "sqlite:///shop.db")
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
+
+
+def blocks(number, language):
+    text = chapter(number).read_text("utf-8")
+    found = re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
+    assert found
+    return found
+
+
+def output_of(command):
+    return subprocess.run(shlex.split(command), capture_output=True, text=True, timeout=600).stdout
+
+
+def effects_of(sim, shop, *modules):
+    """Lets faults strike the services that the modules import, and returns what those do."""
+    shop.services.done.clear()
+    for module, name in itertools.product(modules, SERVICES):
+        if hasattr(module, name):
+            setattr(module, name, sim.service(getattr(shop.services, name), raises=TimeoutError))
+    return shop.services.done.values()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [7, 8, 9])
+def test_a_chapter_prints_what_it_shows(shell, number):
+    for block in blocks(number, "console"):
+        follow(block)
+
+
+@with_and_without_faults
+async def test_only_a_refused_item_lacks_its_price(shop, skip):
+    catalogue, import_all = shop.catalogue.catalogue, shop.imports.import_all
+
+    async def scenario(sim):
+        effects_of(sim, shop, shop.catalogue)
+        await catalogue.start(sim.store, 1, ["tea", "unicorn"])
+        assert await sim.run(until=catalogue.id(1)) == Finished([300, None]) or sim.cancelled
+        await import_all.start(sim.store, 1, [["tea"], ["unicorn", "jam"]])
+        assert await sim.run(until=import_all.id(1)) == Finished(2) or sim.cancelled
+
+    await simulate(scenario, [catalogue, import_all], skip=skip, fail_on_io=True)
+
+
+@with_and_without_faults
+async def test_each_customer_gets_one_mail_of_a_campaign(shop, skip):
+    campaign = shop.campaigns.campaign
+
+    async def scenario(sim):
+        mails = effects_of(sim, shop, shop.campaigns)
+        await campaign.start(sim.store, 1, ["ada", "bob"])
+        await sim.run(until=campaign.id(1))
+        assert sorted(mails) == ["mail to ada: New teas", "mail to bob: New teas"] or sim.cancelled
+
+    await simulate(scenario, [campaign], skip=skip, fail_on_io=True)
+
+
+@with_and_without_faults
+async def test_a_carrier_that_is_down_or_refuses_is_left_out(shop, skip):
+    cheapest = shop.offers.cheapest
+
+    async def offer_of(carrier: str) -> int:
+        if carrier == "down":
+            raise ConnectionError
+        if carrier == "no":
+            raise shop.services.Declined
+        return 100 * len(carrier)
+
+    async def scenario(sim):
+        began = sim.clock.now()
+        await cheapest.start(sim.store, 1, ["down", "no", "express"])
+        ended = await sim.run(until=cheapest.id(1))
+        if skip:
+            assert (ended, sim.clock.now() - began < 2 * MINUTE) == (Finished(700), True)
+        assert ended in (Finished(700), Finished(None)) or sim.cancelled
+
+    shop.offers.offer_of = offer_of
+    await simulate(scenario, [cheapest], skip=skip, fail_on_io=True)
+
+
+@with_and_without_faults
+@pytest.mark.parametrize("is_in_stock", [True, False, None])
+@pytest.mark.parametrize("module", ["preorders", "checked_preorders"])
+async def test_a_preorder_is_shipped_or_refunded(shop, skip, is_in_stock, module):
+    preorder = getattr(shop, module).preorder
+
+    async def scenario(sim):
+        effects = effects_of(sim, shop, getattr(shop, module))
+        await preorder.start(sim.store, 1, shop.orders.Order("ada", "jam", 400))
+        if is_in_stock is not None:
+            await preorder.signal(sim.store, 1, "in stock", is_in_stock)
+        is_shipped = await sim.run(until=preorder.id(1)) == Finished("shipped")
+        assert list(effects) == (["charge ada 400", "ship jam"] if is_shipped else [])
+        assert is_shipped == bool(is_in_stock) or sim.cancelled
+
+    await simulate(scenario, [preorder], skip=skip, fail_on_io=True)
+
+
+@pytest.mark.parametrize(
+    ("events", "reply"),
+    [
+        ("", "cancelled"),
+        ("work", "cancelled"),
+        ("work stock", "cancelled"),
+        ("work stock work", "too late"),
+    ],
+)
+async def test_a_customer_hears_cancelled_only_after_the_refund(shop, events, reply):
+    preorder = shop.preorders.preorder
+
+    async def scenario(sim):
+        effects = effects_of(sim, shop, shop.preorders)
+        assert await shop.cancelling.cancel_order(sim.store, 1) == "unknown order"
+        await preorder.start(sim.store, 1, shop.orders.Order("ada", "jam", 400))
+        for event in events.split():
+            if event == "work":
+                await sim.run(until=HOUR)
+            else:
+                await preorder.signal(sim.store, 1, "in stock", True)
+        assert await shop.cancelling.cancel_order(sim.store, 1) in ("pending", reply)
+        for _ in range(2):
+            await sim.run(until=DAY)
+            assert await shop.cancelling.cancel_order(sim.store, 1) == reply
+        assert list(effects) == ([] if reply == "cancelled" else ["charge ada 400", "ship jam"])
+
+    shop.cancelling.timedelta = lambda seconds: timedelta()  # no worker runs while it waits
+    await simulate(scenario, [preorder], skip=NO_FAULTS)
+
+
+@with_and_without_faults
+@pytest.mark.parametrize("events", ["", "collected", "collected cancel", "cancel collected"])
+async def test_a_collected_item_stays_paid_although_no_worker_runs(shop, skip, events):
+    pickup = shop.pickups.pickup
+
+    async def scenario(sim):
+        effects = effects_of(sim, shop, shop.pickups)
+        await pickup.start(sim.store, 1, shop.orders.Order("ada", "jam", 400))
+        await sim.run(until=HOUR)
+        for event in events.split():
+            with suppress(NotAsked):
+                if event == "cancel":
+                    await pickup.cancel(sim.store, 1)
+                else:
+                    await pickup.signal(sim.store, 1, event, True)
+            sim.clock.advance(MINUTE)
+        is_collected = await sim.run(until=pickup.id(1)) == Finished("collected")
+        assert list(effects) == (["charge ada 400"] if is_collected else [])
+        assert is_collected == events.startswith("collected") or sim.cancelled
+
+    await simulate(scenario, [pickup], skip=skip, fail_on_io=True)
+
+
+@with_and_without_faults
+@pytest.mark.parametrize("paid_after", [HOUR, 3 * DAY])
+async def test_an_invoice_is_shipped_or_called_off(shop, skip, paid_after):
+    order = shop.invoices.invoiced_order
+
+    async def scenario(sim):
+        effects, called_off = effects_of(sim, shop, shop.invoices), set()
+
+        async def call_off_payment(order_id: str) -> None:
+            called_off.add(order_id)
+
+        shop.invoices.call_off_payment = sim.service(call_off_payment, raises=TimeoutError)
+        await order.start(sim.store, 1, "tea")
+        await sim.run(until=paid_after)
+        with suppress(NotAsked):
+            await order.signal(sim.store, 1, "paid", True)
+        await sim.run(until=order.id(1))
+        assert (list(effects), called_off) in [(["ship tea"], set()), ([], {order.id(1)})]
+        assert bool(effects) == (paid_after == HOUR) or sim.cancelled
+
+    await simulate(scenario, [order], skip=skip, fail_on_io=True)
+
+
+async def test_a_repeated_click_adds_one_item(shop):
+    add, basket = shop.baskets.add, shop.baskets.basket
+
+    async def scenario(sim):
+        for _ in range(2):
+            assert await add(sim.store, "ada", "tea", "click-1") == "1 in the basket"
+            assert await add(sim.store, "ada", "jam", "click-1") == "conflict"
+            assert await add(sim.store, "ada", "jam", "click-2") == "2 in the basket"
+            await sim.run(until=3 * DAY)
+        assert await basket.state(sim.store, "ada") == ["tea", "jam"]
+
+    await simulate(scenario, [basket], skip=NO_FAULTS, fail_on_io=True)
+
+
+@with_and_without_faults
+async def test_a_hold_expires_on_time_while_no_worker_runs(shop, skip):
+    hold = shop.holds.hold
+
+    async def scenario(sim):
+        mails = effects_of(sim, shop, shop.jobs)
+        for customer in "ada", "bob":
+            await hold.send(sim.store, customer, shop.holds.Open(customer), once="open")
+        sim.clock.advance(29 * MINUTE)
+        await hold.send(sim.store, "ada", "take", once="take")
+        sim.clock.advance(2 * MINUTE)
+        await hold.send(sim.store, "bob", "take", once="take")
+        await hold.send(sim.store, "bob", shop.holds.Open("bob"), once="open again")
+        await sim.run(until=DAY)
+        assert (await hold.state(sim.store, "ada")).status == "taken"
+        assert (await hold.state(sim.store, "bob")).status == "expired"
+        assert list(mails) == ["mail to bob: Your hold has expired"] or (
+            sim.cancelled and not mails
+        )
+
+    await simulate(scenario, [hold, shop.jobs.mail], skip=skip, fail_on_io=True)
+
+
+@with_and_without_faults
+async def test_missed_newsletters_are_skipped(shop, skip):
+    news = shop.newsletters
+
+    async def scenario(sim):
+        mails = effects_of(sim, shop, news)
+        await news.newsletter.send(sim.store, "ada", news.Switched(True, sim.clock.now()), once=1)
+        await sim.run(until=8 * DAY)
+        sim.clock.advance(35 * DAY)
+        await sim.run(until=DAY)
+        assert len(mails) == 2 or (sim.cancelled and len(mails) == 1)
+
+    await simulate(scenario, [news.newsletter, news.send_news], skip=skip, fail_on_io=True)
+
+
+@pytest.mark.parametrize("order", list(itertools.permutations(range(4))), ids=str)
+async def test_a_reminder_counts_from_the_first_failure_in_any_order(shop, order):
+    debts = shop.debts
+
+    async def scenario(sim):
+        mails = effects_of(sim, shop, debts)
+        began = sim.clock.now()
+        await sim.run(until=4 * HOUR)
+        for hour in order:  # failed, paid, failed, failed
+            payment = debts.Payment(hour == 1, began + hour * HOUR)
+            await debts.debt.send(sim.store, "ada", payment, once=hour)
+        await sim.run(until=3 * DAY - 2 * HOUR - MINUTE)
+        assert not mails
+        await sim.run(until=2 * MINUTE)
+        assert len(mails) == 1
+
+    await simulate(scenario, [debts.debt, debts.remind], skip=NO_FAULTS)
+
+
+@with_and_without_faults
+async def test_each_debt_gets_one_reminder_unless_it_is_paid_while_no_worker_runs(shop, skip):
+    debts = shop.debts
+
+    async def scenario(sim):
+        mails, ids = effects_of(sim, shop, debts), itertools.count()
+
+        async def report(is_paid, ago=timedelta()):
+            payment = debts.Payment(is_paid, sim.clock.now() - ago)
+            await debts.debt.send(sim.store, "ada", payment, once=next(ids))
+
+        await report(False)
+        await sim.run(until=4 * DAY)
+        await report(False, ago=5 * DAY)  # an earlier failure of the same debt
+        await sim.run(until=DAY)
+        await report(True)
+        await sim.run(until=DAY)
+        await report(False)
+        await sim.run(until=DAY)
+        sim.clock.advance(4 * DAY)
+        await report(True)
+        await sim.run(until=DAY)
+        assert len(mails) == 1 or (sim.cancelled and not mails)
+
+    await simulate(scenario, [debts.debt, debts.remind], skip=skip, fail_on_io=True)
+
+
+@with_and_without_faults
+@pytest.mark.parametrize("customer", ["ada", "bob"])
+async def test_a_withdrawal_is_paid_once_or_comes_back(shop, skip, customer):
+    wallets, pay_out = shop.wallets, shop.services.pay_out
+
+    async def scenario(sim):
+        shop.services.done.clear()
+        shop.services.pay_out = sim.service(pay_out, raises=TimeoutError)
+        messages = wallets.Deposit(900), *map(wallets.Withdraw, [200, -500, 901])
+        for _ in range(2):  # the second time, each is a late repeat
+            for number, message in enumerate(messages):
+                await wallets.wallet.send(sim.store, customer, message, once=number)
+            await sim.run(until=2 * DAY)
+        state, paid = await wallets.wallet.state(sim.store, customer), len(shop.services.done)
+        if sim.cancelled and state.pending:
+            assert (state.cents, list(state.pending.values())) == (700, [200])
+        else:
+            assert (state, paid) == (wallets.Wallet(900 - 200 * paid), int(customer == "ada"))
+
+    await simulate(scenario, [wallets.wallet, wallets.pay], skip=skip, fail_on_io=True)
+
+
+@with_and_without_faults
+async def test_a_member_who_leaves_while_no_worker_runs_is_not_charged_again(shop, skip):
+    club = shop.clubs.club
+
+    async def scenario(sim):
+        charges = effects_of(sim, shop, shop.clubs)
+        await club.send(sim.store, "ada", "join", once="join")
+        await sim.run(until=59 * DAY)
+        sim.clock.advance(2 * DAY)
+        await club.send(sim.store, "ada", "leave", once="leave")
+        await club.send(sim.store, "ada", "join", once="late")
+        await sim.run(until=90 * DAY)
+        assert len(charges) == 2 or (sim.cancelled and len(charges) < 2)
+        assert (await club.state(sim.store, "ada")).status == "ended"
+
+    await simulate(scenario, [club, shop.clubs.collect], skip=skip, fail_on_io=True)
+
+
+async def test_a_declined_card_ends_a_membership(shop):
+    club = shop.clubs.club
+
+    async def scenario(sim):
+        await club.send(sim.store, "bob", "join", once="join")
+        await sim.run(until=DAY)
+        assert (await club.state(sim.store, "bob")).status == "ended"
+
+    await simulate(scenario, [club, shop.clubs.collect], skip=NO_FAULTS)
+
+
+@with_and_without_faults
+@pytest.mark.parametrize(("item", "cents"), [("tea", 300), ("piano", 300), ("tea", 901)])
+async def test_credit_is_spent_exactly_if_the_order_ships(shop, skip, item, cents):
+    wallet, order = shop.wallets.wallet, shop.credit.credit_order
+
+    async def scenario(sim):
+        parcels = effects_of(sim, shop, shop.credit)
+        await wallet.send(sim.store, "ada", shop.wallets.Deposit(900), once="deposit")
+        for _ in range(2):  # the second is a late repeat
+            await order.start(sim.store, 1, shop.orders.Order("ada", item, cents))
+            await sim.run(until=2 * DAY)
+        assert (await wallet.state(sim.store, "ada")).cents == 900 - cents * len(parcels)
+        assert len(parcels) == int((item, cents) == ("tea", 300)) or sim.cancelled
+
+    await simulate(scenario, [wallet, order], skip=skip, fail_on_io=True)
+
+
+@with_and_without_faults
+async def test_an_outbox_keeps_the_order_of_mails(shop, skip):
+    outbox, texts = shop.outboxes.outbox, ["picked up", "in transit", "delivered"]
+
+    async def scenario(sim):
+        mails = effects_of(sim, shop, shop.outboxes)
+        for text in texts:
+            await outbox.send(sim.store, "ada", text, once=text)
+        await sim.run(until=2 * DAY)
+        assert list(mails) == [f"mail to ada: {text}" for text in texts]
+
+    await simulate(scenario, [outbox], skip=skip, fail_on_io=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("block", blocks(10, "console"), ids=lambda block: block.split()[3])
+def test_the_tests_of_chapter_10_pass(shell, block):
+    command, shown = block.removeprefix("$ ").splitlines()
+    assert re.search(f"^{pattern(shown)}", output_of(command), re.MULTILINE)
+
+
+@pytest.mark.slow
+def test_a_refund_below_the_charge_gives_the_message_of_chapter_10(shell):
+    file = Path("orders.py")
+    file.write_text(
+        re.sub(r'( +saga\.undo\("refund".*\n)((?: +await run.*\n)+)', r"\2\1", file.read_text())
+    )
+    (shown,) = blocks(10, "text")
+    assert shown in output_of("pytest test_orders.py -k ada-tea")
+
+
+@pytest.mark.slow
+def test_replay_accepts_the_patch_and_refuses_the_step_without_it(shell):
+    output_of("python cancelling.py")  # leaves the cancelled preorder of chapter 8
+    (block,) = blocks(12, "console")
+    follow(block)
+    file = Path("checked_preorders.py")
+    file.write_text(file.read_text().replace('await run.patched("fraud check")', "True"))
+    printed = output_of(block.splitlines()[-2].removeprefix("$ "))
+    (shown,) = blocks(12, "text")
+    for line in shown.splitlines():
+        assert re.search(pattern(line), printed), printed
+
+
+@with_and_without_faults
+async def test_only_an_order_that_starts_after_the_deploy_gets_the_fraud_check(shop, skip):
+    old, new = shop.preorders.preorder, shop.checked_preorders.preorder
+    order = shop.orders.Order("mallory", "jam", 400)
+
+    async def scenario(sim):
+        effects = effects_of(sim, shop, shop.preorders, shop.checked_preorders)
+        await old.start(sim.store, 1, order)
+        await sim.run(until=HOUR)
+        sim.functions = [new]
+        await new.start(sim.store, 2, order)
+        for number in 1, 2:
+            with suppress(NotAsked):
+                await new.signal(sim.store, number, "in stock", True)
+        await sim.run(until=DAY)
+        assert await new.result(sim.store, 1) == Finished("shipped") or sim.cancelled
+        assert list(effects) == ["charge mallory 400", "ship jam"] or (
+            sim.cancelled and not effects
+        )
+
+    await simulate(scenario, [old], skip=skip, fail_on_io=True)
