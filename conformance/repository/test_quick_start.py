@@ -48,8 +48,8 @@ def test_it_runs_from_wheels(programs: Path, tmp_path: Path) -> None:
 
 
 def test_it_runs_from_a_git_url(programs: Path, tmp_path: Path) -> None:
-    """With the command of the page on installation, which installs the last commit."""
-    command = first_block("docs/installation.md", "sh", containing="pip install")
+    """With the command of the guide's first chapter, which installs the last commit."""
+    command = first_block("docs/guide/01-install.md", "sh", containing="pip install")
     environment = os.environ | {
         "DURABLE_REPO": f"file://localhost{ROOT}",
         "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",

@@ -30,7 +30,7 @@ FIRST_PAGES = {
     "timeout": "/how-to/steps/",
     "signal": "/how-to/signals/",
     "approval": "/how-to/signals/",
-    "idempotency": "/concepts/",
+    "idempotency": "/guide/03-how-it-resumes/",
     "exactly-once": "/how-to/exactly-once/",
     "versioning": "/how-to/versioning/",
     "Django": "/how-to/django/",
@@ -71,6 +71,7 @@ IS_IN_MENU = """
     return links.find(link => link.textContent.trim() === arguments[0])
         .checkVisibility({visibilityProperty: true})
 """
+TABS = "return [...document.querySelectorAll('.md-tabs a')].map(tab => tab.textContent.trim())"
 OPENING = "return document.querySelector('.doc-object').innerText"
 HEADINGS = "return [...document.querySelectorAll('.doc-heading')].map(heading => heading.id)"
 
@@ -119,7 +120,7 @@ def test_no_block_of_code_is_cut_off_at_1400_pixels(site):
     cut_off = []
     with chromium() as browser:
         browser.look(1400, 900, "light")
-        browser.open(f"{site}concepts/")  # a page with both sidebars
+        browser.open(f"{site}how-to/jobs/")  # a page with both sidebars
         for page in sorted((ROOT / "docs").rglob("*.md")):
             if not re.search("```|:::", page.read_text("utf-8")):
                 continue
@@ -129,11 +130,20 @@ def test_no_block_of_code_is_cut_off_at_1400_pixels(site):
     assert cut_off == []
 
 
+def test_the_menu_shows_only_the_pages_of_its_tab(site):
+    with chromium() as browser:
+        browser.look(1400, 900, "light")
+        browser.open(site)
+        assert browser.run(TABS) == ["Guide", "In depth", "Operate", "Reference"]
+        assert browser.run(IS_IN_MENU, "12. Changing code")
+        assert not browser.run(IS_IN_MENU, "Rate limits")
+
+
 def test_the_menu_hides_the_internals_until_you_ask(site):
     with chromium() as browser:
         browser.look(1400, 900, "light")
-        browser.open(f"{site}concepts/")
-        assert browser.run(IS_IN_MENU, "Rate limits")
+        browser.open(f"{site}reference/api/")
+        assert browser.run(IS_IN_MENU, "Benchmarks")
         assert not browser.run(IS_IN_MENU, "Store contract")
         browser.open(f"{site}reference/citus/")
         assert browser.run(IS_IN_MENU, "Store contract")

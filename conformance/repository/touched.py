@@ -37,6 +37,8 @@ def _tests_of(file: Path) -> Iterable[Path]:
             return _ALL
         case _ if file.match("test_*.py"):
             return _find(file.parent, "test_*.py")
+        case ["docs", "guide", *_]:  # its blocks run only in these tests
+            return _GUIDES, _REPOSITORY
         case ["docs", *_] if file.suffix == ".md":
             return file, _GUIDES, _REPOSITORY
         case ["docs", *_]:

@@ -14,7 +14,7 @@ from durable_core.contract import offers
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow import workflow
 
-PAGE = Path(__file__).parents[2] / "docs" / "choosing-a-store.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "stores.md"
 
 
 @workflow
@@ -23,7 +23,7 @@ async def order(run: Run) -> None:
 
 
 def column_of(title):
-    table = PAGE.read_text().partition("## What each store can do")[2]
+    table = PAGE.read_text().partition("## What each store can do")[2].partition("\n## ")[0]
     header, _, *rows = (row.split(" | ") for row in re.findall(r"(?m)^\| (.*) \|$", table))
     column = header.index(title)
     return {re.match(r"\[(.*?)]", row[0])[1]: row[column].startswith("yes") for row in rows}

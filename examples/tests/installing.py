@@ -1,4 +1,4 @@
-"""Environments that have only what a line of the page Installation names."""
+"""Environments that have only what a line of the page "Packages and platforms" names."""
 
 import re
 import shlex

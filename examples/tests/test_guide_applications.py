@@ -35,23 +35,18 @@ def load(at_root, tmp_path, monkeypatch):
     return load
 
 
-async def test_the_readme_sends_each_mail(load, capsys):
-    _, application, caller = blocks_of(GUIDE.parents[1] / "README.md")
-    tasks = await load("tasks", application)
-    script = await load("script", caller.replace("asyncio.run(main())", ""))
-    mails = {
-        "to grace@example.com: Your invoice",
-        "to ada@example.com: Please confirm",
-        "to ada@example.com: Welcome",
-    }
+async def test_the_order_of_the_readme_is_charged(load, capsys):
+    (program,) = blocks_of(GUIDE.parents[1] / "README.md")
+    shop = await load("shop", program.replace("asyncio.run(main())", ""))
 
     async def scenario(sim):
-        await script.main()
-        await sim.run(until=HOUR)
-        sent = set(capsys.readouterr().out.splitlines())
-        assert sent == mails or (sim.cancelled and sent < mails)
+        await shop.order.start(sim.store, 42, "Ada")
+        ended = await sim.run(until="order/42")
+        printed = set(capsys.readouterr().out.splitlines())
+        assert ended == Finished("Ada's order is on its way") or sim.cancelled
+        assert printed == {"charging Ada's card"} or (sim.cancelled and not printed)
 
-    await simulate(scenario, [tasks.signup, tasks.send_mail])
+    await simulate(scenario, [shop.order])
 
 
 @pytest.mark.parametrize("is_approved", [True, False])

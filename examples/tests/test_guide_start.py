@@ -1,4 +1,4 @@
-"""The workflows of Concepts, of the reference on replay and the low-level API, and of llms.txt."""
+"""The workflows of the reference on replay and the low-level API, and of llms.txt."""
 
 import asyncio
 import re

@@ -1,4 +1,4 @@
-"""The first program of README.md does what stands below it, kill included."""
+"""The program of README.md does what stands below it, kill included."""
 
 import re
 import signal
@@ -61,23 +61,3 @@ def test_ctrl_c_ends_the_first_program_without_a_traceback(
         [sys.executable, "shop.py"], stdout=subprocess.PIPE, text=True, timeout=60, check=True
     ).stdout
     assert "on its way" in after
-
-
-@pytest.mark.slow
-def test_the_worker_command_runs_the_job_and_the_workflow(tmp_path):
-    _, tasks, caller = re.findall(r"^```python\n(.*?)^```", TEXT, re.DOTALL | re.MULTILINE)
-    (tmp_path / "tasks.py").write_text(tasks)
-    subprocess.run([sys.executable, "-c", caller], cwd=tmp_path, timeout=120, check=True)
-    arguments = re.search(r"`durable (worker .*?)`", TEXT)[1].split()
-    command = [Path(sys.executable).with_name("durable"), *arguments]
-    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as worker:
-        try:
-            printed = ""  # two threads print, so a line may hold both their texts
-            while printed.count("@example.com") < 3:
-                line = worker.stdout.readline()
-                assert line, "the worker has ended"
-                printed += line
-        finally:
-            worker.kill()
-    assert "to grace@example.com: Your invoice" in printed
-    assert printed.index("ada@example.com: Please") < printed.index("ada@example.com: Welcome")

@@ -24,10 +24,10 @@ TESTED = {
         "sagas.md": "place_order",
         "exactly-once.md": "place_order",
         "growing.md": "bill on_payment",
-        "failed-payment.md": "<script>",
         "starting.md": "place_order import_orders approve_deploy",
         "synchronous.md": "register",
     },
+    "test_guide_first_chapters.py": {"04-jobs.md": "<script>", "06-waiting.md": "decide"},
     "test_guide_handing_over.py": {"steps.md": "hand_over"},
     "test_guide_entities.py": {
         "entities.md": "pay_out refund take_back withdraw pay_invoice send_offer gift give_back"
