@@ -200,7 +200,7 @@ async def test_it_warns_once_of_a_cancelled_that_gather_has_hidden_and_passes(ac
         warnings.simplefilter(action)
         assert (await crash_everywhere(overlooking)).value == "booked"
     (warning,) = caught
-    for part in ("'tickets'", "test_check.py:", "return_exceptions", "return_failures"):
+    for part in ("'tickets'", "test_check.py:", "return_exceptions", "except Cancelled"):
         assert part in str(warning.message)
 
 

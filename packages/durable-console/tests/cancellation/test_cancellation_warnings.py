@@ -10,7 +10,7 @@ from click.testing import CliRunner
 import durable_core
 from asking import ask, console
 from durable_console._cli import main
-from durable_core import Run, Worker, cancel, start
+from durable_core import Run, Worker, cancel, keys, start
 
 
 async def cut_short(run: Run) -> None:
@@ -21,6 +21,7 @@ async def cut_short(run: Run) -> None:
 
 
 async def going_on(run: Run) -> None:
+    """A worker of 0.15 has let it go on, and has left the note."""
     await asyncio.gather(run.awaiting("booked", bool), return_exceptions=True)
     await run.tell("<grace>", "booked")
 
@@ -40,6 +41,9 @@ def test_both_name_the_call_and_its_line(tmp_path, function, warning):
             await start(store, "order/1")
             await Worker(store).settle({"order": function})
             await cancel(store, "order/1")
+            if function is going_on:
+                line = f"going_on ({__file__}:25)"
+                await store.checkpointer.supply("order/1", keys.WENT_ON + "<grace>", line)
             await Worker(store).settle({"order": function})
             return (await ask(console(store), "/workflow?id=order/1")).text
 

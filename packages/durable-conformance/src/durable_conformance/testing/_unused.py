@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from durable_conformance.testing._history import earlier_waits
-from durable_conformance.testing._went_on import warn
+from durable_conformance.testing._warnings import warn
 
 _PATIENT_TIMEOUTS = 100  # a loop that reminds until it is answered would never end
 _MOST_NAMES = 5

@@ -228,13 +228,17 @@ async def test_going_on_after_it_was_only_returned_fails_the_workflow(shop, way,
     assert shop.done == []
 
 
+async def do_nothing(*_: object) -> None: ...
+
+
 FOLLOWING = {
     "sleep": lambda run: run.sleep("next", HOUR),
     "wait": lambda run: run.awaiting("next", bool),
+    "timed wait": lambda run: run.awaiting("next", bool, timeout=HOUR, default=False),
     "read": lambda run: run.receive("next", str, after=None),
     "child": lambda run: run.child("next", "order/2", returns=object),
-    "each": lambda run: run.each("next", str, "ab"),
-    "shield": lambda run: asyncio.shield(run.step("next", str)),
+    "each": lambda run: run.each("next", do_nothing, ["a", "b"]),
+    "shield": lambda run: asyncio.shield(run.step("next", do_nothing)),
 }
 
 

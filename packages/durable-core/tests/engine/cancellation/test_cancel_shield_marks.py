@@ -27,6 +27,20 @@ async def in_a_nested_task(run, ship):
     await asyncio.shield(both())
 
 
+async def below_an_ended_task(run, ship):
+    async def pack_and_ship():
+        await asyncio.sleep(0)  # its creator ends
+        await run.step("ship", ship)
+
+    async def begin():
+        return asyncio.create_task(pack_and_ship())
+
+    async def dispatch():
+        await (await asyncio.create_task(begin()))
+
+    await asyncio.shield(dispatch())
+
+
 async def by_each(run, ship):
     await asyncio.shield(run.each("ship", ship, ["parcel"]))
 
@@ -36,7 +50,9 @@ async def by_scope(run, ship):
         await run.step("ship", ship)
 
 
-SHIELDS = pytest.mark.parametrize("shielded", [directly, in_a_nested_task, by_each, by_scope])
+SHIELDS = pytest.mark.parametrize(
+    "shielded", [directly, in_a_nested_task, below_an_ended_task, by_each, by_scope]
+)
 
 
 def refunding(shop, before, shielded, ship):
@@ -56,10 +72,10 @@ async def test_a_shield_whose_worker_has_stopped_is_not_refunded(shop, shielded)
     """RUN-CANCEL-SHIELD-BEGUN: the first pass has not noticed the cancellation."""
     is_shipping = asyncio.Event()
 
-    async def pack():
+    async def pack() -> None:
         await cancel(shop.store, ORDER, "enough")
 
-    async def ship(*_):
+    async def ship(*_: object) -> None:
         shop.done.append("ship")
         if not is_shipping.is_set():
             is_shipping.set()
@@ -84,7 +100,10 @@ async def test_a_shield_does_not_begin_after_a_signal_or_a_fix(shop, shielded, h
             raise KeyError("address")
         await run.awaiting("approved", bool)
 
-    order = refunding(shop, approve, shielded, lambda *_: shop.apply("ship"))
+    async def ship(*_: object) -> None:
+        shop.apply("ship")
+
+    order = refunding(shop, approve, shielded, ship)
     await shop.run(order)
     has_bug = False
     await signal(shop.store, ORDER, "approved", True)

@@ -23,6 +23,24 @@ async def test_the_path_of_a_branch_stays_short_in_a_chain_of_tasks():
     assert len((await Orders().run(order)).value) < 300
 
 
+async def test_a_chain_of_tasks_keeps_no_places_of_ended_ones():
+    async def poll(left, depth):
+        if left:
+            tasks.append(asyncio.create_task(poll(left - 1, depth)))
+            return
+        place, places = branch.get(), 0
+        while place := place.creator:
+            places += 1
+        depth.set_result(places)
+
+    async def order(run: Run):
+        await poll(100, depth := asyncio.Future())
+        return await depth
+
+    tasks = []
+    assert (await Orders().run(order)).value <= 3
+
+
 async def test_without_a_worker_a_step_keeps_no_error_for_the_log(probe):
     async def catch() -> str:
         calling_step("catch").keep_bound(KeyError())

@@ -25,10 +25,11 @@ def is_in_own_shield(running: Task) -> bool:
     Each step asks, so this does without `Strays`, which follows tasks only after a cancellation.
     """
     place = branch.get(None)
-    while place is not None and place.creator is not None and (task := place.living_task):
-        place = place.creator
-        if has_shield(task) and not _is_awaited_by_framework(task, place.living_task):
+    while place is not None and (creator := place.living_creator()) is not None:
+        task = place.living_task
+        if task and has_shield(task) and not _is_awaited_by_framework(task, creator.living_task):
             return True
+        place = creator
     return bool(own_shielded_scopes(running))
 
 

@@ -26,6 +26,6 @@ class CancellationSwallowed(Swallowed):
         return (
             f"workflow {self.workflow!r} is cancelled, and was about to {following}. It got "
             f"Cancelled as a value in {self.hidden}, as from gather(return_exceptions=True). Raise "
-            "it there, clean up in `except Cancelled`, and retry the workflow. Or clean up by "
-            f"hand, and end it with `{dismiss_command(self.workflow)}`"
+            "it there, clean up in `except Cancelled`, and retry the workflow. Or end it with "
+            f"`{dismiss_command(self.workflow)}`, and then undo by hand what is left"
         )

@@ -1,4 +1,4 @@
-"""The remedy for a `def` workflow whose cleanup code outlasts the lease."""
+"""A `def` workflow whose cleanup code outlasts the lease."""
 
 import asyncio
 from contextvars import Context
@@ -26,7 +26,8 @@ class SkippingLoop(asyncio.SelectorEventLoop):
             Context().run(asyncio.run_coroutine_threadsafe, asyncio.sleep(0.001), self).result()
 
 
-def test_slow_cleanup_code_in_a_step_loses_no_later_step():
+def test_slow_code_in_a_cleanup_loses_no_later_step():
+    """RUN-CANCEL-BRANCHES: its thread does not wait for a branch that was cancelled too."""
     loop, released = SkippingLoop(), []
 
     def release(order: str) -> None:
@@ -43,7 +44,7 @@ def test_slow_cleanup_code_in_a_step_loses_no_later_step():
         try:
             run.call(approvals)
         except Cancelled:
-            run.step("archive", loop.block_for_three_leases)
+            loop.block_for_three_leases()
             run.step("release", release, run.workflow)
             raise
 
