@@ -6,7 +6,6 @@ from datetime import timedelta
 from importlib import import_module
 from types import ModuleType
 
-import httpx
 import pytest
 
 from durable_conformance.testing import simulate
@@ -83,31 +82,6 @@ async def test_flask_pays_one_bonus(load):
         await asyncio.to_thread(shop.client.close)
 
 
-@pytest.mark.parametrize("is_late", [False, True])
-async def test_fastapi_says_shipped_exactly_if_it_has_shipped(load, is_late):
-    workflow, endpoints = blocks_of(GUIDE / "fastapi.md")
-    shop, main = await load("shop", workflow), await load("main", endpoints)
-
-    async def scenario(sim):
-        effects = Effects(vars(shop), keyed=["ship"])
-        strike_calls(sim, vars(shop), "ship")
-        async with shop.engine.begin() as connection:
-            await connection.run_sync(shop.Base.metadata.drop_all)
-        web = httpx.AsyncClient(transport=httpx.ASGITransport(main.app), base_url="http://shop")
-        async with main.lifespan(main.app), web:
-            await web.post("/orders?item=piano&request_id=a")
-            await sim.run(until=100 * HOUR if is_late else HOUR)
-            for _ in range(2):
-                reply = await web.post("/orders/1/confirm")
-                assert reply.is_success != is_late or sim.cancelled
-            await sim.run(until="checkout/1")
-            is_shipped = (await web.get("/orders/1")).json() == {"state": "shipped piano"}
-        assert is_shipped != is_late or sim.cancelled
-        assert effects.standing["ship"] == (1 if is_shipped else 0)
-
-    await simulate(scenario, [shop.checkout])
-
-
 async def test_a_repeated_signup_gets_no_second_bonus(load):
     shop = await load("shop", blocks_of(GUIDE / "sqlalchemy.md")[0])
     web = shop.app.test_client()
@@ -124,42 +98,6 @@ async def test_a_repeated_signup_gets_no_second_bonus(load):
     finally:
         shop.engine.dispose()
         await asyncio.to_thread(shop.client.close)
-
-
-async def test_fastapi_closes_an_order_that_the_carrier_declines(load):
-    workflow, endpoints = blocks_of(GUIDE / "fastapi.md")
-    shop, main = await load("shop", workflow), await load("main", endpoints)
-
-    async def decline(item: str, idempotency_key: str) -> str:
-        raise shop.Declined
-
-    async def scenario(sim):
-        async with main.lifespan(main.app):
-            await main.place("piano", "a")
-            await main.confirm(1)
-            await sim.run(until="checkout/1")
-            assert await main.show(1) == {"state": "not shipped"}
-
-    shop.ship = decline
-    await simulate(scenario, [shop.checkout], skip=NO_FAULTS)
-
-
-async def test_a_repeated_order_ships_once(load):
-    workflow, endpoints = blocks_of(GUIDE / "fastapi.md")
-    shop, main = await load("shop", workflow), await load("main", endpoints)
-    effects = Effects(vars(shop), keyed=["ship"])
-
-    async def place_and_confirm(request_id):
-        placed = await main.place("piano", request_id)
-        await main.confirm(placed["id"])
-        return placed["id"]
-
-    async def scenario(sim):
-        async with main.lifespan(main.app):
-            assert await redeliver(sim, place_and_confirm, "abc") == [1, 2, 3]
-        assert effects.standing["ship"] == 3
-
-    await simulate(scenario, [shop.checkout], skip=NO_FAULTS)
 
 
 def stateless_model(page):

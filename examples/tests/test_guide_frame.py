@@ -3,24 +3,19 @@
 import asyncio
 import re
 import sqlite3
-import sys
 from contextlib import closing
 from datetime import timedelta
 from importlib import import_module
-from types import ModuleType
 
 import pytest
-from fastapi.testclient import TestClient
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.servers._server import wait_until
 from durable_conformance.testing import crash_everywhere
 from durable_core import Finished, Worker, serve
 from examples.tests.pages import GUIDE, Page
 
 MINUTE = timedelta(minutes=1)
-PIANO = {"item": "piano", "request_id": "a"}
 
 
 @pytest.fixture(autouse=True)
@@ -119,34 +114,6 @@ def test_async_code_enqueues_a_job_in_its_transaction(end):
 
     with page["client"]:
         assert (asyncio.run(enqueue()).status() is not None) == (end == "commit")
-
-
-def fastapi_project(opening, monkeypatch):
-    """Imports the guide's two files, with `opening` in the lifespan."""
-    text = (GUIDE / "fastapi.md").read_text()
-    assert opening in text
-    for name, code in re.findall(r"```python\n# (shop|main)\.py\n(.*?)```", text, re.DOTALL):
-        monkeypatch.setitem(sys.modules, name, ModuleType(name))
-        changed = "from durable_flow import serve\n" + code.replace("open_store(URL)", opening)
-        exec(changed, vars(sys.modules[name]))
-    return sys.modules["main"].app
-
-
-def test_endpoints_start_and_signal_a_workflow_without_a_worker(monkeypatch):
-    with TestClient(fastapi_project("open_store(URL)", monkeypatch)) as web:
-        assert web.post("/orders/1/confirm").status_code == 409
-        assert web.get("/orders/1").status_code == 404
-        assert web.post("/orders", params=PIANO).json() == {"id": 1}
-        for _ in range(2):
-            assert web.post("/orders/1/confirm").status_code == 204
-        assert web.get("/orders/1").json() == {"state": "placed"}
-
-
-def test_a_worker_in_the_lifespan_ships_a_confirmed_order(monkeypatch):
-    with TestClient(fastapi_project("serve(URL, checkout)", monkeypatch)) as web:
-        assert web.post("/orders", params=PIANO).status_code == 202
-        assert web.post("/orders/1/confirm").status_code == 204
-        wait_until(lambda: web.get("/orders/1").json() == {"state": "shipped piano"}, "shipped", 60)
 
 
 async def test_a_chord_of_jobs_calls_its_body_or_its_error_callback(capsys):

@@ -411,6 +411,13 @@ def test_a_refund_below_the_charge_gives_the_message_of_chapter_10(shell):
 
 
 @pytest.mark.slow
+def test_chapter_10_finds_a_shipment_in_an_ordinary_step(shell):
+    file = Path("orders.py")
+    file.write_text(file.read_text().replace("saga.finish(", "run.step("))
+    assert "assert ['ship tea'] == []" in output_of("pytest test_orders.py -k ada-tea")
+
+
+@pytest.mark.slow
 def test_replay_accepts_the_patch_and_refuses_the_step_without_it(shell):
     output_of("python cancelling.py")  # leaves the cancelled preorder of chapter 8
     (block,) = blocks(12, "console")

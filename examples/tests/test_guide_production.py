@@ -1,30 +1,21 @@
-"""The application of chapter 11 on Postgres: as printed, under faults, and with repeats."""
+"""The application of chapter 11 on Postgres, under faults and with repeats."""
 
 import asyncio
-import os
-import re
-import signal
-import socket
-import subprocess
-import sys
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from datetime import timedelta
-from pathlib import Path
 from uuid import UUID
 
 import httpx
 import pytest
 from sqlalchemy import event
 
-from durable_conformance.servers._server import wait_until
 from durable_conformance.testing import simulate
-from durable_flow import Finished
-from examples.tests.chapters import chapter, shop_after
+from durable_flow import Finished, serve
+from examples.tests.chapters import shop_after
 from examples.tests.redelivery import NO_FAULTS, redeliver
 
 pytestmark = pytest.mark.slow
 
-TEXT = chapter(11).read_text("utf-8")
 ID = UUID(int=1)
 TEA = {"customer": "ada", "item": "tea"}
 
@@ -48,26 +39,13 @@ async def browser(shop):
         yield client
 
 
-def test_the_commands_ship_the_tea(shop, monkeypatch):
-    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
-    monkeypatch.setenv("no_proxy", "*")
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        text = TEXT.replace("8000", str(free.getsockname()[1]))
-    server, worker, *requests = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)[1].splitlines()
-    in_a_container = " ".join(re.findall(r'"(.*?)"', re.search(r"^CMD .*", text, re.M)[0]))
-    assert in_a_container.startswith(worker.removesuffix("&"))
-    shown = requests[-1].partition("  # ")[2]
-
-    def is_shipped():
-        script = "\n".join(requests)
-        ended = subprocess.run(script, shell=True, capture_output=True, text=True, check=False)
-        return ended.stdout.endswith(shown)
-
-    with ExitStack() as stack:
-        for command in server.removesuffix("&"), in_a_container:
-            process = stack.enter_context(subprocess.Popen(command.split(), start_new_session=True))
-            stack.callback(os.killpg, process.pid, signal.SIGKILL)
-        wait_until(is_shipped, "the purchase is shipped", 120)
+async def test_a_worker_in_the_web_process_ships_the_purchase(shop):
+    purchase = shop.purchases.purchase
+    shop.api.open_store = lambda url: serve(url, purchase)
+    async with browser(shop) as web:
+        await web.put(str(ID), params=TEA)
+        await purchase.result(shop.api.app.state.store, ID, wait=timedelta(minutes=2))
+        assert (await web.get(str(ID))).json() == "shipped"
 
 
 async def test_a_commit_that_fails_leaves_neither_a_row_nor_a_workflow(shop):

@@ -3,6 +3,7 @@
 Each runs in an environment that has only what its install line names.
 """
 
+import json
 import os
 import re
 import shlex
@@ -18,6 +19,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from durable_conformance.servers._server import wait_until
+from examples.tests.chapters import chapter, files_up_to
 from examples.tests.installing import install, requirements
 
 pytestmark = [
@@ -282,8 +284,21 @@ def test_the_guide_to_django_works_as_it_stands(project_for):
     project.execute("python manage.py test shop.tests.RecipeTest")
 
 
-def test_the_guide_to_fastapi_works_as_it_stands(project_for):
-    project_for("FastAPI").follow("fastapi")
+def test_the_chapter_on_production_works_as_it_stands(project_for, monkeypatch):
+    project = project_for("FastAPI")
+    url = (project.postgres or "").replace(":", "+psycopg:", 1) or "sqlite+aiosqlite:///shop.db"
+    monkeypatch.setenv("DURABLE_URL", url)
+    for name, code in files_up_to(11).items():
+        if not project.postgres:
+            code = code.replace("dialects.postgresql", "dialects.sqlite")
+        (project.folder / name).write_text(code)
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        text = chapter(11).read_text().replace("8000", str(free.getsockname()[1]))
+    script = re.findall(r"```sh\n(.*?)```", text, re.DOTALL)[1]
+    server, worker, address, *requests = script.splitlines()
+    container = shlex.join(json.loads(re.search(r"^CMD (.*)", text, re.MULTILINE)[1]))
+    for line in server, worker, f"{container} &", *requests:
+        project.execute(line.replace("$PURCHASE", address.removeprefix("PURCHASE=")))
 
 
 AUTOGENERATE = """# autogenerate.py

@@ -28,15 +28,18 @@ TESTED = {
         "synchronous.md": "register",
     },
     "test_guide_first_chapters.py": {"04-jobs.md": "<script>", "06-waiting.md": "decide"},
+    "test_guide_later_chapters.py": {
+        "08-payments.md": "cancel_order",
+        "09-entities.md": "add pay collect give_back credit_order",
+    },
+    "test_guide_production.py": {"11-production.md": "place"},
     "test_guide_handing_over.py": {"steps.md": "hand_over"},
     "test_guide_entities.py": {
-        "entities.md": "pay_out refund take_back withdraw pay_invoice send_offer gift give_back"
-        " welcome",
+        "entities.md": "pay_out refund take_back pay_invoice send_offer welcome",
         "versioning.md": "migrate",
     },
     "test_guide_applications.py": {
         "agents.md": "approve",
-        "fastapi.md": "place confirm",
         "sqlalchemy.md": "signup",
     },
     "test_orm_guides.py": {"jobs.md": "on_invoice_due on_change collect_all"},
