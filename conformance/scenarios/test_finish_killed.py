@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from conformance.scenarios.place import Place
-from durable_core import GiveUp, Retry, Run, Worker, cancel, result, start
-from durable_flow import Saga
+from durable_core import Finished, GiveUp, Retry, Run, Worker, cancel, result, start
+from durable_core import signal as send_signal
+from durable_flow import BlockingRun, Saga, workflow
 
 pytestmark = pytest.mark.slow
 
@@ -19,6 +20,8 @@ SECOND = timedelta(seconds=1)
 PATIENCE = 240 * SECOND
 SHIPPED = ["charge", "ship", "invoice"]
 REFUNDED = ["charge", "refund"]
+RIDDEN = ["charge", "invoice"]
+RIDE = "ride/1"
 
 
 class Checkout:
@@ -54,10 +57,30 @@ class Checkout:
             await run.sleep("pickup", SECOND / 50)
             await run.step("invoice", self._do, "invoice", retry=Retry.forever())
 
+    def ride(self, run: BlockingRun) -> None:
+        with Saga(run) as saga:
+            saga.undo("refund", self._do, "refund")
+            run.step("charge", self._do, "charge", retry=Retry.forever())
+            self._pass("above finish_on")
+            saga.finish_on("unlocked", bool)
+            self._pass("below finish_on")
+            run.awaiting("parked", bool)
+            run.step("invoice", self._do, "invoice", retry=Retry.forever())
+
+    @property
+    def workflows(self) -> dict[str, object]:
+        return {"order": self.order, "ride": workflow(self.ride)}
+
 
 async def work(place: Place, killed: str) -> None:
     async with place.open() as store, asyncio.timeout(PATIENCE.total_seconds()):
-        await Worker(store).run(Checkout(place.at.folder, killed).order)
+        await Worker(store).run(Checkout(place.at.folder, killed).workflows)
+
+
+async def run_until_killed(place: Place, killed: str) -> None:
+    command = sys.executable, "-m", __name__, place.words, killed
+    worker = await asyncio.create_subprocess_exec(*command)
+    assert await worker.wait() == -signal.SIGKILL
 
 
 @pytest.mark.parametrize(
@@ -79,13 +102,44 @@ async def test_a_cancel_after_a_kill_keeps_the_books_right(shared_place, killed,
     checkout = Checkout(place.at.folder)
     async with place.open() as store:
         await start(store, "order/1", is_refused)
-        command = sys.executable, "-m", __name__, place.words, killed
-        worker = await asyncio.create_subprocess_exec(*command)
-        assert await worker.wait() == -signal.SIGKILL
+        await run_until_killed(place, killed)
         await cancel(store, "order/1")
         async with Worker(store).running(checkout.order):
             assert await result(store, "order/1", wait=PATIENCE) is not None
     assert checkout.books() == books
+
+
+@pytest.mark.parametrize(
+    ("killed", "before", "after", "books"),
+    [
+        ("above finish_on", [], ["unlocked", "cancel", "parked"], RIDDEN),
+        ("above finish_on", [], ["cancel", "unlocked", "parked"], REFUNDED),
+        ("above finish_on", ["unlocked"], ["cancel", "parked"], RIDDEN),
+        ("below finish_on", ["unlocked"], ["cancel", "parked"], RIDDEN),
+        ("before invoice", ["unlocked", "parked"], ["cancel"], RIDDEN),
+    ],
+)
+async def test_after_a_kill_a_signal_counts_if_it_has_come_first(
+    shared_place, killed, before, after, books
+):
+    """RUN-SAGA-SIGNAL, RUN-SAGA-WAITS"""
+    place = shared_place.leased(SECOND)
+    checkout = Checkout(place.at.folder)
+    async with place.open() as store:
+
+        async def happen(events: list[str]) -> None:
+            for event in events:
+                is_cancel = event == "cancel"
+                await (cancel(store, RIDE) if is_cancel else send_signal(store, RIDE, event, True))
+
+        await start(store, RIDE)
+        await happen(before)
+        await run_until_killed(place, killed)
+        await happen(after)
+        async with Worker(store).running(checkout.workflows):
+            ended = await result(store, RIDE, wait=PATIENCE)
+    assert checkout.books() == books
+    assert ended == Finished(None) if books == RIDDEN else ended.saga == "undone"
 
 
 if __name__ == "__main__":

@@ -15,7 +15,8 @@ import pytest
 
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, NotAsked, Worker
+from durable_core import Finished, NotAsked, Retry, Worker
+from durable_flow import Saga, workflow
 from examples.tests.pages import Page
 
 BOOKS = {
@@ -26,6 +27,23 @@ UNDOS = ("release", "refund")
 WRITES = ("record", "pause", "finish", "fail")
 # Seconds at each place. A worker looks for a cancellation every three.
 QUICK, SLOW = 0.01, 4.0
+
+
+def with_invoiced_order(page):
+    """Adds a short order with a step below its `finish`."""
+
+    @workflow(retry=Retry.forever())
+    async def invoiced_order(run) -> str:
+        key = run.idempotency_key
+        async with Saga(run) as saga:
+            saga.undo("refund", page["refund"], key("charge"))
+            await run.step("charge", page["charge"], key("charge"))
+            await saga.finish("ship", page["ship"], key("ship"))
+            await run.step("invoice", page["send_invoice"], key("invoice"))
+        return "shipped"
+
+    page["invoiced_order"] = invoiced_order
+    return page
 
 
 @cache
@@ -127,7 +145,7 @@ class Order:
 )
 def test_the_books_are_right_under_each_pair(name, refused, event, loss, pace, caplog):
     caplog.set_level(logging.CRITICAL)
-    page, endings = Page("sagas"), []
+    page, endings = with_invoiced_order(Page("sagas")), []
 
     def check(moment=None, lost_at=None):
         order = Order(page, name, refused, pace, loss, lost_at)

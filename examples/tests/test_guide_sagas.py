@@ -12,8 +12,9 @@ from durable_core import Finished, cancel
 from durable_flow import Workflow
 from examples.tests.effects import strike_calls
 from examples.tests.pages import GUIDE, Page
+from examples.tests.test_reference_sagas import CONVERSION, with_conversion
 
-SOURCE = (GUIDE / "sagas.md").read_text() + (GUIDE / "undos.md").read_text()
+SOURCE = (GUIDE / "sagas.md").read_text() + (GUIDE / "undos.md").read_text() + CONVERSION
 HOUR = timedelta(hours=1)
 ACTIONS = ("reserve", "charge", "ship", "send_invoice", "print_label", "create_machine", "install")
 UNDOES = {
@@ -29,7 +30,6 @@ SAGAS = {
     "checkout": ("shipped", ["reserve", "charge", "ship"], APPROVED),
     "membership": ("admitted", ["charge"], APPROVED),
     "lease": ("signed", ["charge"], {"tenant's signature": "Ada", "owner's signature": "Bob"}),
-    "invoiced_order": ("shipped", ["charge", "ship", "send_invoice"], {}),
     "purchase": (True, ["charge", "ship"], {}),
     "converted_order": ("shipped", ["charge", "ship"], {}),
     "postage": ("shipped", ["charge", "print_label", "ship"], {}),
@@ -42,7 +42,6 @@ CASES = [
     (name, refused)
     for name, (_, actions, signals) in SAGAS.items()
     for refused in dict.fromkeys(["", *actions, "silence" if signals else ""])
-    if refused != "send_invoice"
 ]
 
 
@@ -118,7 +117,7 @@ async def all_or_nothing(page, name, refused, sim):
 
 @pytest.fixture
 def page():
-    return Page("sagas", "undos")
+    return with_conversion(Page("sagas", "undos"))
 
 
 def test_each_saga_of_the_page_is_simulated():

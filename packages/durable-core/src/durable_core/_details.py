@@ -56,8 +56,10 @@ def with_undecoded_details(failed: Failed, workflow: str) -> Failed:
     return marked
 
 
-def with_saga(failed: Failed, ending: str) -> Failed:
-    """Returns the failure, with its details, and with that value of `saga`."""
+def with_saga(failed: Failed, ending: object) -> Failed:
+    """Returns the failure with that value of `saga`, or with an exception for `saga` to raise."""
+    if ending is None:
+        return failed
     marked = _FailedWithDetails(failed.reason, failed.cancelled)
     vars(marked).update(vars(failed), _durable_saga=ending)
     return marked

@@ -10,11 +10,11 @@ from saga_shop import Checkout, each_cache, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_conformance.testing import simulate
-from durable_core import Finished, GiveUp, Retry, StepFailed, cancel, signal
+from durable_conformance.testing import crash_everywhere, simulate
+from durable_core import Finished, GiveUp, Retry, StepFailed, cancel, revive, signal
 from durable_flow import BlockingRun, Run, workflow
 from durable_flow._history.finishes import finishes_in
-from durable_flow.saga import Saga
+from durable_flow.saga import Saga, Undone
 
 COLLECTED = ("charge", "invoice")
 
@@ -235,6 +235,106 @@ async def test_it_is_refused_in_nested_sagas():
     shop = Checkout()
     shop.dispatch = dispatch
     assert "calls saga.finish_on('collected') in nested sagas" in (await shop.run_order()).reason
+
+
+@each_cache
+@each_order
+@pytest.mark.parametrize("request_", ["cancel", "deadline"])
+@pytest.mark.parametrize("is_shielded", [False, True])
+@in_virtual_time
+async def test_the_cancellation_of_a_parent_counts_from_its_arrival(
+    is_shielded, request_, is_signal_first, cache
+):
+    """RUN-SAGA-SIGNAL"""
+    shop = rental()
+
+    @shop.define
+    async def parcel(run):
+        await shop.order(run)
+
+    @shop.define
+    async def order(run):
+        child = run.child("rent", "parcel/1", returns=object)
+        await (asyncio.shield(child) if is_shielded else child)
+
+    async with shop.worker(cache=cache):
+        await shop.start(5, deadline=seconds(15) if request_ == "deadline" else None)
+    for event in ("signal", "cancel") if is_signal_first else ("cancel", "signal"):
+        if event == "signal":
+            await signal(shop.store, "parcel/1", "collected", True)
+        elif event == request_:
+            await cancel(shop.store, ORDER)
+        await asyncio.sleep(20)
+    async with shop.worker(cache=cache):
+        assert await shop.after(90) is not None
+    assert shop.books == (COLLECTED if is_signal_first or is_shielded else shop.REFUNDED)
+
+
+async def under_a_timeout(run, saga):
+    try:
+        async with asyncio.timeout(100):
+            await saga.finish_on("collected", bool)
+    except TimeoutError:
+        raise GiveUp("not collected") from None
+
+
+async def in_a_race(run, saga):
+    collected = asyncio.create_task(saga.finish_on("collected", bool))
+    declined = asyncio.create_task(run.awaiting("declined", bool))
+    await asyncio.wait([collected, declined], return_when=asyncio.FIRST_COMPLETED)
+    declined.cancel()
+    if collected.cancel():
+        raise GiveUp("declined")
+
+
+@pytest.mark.parametrize("dispatch", [under_a_timeout, in_a_race])
+@in_virtual_time
+async def test_a_block_that_misses_its_signal_fails_until_its_code_is_fixed(dispatch):
+    """RUN-SAGA-SIGNAL"""
+    shop = Checkout()
+    shop.dispatch = dispatch
+    async with shop.worker():
+        await shop.start(5)
+    await as_signal(shop)
+    await signal(shop.store, ORDER, "declined", True)
+    await asyncio.sleep(200)
+    async with shop.worker():
+        assert "cancelled although the signal had come" in (await shop.after(5)).reason
+        shop.dispatch = lambda run, saga: saga.finish_on("collected", bool)
+        assert await revive(shop.store, ORDER)
+        assert await shop.after(5) == Finished(None)
+    assert shop.books == COLLECTED
+
+
+@pytest.mark.parametrize("dispatch", [under_a_timeout, in_a_race])
+@in_virtual_time
+async def test_twin_a_block_that_stops_waiting_before_the_signal_is_undone(dispatch):
+    shop = Checkout()
+    shop.dispatch = dispatch
+    async with shop.worker():
+        await shop.start(5)
+        await signal(shop.store, ORDER, "declined", True)
+        assert is_undone(await shop.after(200))
+    assert shop.books == shop.REFUNDED
+
+
+@pytest.mark.parametrize("answers", [{"unlocked": True}, {}])
+async def test_it_survives_a_crash_at_each_store_call(answers):
+    async def do() -> None:
+        pass
+
+    @workflow(retry=Retry.forever())
+    async def ride(run: Run) -> bool:
+        with suppress(Undone):
+            async with Saga(run) as saga:
+                saga.undo("refund", do)
+                await run.step("charge", do)
+                await saga.finish_on("unlocked", bool, timeout=seconds(100))
+                await run.step("bill", do)
+                return True
+        return False
+
+    assert (await crash_everywhere(ride, answers)).value == bool(answers)
 
 
 @pytest.mark.slow

@@ -209,3 +209,36 @@ async def test_a_cancellation_waits_for_the_wait_of_each_finished_block():
             await signal(shop.store, ORDER, f"delivered {item}", True)
         assert await shop.after(5) == Finished(None)
     assert shop.books[-3:] == ("invoice c", "invoice a", "invoice b")
+
+
+def for_pickup(run):
+    return run.sleep("pickup", seconds(100))
+
+
+@each_cache
+@pytest.mark.parametrize("wait", [for_signal, for_pickup])
+@pytest.mark.parametrize("is_given_up", [False, True])
+@in_virtual_time
+async def test_a_task_group_does_not_cut_the_block_short(is_given_up, wait, cache):
+    """RUN-SAGA-WAITS"""
+    shop = Checkout(below=wait)
+
+    async def gift(run):
+        async with shop.paid(run, "gift"):
+            await run.awaiting("wrapped", bool)
+
+    @shop.define
+    async def order(run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(gift(run))
+            group.create_task(shop.order(run))
+
+    async with shop.worker(cache=cache):
+        await shop.start()
+        assert await shop.cancel() is None
+        name = "delivered" if wait is for_signal else "pickup"
+        await (shop.cancel(give_up=name) if is_given_up else deliver(shop))
+        assert (await shop.after(100)).cancelled
+    assert shop.books[-1] == "refund gift"
+    assert ("invoice" in shop.books) is not is_given_up
+    assert "refund" not in shop.books

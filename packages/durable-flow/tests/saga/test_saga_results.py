@@ -1,10 +1,11 @@
 """`Failed.saga`: what has become of the sagas of a workflow."""
 
+import asyncio
 from contextlib import suppress
 
 import pytest
 from saga_shop import Shop
-from timed_world import in_virtual_time
+from timed_world import in_virtual_time, seconds
 
 from durable_core import GiveUp
 from durable_flow import workflow
@@ -50,6 +51,26 @@ async def shipped(shop, run):
         await run.awaiting("never", bool)
 
 
+async def shipped_beside_a_refusal(shop, run):
+    async def gift():
+        await run.sleep("wrap", seconds(5))
+        async with shop.paid(run, "gift"):
+            raise GiveUp("sold out")
+
+    async def parcel():
+        async with shop.paid(run) as saga:
+            await saga.finish("ship", shop.do, "ship")
+
+    await asyncio.gather(parcel(), gift())
+
+
+async def completed_after_a_refusal(shop, run):
+    with suppress(GiveUp):
+        async with shop.paid(run, "gift"):
+            raise GiveUp("sold out")
+    await completed(shop, run)
+
+
 async def without_saga(shop, run):
     raise GiveUp("closed")
 
@@ -79,6 +100,8 @@ async def result_of(shop, body, request_=None):
         (caught_bug_and_failure, None, "abandoned"),
         (completed, {}, None),
         (shipped, {"give_up": "never"}, None),
+        (shipped_beside_a_refusal, None, None),
+        (completed_after_a_refusal, {}, None),
         (without_saga, None, None),
     ],
 )

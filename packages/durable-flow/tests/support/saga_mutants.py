@@ -11,6 +11,7 @@ breaks = MUTANTS.breaks
 CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
 DECIDING = "durable_core._engine.waits.deciding:DecidingWait"
+ENDINGS = "durable_core.history._sagas"
 FINISHING = "durable_flow._saga.finishing:Finishing"
 LOG_UNDO = "durable_flow._saga.undo_policy:_log_error"
 PASS = "durable_core.execution._saga_pass:SagaPass"
@@ -178,9 +179,24 @@ async def _(*_):
     pass
 
 
-@breaks("RUN-SAGA-RESULT", "durable_flow._history.sagas:dropped_in", "a given-up undo has run")
+@breaks("RUN-SAGA-SIGNAL", f"{DECIDING}._has_to_await_parent", "a child outruns its parent")
+async def _(*_):
+    return False
+
+
+@breaks("RUN-SAGA-RESULT", f"{ENDINGS}:_has_unrun_undo", "a given-up undo has run")
+def _(*_):
+    return False
+
+
+@breaks("RUN-SAGA-RESULT", f"{ENDINGS}:_past_no_return", "a shipped order counts as undone")
 def _(*_):
     return set()
+
+
+@breaks("RUN-SAGA-WAITS", f"{SHIELDS}._is_in_reach_of_group", "a task group ends a wait")
+def _(*_):
+    return False
 
 
 @breaks("RUN-SAGA-RESULT", "durable_flow._saga.sagas:note_abandoned", "a caught bug is forgotten")

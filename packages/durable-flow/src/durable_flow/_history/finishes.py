@@ -14,8 +14,7 @@ from typing import Literal, TypeAlias, assert_never
 
 from durable_core import keys
 from durable_core._flow.history import BEGUN as BEGUN
-from durable_core._flow.history import Inspection, given_up
-from durable_core.errors import TooLarge
+from durable_core._flow.history import Inspection, given_up, has_succeeded
 from durable_core.history import History
 
 BLOCKED = "undo: (blocked)"  # the step that holds the undos while a `finish` may have taken effect
@@ -68,13 +67,10 @@ def begun_record(place: str, first_undo: str, returns: str) -> dict[str, str]:
 
 def answer_of(records: History, step: str) -> Answer:
     """Returns how a step has ended. Any result is a success, even one that cannot be read."""
-    call = Inspection(records).call(step)
-    if call.declared_failure_key:
-        failure = call.declared_failure
-        has_returned = failure is not None and failure.kind == TooLarge.__name__
-        return "succeeded" if has_returned else "refused"
-    if call.has_result:
+    if has_succeeded(records, step):
         return "succeeded"
+    if Inspection(records).call(step).declared_failure_key:
+        return "refused"
     return "given up" if step in given_up(records) else "pending"
 
 

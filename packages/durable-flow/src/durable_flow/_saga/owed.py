@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from durable_core import keys
 from durable_core._flow.functions import mark_caution
-from durable_core._flow.history import command_line
+from durable_core._flow.history import abandoned_in, command_line, count_numbered
 from durable_core._flow.sagas import SagaPass
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
@@ -51,9 +51,13 @@ async def report_owed(
 
 async def note_abandoned(active: SagaPass, first_undos: Sequence[str]) -> None:
     """Records that the workflow ends after it has caught the bugs of these blocks."""
-    if first_undos and ABANDONED not in active.records and not active.is_run_by_tool:
+    records = active.records
+    if not first_undos or active.is_run_by_tool:
+        return
+    noted = abandoned_in(records)
+    if new := [undo for undo in first_undos if undo not in noted]:
         with suppress(DurableError):
-            await active.records.note(ABANDONED, list(first_undos))
+            await records.note(f"{ABANDONED}{count_numbered(records, ABANDONED) + 1}", new)
 
 
 async def note_waiting(active: SagaPass, first_undos: Sequence[str]) -> None:

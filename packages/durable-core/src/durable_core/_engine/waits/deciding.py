@@ -10,22 +10,25 @@ Tests: flow's `test_finish_on.py`.
 
 from collections.abc import Mapping
 from contextlib import suppress
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from itertools import takewhile
-from typing import Generic
+from typing import Generic, cast
 
 from durable_core import keys
 from durable_core._engine.replay import NOTHING, Replay
 from durable_core._engine.suspension import Call
 from durable_core._engine.waits.waits import TIMED_OUT, Waits
 from durable_core._functions.timeouts import check_timeout
+from durable_core._operations.cancelled_above import cancelled_above
 from durable_core.codec import is_same_value
-from durable_core.contract import Recorded, T, Written
+from durable_core.contract import Durable, Recorded, T, Wait, Written
 from durable_core.errors import NotParsed
 from durable_core.history._cancellation import BEGUN
 from durable_core.history._deadlines import current_deadline
 from durable_core.parsing import Parser, check_parser, parsed
+
+_LOOK_AT_PARENT = timedelta(minutes=1)  # a cancellation wakes the child, and a shield does not
 
 
 class DecidingWait(Generic[T]):
@@ -76,7 +79,33 @@ class DecidingWait(Generic[T]):
         if call.key in self._cancellation.preceded and not await self._is_in_time():
             self._cancellation.preceded.remove(call.key)
         await self._replay.before_write(call)
+        while await self._has_to_await_parent():
+            due = self._records.claim.now() + _LOOK_AT_PARENT
+            await self._replay.calls.wait_for(call, Wait("time", call.key, due))
+            await self._replay.before_write(call)
         return await self._records.record(call.key, record)
+
+    async def _has_to_await_parent(self) -> bool:
+        """Returns whether an earlier cancellation has yet to reach this child, or to spare it.
+
+        Test: `test_the_cancellation_of_a_parent_counts_from_its_arrival`.
+        """
+        records = self._records
+        durable = cast("Durable | None", records.claim.store)  # as the pass has set it
+        if durable is None or keys.CANCEL in records:
+            return False
+        for ancestor in await self._cancelled_above():
+            if await records.claim.insist(None, partial(durable.result, ancestor)) is None:
+                return not await self._is_in_time()
+        return False
+
+    async def _cancelled_above(self) -> dict[str, datetime]:
+        records = self._records
+        if keys.PARENT not in records:
+            return {}
+        now = records.claim.now()
+        ask = partial(cancelled_above, records.checkpointer, records.workflow, records, now)
+        return await records.claim.insist(None, ask)
 
     def _spare_if_first(self, key: str) -> None:
         """Lets a call pass the gate if the signal is stored before the request to cancel."""
@@ -94,11 +123,15 @@ class DecidingWait(Generic[T]):
         return {self.name}
 
     async def _is_in_time(self) -> bool:
-        """Returns whether the signal also precedes the deadline, whose request a worker writes."""
+        """Returns whether the signal also precedes each request that only a worker writes.
+
+        Those are the requests for the deadline, and for the cancellation of an ancestor.
+        """
         records = self._records
         read = partial(records.checkpointer.history, records.workflow)
         written: Mapping[str, Written] = await records.claim.insist(None, read)
         earlier = self._arrivals().intersection(takewhile(keys.CANCEL.__ne__, written))
         started = written.get(keys.STARTED)
         deadline = None if started is None else current_deadline(records, started.at)
-        return any(deadline is None or written[key].at < deadline for key in earlier)
+        ends = [*filter(None, [deadline]), *(await self._cancelled_above()).values()]
+        return any(all(written[key].at < end for end in ends) for key in earlier)
