@@ -240,6 +240,23 @@ async def test_a_discount_expires_after_two_reminders(shop):
     await simulate(scenario, [discount], skip=ALL_FAULTS)
 
 
+@pytest.mark.parametrize("hours", [1, 30], ids=["in time", "late"])
+async def test_a_decision_counts_without_a_reminder_if_no_worker_has_run(shop, hours):
+    discount = shop.discounts.discount
+
+    async def scenario(sim):
+        mails = mails_of(sim, shop, shop.discounts)
+        await discount.start(sim.store, 1, "ada")
+        await sim.run(until=HOUR)
+        sim.clock.advance(hours * HOUR)
+        await shop.discounts.decide(sim.store, 1, True)
+        sim.clock.advance(2 * DAY)
+        assert await sim.run(until=discount.id(1)) == Finished("approved")
+        assert list(mails) == ["mail to owner: A discount for ada?"]
+
+    await simulate(scenario, [discount], skip=ALL_FAULTS)
+
+
 async def test_no_reminder_follows_a_decision_that_came_in_an_outage_of_the_mail(shop):
     discount = shop.discounts.discount
 
