@@ -4,9 +4,6 @@ import asyncio
 import json
 import os
 from datetime import UTC, datetime, timedelta
-from importlib.util import find_spec
-
-import pytest
 
 import durable_core
 from conformance.compatibility import dumps
@@ -297,7 +294,6 @@ def test_the_orm_steps_of_a_release_write_their_rows_once(fixture):
     }
 
 
-@pytest.mark.skipif(not find_spec("django.tasks"), reason="needs Django 6, and so Python 3.12")
 @cases_of("orm", is_slow=True)
 def test_the_django_tasks_of_a_release_keep_their_results_and_run(fixture):
     """Each task has its status, return value, errors and priority."""

@@ -1,6 +1,6 @@
 """Compares a job of durable with one of other job queues, on Linux.
 
-    uv run --python 3.13 --with 'celery,dramatiq,huey,procrastinate,oban,pgqueuer[asyncpg]' \\
+    uv run --with 'celery,dramatiq,huey,procrastinate,oban,pgqueuer[asyncpg]' \\
         python -m conformance.benchmarks.jobs
 
 `cost` measures CPU, throughput and latency. `snapshot` counts the pages that Postgres touches for

@@ -1,6 +1,5 @@
 """The interruptions that the kit lacks: anyio's cancel scopes, and exceptions in blocking code."""
 
-import gc
 import itertools
 import sys
 
@@ -63,8 +62,6 @@ class Signal:
                 report(unraisable)
 
         sys.unraisablehook = report_others
-        # Python 3.11 can crash if a collection, as a function begins, ends the profiling.
-        gc.disable()
         try:
             sys.setprofile(self._count)
             call()
@@ -73,7 +70,6 @@ class Signal:
                 raise
         finally:
             sys.setprofile(None)
-            gc.enable()
             sys.unraisablehook = report
 
     def _count(self, frame, event, _):

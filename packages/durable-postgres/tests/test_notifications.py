@@ -213,9 +213,7 @@ async def test_idle_worker_asks_seldom(
 
 
 class Losing(AsyncConnection[TupleRow]):
-    """A connection that loses the first cancellation while it waits, as a client may on Python
-    3.11.
-    """
+    """A connection that loses the first cancellation while it waits, as a client may."""
 
     lost = 0
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -40,12 +39,9 @@ def test_both_flavours_are_there(flavour: Flavour) -> None:
     try:
         servers.find(flavour)
     except servers.NoServer:
-        if flavour == "valkey" or sys.version_info < (3, 14):
+        if flavour == "valkey":
             raise
-        pytest.skip(
-            "there is no wheel with a Redis for this Python, nor another Redis here; tests that "
-            "take either ran on Valkey"
-        )
+        pytest.skip("no wheel brings a Redis: install redis-server. Other tests take Valkey")
     with servers.redis(flavour) as server:
         assert server.kind == flavour
         assert (server.info("server").get("server_name") == "valkey") is (flavour == "valkey")

@@ -130,9 +130,6 @@ print(*{one.verdict for one in report.results})
 
 @pytest.mark.parametrize(("store", "verdict"), [("sound", "held"), ("stuck", "broken")])
 def test_a_case_in_another_thread_leaves_nothing_on_its_way(store: str, verdict: str) -> None:
-    """An interrupt that is never taken hangs CPython 3.11 at the first function that is profiled
-    afterwards.
-    """
     ended = subprocess.run(
         [sys.executable, "-c", PROFILED, store],
         env={**os.environ, "PYTHONPATH": str(Path(__file__).parent)},

@@ -209,7 +209,6 @@ async def test_async_code_of_a_def_workflow_is_named(shop, line):
         await crash_everywhere(shop.workflow(line, "def"), fail_on_io=True)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="eager tasks are new in 3.12")
 @pytest.mark.parametrize("name", ["task", "cleanup"])
 async def test_an_eager_task_is_named(shop, name):
     loop = asyncio.get_running_loop()
@@ -319,8 +318,7 @@ async def test_it_says_so_if_the_workflow_removes_the_hook(shop, head):
 
 async def test_cprofile_does_not_silence_it(shop):
     order = shop.workflow("save()")
-    expected = Misconfigured if sys.version_info < (3, 12) else AssertionError
-    with cProfile.Profile(), pytest.raises(expected, match=f"cannot watch|{DATABASE}"):
+    with cProfile.Profile(), pytest.raises(AssertionError, match=DATABASE):
         await crash_everywhere(order, fail_on_io=True)
 
 

@@ -58,7 +58,7 @@ RACES = {
         lambda run: run.sleep("late", HOUR),
     ),
     "in reverse order": (
-        # from Python 3.12 on, a step that takes no time ends before the other has begun
+        # a step that takes no time ends before the other has begun
         lambda run: run.step("quick", do, "quick", 0.002),
         lambda run: run.step("slow", do, "slow", 0.02),
     ),

@@ -66,7 +66,6 @@ def test_neither_a_link_nor_a_build_repeats_a_finding():
     assert codes() == ["DUR102"]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 15), reason="a comprehension cannot unpack yet")
 def test_a_comprehension_may_unpack(tmp_path):
     assert codes(write_shop(tmp_path, "print({**vars(one) for one in set(items)})")) == []
 
@@ -153,10 +152,7 @@ def test_a_comment_covers_one_statement(tmp_path, body, left):
         "if TYPE_CHECKING:\n    from durable_core import Run\nasync def order(ctx: 'Run'):",
         "from base import Context\nasync def order(ctx: Context):",
         "import typing, base\nasync def order(ctx: typing.Annotated[base.Run, 1]):",
-        pytest.param(
-            "import base\ntype Context = base.Run[None]\nasync def order(ctx: Context):",
-            marks=pytest.mark.skipif(sys.version_info < (3, 12), reason="`type` is new in 3.12"),
-        ),
+        "import base\ntype Context = base.Run[None]\nasync def order(ctx: Context):",
     ],
 )
 def test_a_workflow_is_found_however_it_is_spelled(head):

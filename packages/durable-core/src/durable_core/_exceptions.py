@@ -30,7 +30,7 @@ class WithAttributes(BaseException):
     _text: ClassVar[str]
 
     def __init_subclass__(cls) -> None:
-        # Since Python 3.14 `__annotations__` evaluates them, and they may name a later class.
+        # `__annotations__` evaluates them, and they may name a later class.
         has_own_attributes = getattr(cls, "__annotate__", None) or cls.__annotations__
         if has_own_attributes:
             dataclass(eq=False, repr=False)(cls)

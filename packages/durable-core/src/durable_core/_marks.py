@@ -92,12 +92,14 @@ def new_followers_of(error: BaseException | None) -> dict[str, None] | None:
     is_of_call = isinstance(error, (StepFailed, EffectTorn))  # a replayed one has no mark
     if not isinstance(error, Exception) or is_of_call or step_of(error) is not None:
         return None
-    return vars(error).setdefault("_durable_followers", {})
+    followers: dict[str, None] = vars(error).setdefault("_durable_followers", {})
+    return followers
 
 
 def followers_of(error: BaseException) -> Collection[str]:
     """Returns the calls that are noted in `new_followers_of`, in their order."""
-    return vars(error).get("_durable_followers", ())
+    followers: Collection[str] = vars(error).get("_durable_followers", ())
+    return followers
 
 
 # What the log advises when an exception fails its workflow

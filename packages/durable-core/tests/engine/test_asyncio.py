@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import sys
 from contextvars import copy_context
 
 import pytest
@@ -33,7 +32,6 @@ async def test_the_task_factory_makes_the_body_and_its_branches(probe):
     asyncio.get_running_loop().set_task_factory(None)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 @pytest.mark.parametrize(
     ("factory", "is_eager"), [(None, False), (wrap_in_blocks, False), (wrap_eagerly, True)]
 )
@@ -52,7 +50,6 @@ async def test_a_wait_starts_as_eagerly_as_the_tasks_of_the_factory(probe, facto
     asyncio.get_running_loop().set_task_factory(None)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 async def test_a_timer_that_an_eager_body_sets_first_is_repeated(probe):
     """RUN-LOOP, RUN-ORDER-TIMER"""
 
@@ -128,7 +125,6 @@ async def test_a_branch_that_spins_does_not_keep_a_step_from_returning(probe):
     assert await probe.advance(body) == Completed("returned")
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 async def test_an_eager_branch_that_waits_outside_the_run_is_waited_for(probe):
     """RUN-SUSPEND-OUTSIDE: the lane has seen no callback of that task."""
     loop, mail = asyncio.get_running_loop(), Effect(1)
@@ -217,18 +213,12 @@ async def test_the_exception_of_a_callback_goes_to_the_handler_of_the_loop(probe
     assert isinstance(report["exception"], ValueError)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 async def test_a_branch_may_end_while_it_is_created(probe):
-    class Fragile(asyncio.Task):
-        def get_coro(self):
-            assert not self.done(), "Python 3.12.1 would have crashed"
-            return super().get_coro()
-
     async def cached_price():
         return 5
 
     async def body(run):
         return await asyncio.create_task(cached_price())
 
-    asyncio.get_running_loop().set_task_factory(asyncio.create_eager_task_factory(Fragile))
+    asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
     assert await probe.advance(body) == Completed(5)

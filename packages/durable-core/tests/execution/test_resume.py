@@ -1,7 +1,6 @@
 """One pass, and what comes out of it."""
 
 import asyncio
-import sys
 from collections.abc import Awaitable
 from contextlib import suppress
 from contextvars import ContextVar
@@ -183,11 +182,9 @@ async def test_step_exit_out_of_a_body_is_a_failure_of_the_pass(
         await probe.advance(called if when == "called" else body)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 async def test_step_exit_out_of_a_body_that_starts_eagerly(probe: Probe) -> None:
     """RUN-STEP-EXIT: also before the pass has seen its task."""
-    if sys.version_info >= (3, 12):
-        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+    asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
 
     async def body(run: Run) -> None:
         raise GeneratorExit

@@ -98,7 +98,6 @@ async def test_a_plain_pass_builds_no_part_that_few_workflows_need(options):
         assert part.__name__ not in calls
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="functions can be marked from 3.12 on")
 def test_a_def_that_is_marked_as_async_does_not_count_as_plain():
     def returns_coroutine():
         return fetch()

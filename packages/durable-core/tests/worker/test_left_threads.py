@@ -42,7 +42,7 @@ class Outage(ThreadPoolExecutor):
 
 @pytest.fixture
 async def outage():
-    """As asyncio's pool, after a backlog: that upsets its count of idle threads on Python 3.11."""
+    """As asyncio's pool, after a backlog, which may upset its count of idle threads."""
     pool = Outage()
     asyncio.get_running_loop().set_default_executor(pool)
     await asyncio.gather(*(asyncio.to_thread(time.sleep, 0.001) for _ in range(10)))

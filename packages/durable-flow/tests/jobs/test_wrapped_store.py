@@ -1,7 +1,6 @@
 """A wrapper that forwards with `__getattr__` has its store's protocols, and keeps its own calls."""
 
 import asyncio
-import sys
 from datetime import timedelta
 
 import pytest
@@ -12,8 +11,6 @@ from durable_core import GiveUp
 from durable_flow.schedule import schedule
 
 HOUR = timedelta(hours=1)
-
-since_python_312 = pytest.mark.skipif(sys.version_info < (3, 12), reason="3.11 uses start_many")
 
 
 class Forwarding:
@@ -65,7 +62,6 @@ def test_a_job_has_options_that_need_an_optional_protocol(wrapper):
     assert asyncio.run(client.store().tags_of(handle.id)) == {"size": "large"}
 
 
-@since_python_312
 def test_its_own_arrive_gets_a_job_with_a_key_and_the_handler_of_its_failure():
     client = Wrapped(SeesStarts)
     job = client.declare(refuse, on_failure=lambda failed, number: None)
@@ -75,7 +71,6 @@ def test_its_own_arrive_gets_a_job_with_a_key_and_the_handler_of_its_failure():
     assert len(client.seen) == 2
 
 
-@since_python_312
 def test_its_own_arrive_gets_a_schedule_with_a_priority():
     client = Wrapped(SeesStarts)
 
@@ -86,14 +81,12 @@ def test_its_own_arrive_gets_a_schedule_with_a_priority():
     assert client.seen == ["schedule:report"]
 
 
-@since_python_312
 async def test_its_own_arrive_gets_many_starts():
     client = Wrapped(SeesStarts)
     await durable_core.start_many(client.store(), {"order/1": 1, "order/2": 2})
     assert client.seen == ["order/1", "order/2"]
 
 
-@since_python_312
 @pytest.mark.parametrize("call", [durable_core.revive, durable_core.cancel])
 def test_its_own_scheduler_revives(call):
     client = Wrapped(SeesRevivals)

@@ -9,8 +9,6 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Worker, result, signal, start
 from durable_flow.worker._targets import load_workflows
 
-pytestmark = pytest.mark.skipif(sys.version_info < (3, 15), reason="lazy imports are new in 3.15")
-
 WORKFLOW = "from durable_flow import workflow\n@workflow\nasync def {}(run): ...\n"
 JOB = """
 from durable_flow.blocking import BlockingClient

@@ -372,10 +372,8 @@ threading.Thread(target=watch, daemon=True).start()
 
 def test_an_object_that_raises_when_it_is_inspected_does_not_stop_the_start(project):
     write_application(project, WITH_TOUCHY_OBJECTS)
-    results, log = run_in_turn(project, "quick", "a", "--atexit-in-supervisor")
+    results, _ = run_in_turn(project, "quick", "a", "--atexit-in-supervisor")
     assert results == ["a"]
-    if sys.version_info < (3, 14):  # later, Python does not ask the handler
-        assert log.count("cannot list all exit handlers") == 1
 
 
 WITH_CONSUMER = """

@@ -6,7 +6,6 @@ This module must not have `from __future__ import annotations`.
 import contextlib
 import functools
 import importlib
-import sys
 from dataclasses import dataclass
 from datetime import date
 from typing import TYPE_CHECKING, Annotated, NamedTuple, NotRequired, Protocol, TypedDict
@@ -35,10 +34,6 @@ if TYPE_CHECKING:
     from sqlalchemy.orm import Session
 
     from durable_flow.blocking import BlockingRun
-
-if sys.version_info < (3, 14):
-    pytest.skip("before Python 3.14 annotations are evaluated at once", allow_module_level=True)
-
 
 unused = BlockingClient("sqlite:///never-opened.db")
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AsyncExitStack
 from typing import TypeVar
@@ -12,14 +11,11 @@ T = TypeVar("T")
 
 
 def start_now(work: Coroutine[object, object, T]) -> asyncio.Task[T]:
-    """Starts a task. Since Python 3.12 it runs up to its first wait before this returns.
+    """Starts a task, which runs up to its first wait before this returns.
 
     So a statement is on its way to the server while the event loop runs what was ready before.
     """
-    loop = asyncio.get_running_loop()
-    if sys.version_info >= (3, 12):
-        return asyncio.Task(work, loop=loop, eager_start=True)
-    return loop.create_task(work)
+    return asyncio.Task(work, loop=asyncio.get_running_loop(), eager_start=True)
 
 
 def shielded(task: asyncio.Task[T]) -> asyncio.Future[T]:

@@ -68,8 +68,7 @@ class Borrowed:
         connection = self.connection
         if connection.in_transaction:
             return
-        autocommit: object = getattr(connection, "autocommit", None)  # since Python 3.12
-        if not self._of_orm or connection.isolation_level is None or autocommit is True:
+        if not self._of_orm or connection.isolation_level is None or connection.autocommit is True:
             raise Misconfigured(
                 "joined() and transactional steps take a connection with a transaction open: "
                 "execute BEGIN IMMEDIATE first, or turn the ORM's autocommit off"

@@ -10,7 +10,6 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from durable_core.backend.microseconds import moment
-from durable_sqlite._machine_clock import MachineClock
 from durable_sqlite._process_lock import Alive
 
 LONGEST_RESUMED_LEAD = 86_400_000_000  # a day
@@ -106,8 +105,9 @@ class Tx:
         self.now = max(self.now + 1, self._clock.read())
 
 
-clock: Callable[[], int] = MachineClock().read
-"""Reads the machine's clock. All connections of a process share it, so that their times agree."""
+def clock() -> int:
+    """Returns the machine's time in microseconds."""
+    return time.time_ns() // 1_000
 
 
 def moment_or_none(at: int | None) -> datetime | None:

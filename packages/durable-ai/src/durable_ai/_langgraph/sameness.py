@@ -80,7 +80,7 @@ class Comparison:
                 return isinstance(shown, dict) and self._has_same_fields(shown, asked, before)
             case list(), list() if len(asked) == len(before):
                 is_as_long = isinstance(shown, list) and len(shown) == len(asked)
-                return is_as_long and all(map(self.is_same, shown, asked, before))
+                return is_as_long and all(map(self.is_same, shown, asked, before, strict=True))
             case str(), str():
                 return isinstance(shown, str) and self._is_same_text(shown, asked, before)
             case _:
@@ -108,7 +108,7 @@ class Comparison:
             return all(any(self._is_same_word(one, word, word) for one in old) for word in numbers)
         if len(new) != len(other):  # an id may consist of several words
             return {word for word in new if word in other and word[0].isalnum()} <= set(old)
-        return len(old) == len(new) and all(map(self._is_same_word, old, new, other))
+        return len(old) == len(new) and all(map(self._is_same_word, old, new, other, strict=True))
 
     def _is_same_word(self, shown: str, asked: str, before: str) -> bool:
         if shown == asked or asked != before:

@@ -95,11 +95,7 @@ class Watchdog:
         )
 
     def _absorb_interrupt(self) -> None:
-        """Lets an interrupt come that may still be on its way.
-
-        Sending none in its place would have CPython 3.11 look for it forever, and hang at the
-        first function that is profiled.
-        """
+        """Lets an interrupt come that may still be on its way."""
         try:
             self._send()
             while True:

@@ -6,7 +6,7 @@ from durable_core._engine.waits.deciding import DecidingWait
 from durable_core._introspection.awaiters import possible_awaiters
 from durable_core._introspection.cleanup_blocks import Site, site_of_caller, tasks_in_cleanups
 from durable_core._introspection.futures import error_in
-from durable_core._introspection.tasks import Task, context_of, tasks_awaited_by, waits_for_peer
+from durable_core._introspection.tasks import Task, tasks_awaited_by, waits_for_peer
 from durable_core._introspection.variables import calls_on_target, captured_by, mentions
 from durable_core._operations.family import cancel_if_started
 from durable_core._step_options import (
@@ -31,7 +31,6 @@ __all__ = [
     "captured_by",
     "check_options",
     "check_result_type",
-    "context_of",
     "describe_result_type",
     "error_in",
     "failures_of",

@@ -73,7 +73,7 @@ class StepThreads(ThreadPoolExecutor):
         self._counting = threading.Lock()
         self._serving = 0  # calls of `_serve` that are submitted, and have not ended
         self._lingering = 0  # those of them that will look into `_calls` before they end
-        # `SimpleQueue` may miss a timeout on Python 3.11, and Ctrl-C can leave a `Queue` locked.
+        # No `Queue`, which Ctrl-C can leave locked.
         self._calls: deque[_ThreadCall] = deque()
         self._wakeup = threading.Lock()  # released by `_wake_a_thread`
         self._ended: deque[_ThreadCall] = deque()

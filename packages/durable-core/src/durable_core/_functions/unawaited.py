@@ -66,7 +66,7 @@ class Unawaited(Coroutine[object, object, object]):
         return getattr(self.coroutine, name)
 
     def __bool__(self) -> bool:
-        # Since Python 3.12 asyncio asks this before it shows a task.
+        # asyncio asks this before it shows a task.
         if is_called_by_asyncio():
             return True
         raise self.abandon("used the result of")

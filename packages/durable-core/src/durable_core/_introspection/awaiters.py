@@ -39,11 +39,6 @@ def _woken_by(callback: object) -> object:
     owner: object = getattr(callback, "__self__", None)
     if isinstance(owner, asyncio.TaskGroup):
         return getattr(owner, "_parent_task", None)
-    if isinstance(callback, partial):
-        function = cast("partial[object]", callback)
-        # of `wait_for`, before Python 3.12
-        is_of_wait_for = getattr(function.func, "__name__", "") == "_release_waiter"
-        return function.args[0] if is_of_wait_for else None
     return owner if asyncio.isfuture(owner) else None
 
 

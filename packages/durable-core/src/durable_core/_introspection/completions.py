@@ -8,8 +8,7 @@ from typing import cast
 from durable_core._introspection.owners import is_of_user
 from durable_core._introspection.tasks import format_line
 
-# The function that takes the awaitables, before Python 3.13 and since then, and its parameter.
-_PARAMETERS = {"as_completed": "fs", "_AsCompletedIterator.__init__": "aws"}
+_TAKER = "_AsCompletedIterator.__init__"  # the function that takes the awaitables, as `aws`
 _MOST_FRAMES = 10  # between that function and the lane: asyncio's, the engine's, and a tool's
 
 
@@ -32,9 +31,11 @@ def calling_completion() -> Completion | None:
     for _ in range(_MOST_FRAMES):
         if frame is None or (frame := frame.f_back) is None:
             return None
-        parameter = _PARAMETERS.get(frame.f_code.co_qualname)
-        if parameter is not None and frame.f_globals.get("__name__") == "asyncio.tasks":
-            given = _if_ordered(frame.f_locals.get(parameter))
+        if (
+            frame.f_code.co_qualname == _TAKER
+            and frame.f_globals.get("__name__") == "asyncio.tasks"
+        ):
+            given = _if_ordered(frame.f_locals.get("aws"))
             while frame.f_back is not None and frame.f_globals.get("__name__") == "asyncio.tasks":
                 frame = frame.f_back
             line = format_line(frame.f_code, frame.f_lineno) if is_of_user(frame) else None

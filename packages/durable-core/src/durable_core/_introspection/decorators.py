@@ -141,7 +141,7 @@ def _uses_of(code: CodeType) -> _Uses:
             module = name
         if operation == "IMPORT_FROM":
             path = (module, name)
-        elif operation in ("LOAD_ATTR", "LOAD_METHOD"):
+        elif operation == "LOAD_ATTR":
             path = (*path, name) if path else ()
         else:
             loads_variable = any(kind in operation for kind in ("GLOBAL", "DEREF", "LOAD_FAST"))
@@ -157,7 +157,7 @@ def _uses_of(code: CodeType) -> _Uses:
 
 
 def _last_name(argument: object) -> str:
-    """Since Python 3.13 one instruction may name two variables."""
+    """One instruction may name two variables."""
     match argument:
         case str(name) | (str(), str(name)):
             return name

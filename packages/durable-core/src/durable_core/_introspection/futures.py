@@ -10,12 +10,11 @@ from durable_core._introspection.owners import TOOLS
 from durable_core.contract import T
 
 WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
-# The same for `as_completed`, before Python 3.13 and since then.
-_COMPLETIONS = ("as_completed.<locals>._on_completion", "_AsCompletedIterator._handle_completion")
+_COMPLETION = "_AsCompletedIterator._handle_completion"  # the same for `as_completed`
 # The callbacks with which a task ends the future of a `gather` or a `shield`.
 _SHIELD = "shield.<locals>._inner_done_callback"
 PASS_OUTWARDS = ("gather.<locals>._done_callback", _SHIELD)
-# On Python 3.14 a cancelled `shield` leaves these callbacks on its task.
+# A cancelled `shield` leaves these callbacks on its task.
 _SHIELD_LOG = getattr(asyncio.tasks, "_log_on_exception", None)
 _LEFT_BY_SHIELD = ("_log_on_exception", "shield.<locals>._clear_awaited_by_callback")
 
@@ -68,7 +67,7 @@ def is_onlooker(callback: Callable[..., object]) -> bool:
 def is_of_as_completed(callback: Callable[..., object]) -> bool:
     """Returns whether a callback tells `as_completed` of a task's end; `False` if unknown."""
     is_python = type(callback) in (FunctionType, MethodType)  # the name of a built-in is slow
-    return is_python and getattr(callback, "__qualname__", "") in _COMPLETIONS
+    return is_python and getattr(callback, "__qualname__", "") == _COMPLETION
 
 
 def is_shield_log(callback: object) -> bool:
@@ -168,7 +167,7 @@ def remove_shield_log(future: asyncio.Future[object]) -> None:
 
         await asyncio.wait_for(asyncio.shield(run.child("hotel", ...)), 2)  # times out
 
-    Python 3.14 would log each suspension of the child's task as an error.
+    asyncio would log each suspension of the child's task as an error.
     Test: `test_a_shield_says_that_the_child_is_meant_to_go_on`.
     """
     if _SHIELD_LOG is not None:

@@ -1,4 +1,4 @@
-"""Sees through lazy imports, ours and those of Python 3.15, for code that reads a namespace."""
+"""Sees through lazy imports, ours and Python's, for code that reads a namespace."""
 
 import sys
 import types
@@ -7,15 +7,13 @@ from importlib import import_module
 
 from durable_core._log import LIBRARY_PACKAGES
 
-_PLACEHOLDER: type | None = getattr(types, "LazyImportType", None)
-
 
 def resolved(found: object) -> object:
     """Returns what a value of a namespace stands for, or `None` if its import fails."""
-    if type(found) is not _PLACEHOLDER:
+    if type(found) is not types.LazyImportType:
         return found
     with suppress(Exception):  # the code that uses the name gets that error
-        return getattr(found, "resolve")()  # noqa: B009 - unknown to type checkers
+        return found.resolve()
     return None
 
 
@@ -34,7 +32,7 @@ def import_if_postponed(module: str) -> None:
     """
     if module in sys.modules:
         return
-    postponed: set[str] = set(getattr(sys, "lazy_modules", ()))
+    postponed: set[str] = set(sys.lazy_modules)
     package = module.partition(".")[0]
     for name in [module] if module in postponed else sorted(postponed):
         if name.partition(".")[0] == package and module not in sys.modules:

@@ -23,8 +23,7 @@ Without reference counts every object seems to be referred to from elsewhere.
 def containers_in(holder: object) -> Iterator[object]:
     """Returns the objects that an object refers to directly, if those can refer to others."""
     if type(holder) is ModuleType:
-        # On Python 3.12 `_asyncio` also shows its list of freed objects: to hold one is a crash.
-        # Test: `test_a_module_leads_only_to_its_namespace`.
+        # not into the state of an extension. Test: `test_a_module_leads_only_to_its_namespace`.
         return iter([vars(holder)])
     return filter(gc.is_tracked, gc.get_referents(holder))
 

@@ -124,7 +124,7 @@ def _bare_entry(line: Line, inner: TracebackType | None) -> TracebackType:
     return TracebackType(inner, frame, 0, number)
 
 
-# On one line: since Python 3.13 the frame of a discarded generator stands at its first statement.
+# On one line: the frame of a discarded generator stands at its first statement.
 def _nothing() -> Generator[None]: yield  # fmt: skip
 
 

@@ -37,14 +37,14 @@ def calls_on_target(site: Site, method: str) -> bool:
         names = _names_in(one)
         if one is not binding and one.opname.startswith("STORE_") and names[0] == target:
             return False  # another block has the variable from here on
-        is_method = following.opname in ("LOAD_ATTR", "LOAD_METHOD")
+        is_method = following.opname == "LOAD_ATTR"
         if is_method and names[-1] == target and following.argval == method:
             return True
     return False
 
 
 def _names_in(instruction: dis.Instruction) -> list[str]:
-    """Since Python 3.13, one instruction may store or load two variables."""
+    """One instruction may store or load two variables."""
     return instruction.argrepr.split(", ")
 
 

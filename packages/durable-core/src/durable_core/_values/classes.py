@@ -148,7 +148,9 @@ def fields_of(kind: type[object]) -> tuple[Field, ...] | None:
                 Field(name, index)
                 for index, name in enumerate(struct.__struct_fields__, config.tag is not None)
             )
-        return tuple(map(Field, struct.__struct_fields__, struct.__struct_encode_fields__))
+        return tuple(
+            map(Field, struct.__struct_fields__, struct.__struct_encode_fields__, strict=True)
+        )
     if dataclasses.is_dataclass(kind):
         return tuple(
             Field(

@@ -5,6 +5,7 @@ stored.
 import inspect
 import sys
 import typing
+from annotationlib import Format, call_evaluate_function, get_annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from types import FunctionType, NoneType, SimpleNamespace, UnionType
@@ -70,14 +71,7 @@ def written_annotations(owner: object) -> Mapping[str, object]:
     """Returns the annotations of a function or of one class as they are written, without evaluating
     any.
     """
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        return annotationlib.get_annotations(owner, format=annotationlib.Format.FORWARDREF)
-    elif isinstance(owner, type):
-        return cast("Mapping[str, object]", vars(owner).get("__annotations__", {}))
-    else:
-        return cast("Mapping[str, object]", getattr(owner, "__annotations__", {}))
+    return get_annotations(owner, format=Format.FORWARDREF)
 
 
 def signature_of(
@@ -85,18 +79,13 @@ def signature_of(
 ) -> inspect.Signature:
     """Returns the result of `inspect.signature`, also if an annotation names something undefined.
 
-    Since Python 3.14 an annotation may name a later class, or one under `if TYPE_CHECKING`, without
-    quotes. Such a name is a `ForwardRef` in the signature. `annotation_of` evaluates the reference.
+    An annotation may name a later class, or one under `if TYPE_CHECKING`, without quotes.
+    Such a name is a `ForwardRef` in the signature. `annotation_of` evaluates the reference.
 
     Raises: `TypeError` for an object that is not callable, `ValueError` without a signature.
     """
     read = inspect.signature  # noqa: TID251 this is the helper
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return read(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)
-    else:
-        return read(function, follow_wrapped=follow_wrapped)
+    return read(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)
 
 
 def return_annotation(function: object) -> object:
@@ -163,18 +152,13 @@ def _namespace_of_field(kind: type[object], name: str) -> Mapping[str, object]:
         for base in map(class_of, vars(kind).get("__orig_bases__", ())):
             if written_annotations(base).get(name) == written:
                 return _namespace_of_field(base, name)
-    # Python 3.11 does not keep those bases, but a string knows its module.
-    module = sys.modules.get(getattr(written, "__forward_module__", None) or "")
-    return _namespace_of(kind) if module is None else vars(module)
+    return _namespace_of(kind)
 
 
 def _value_of_alias(alias: object) -> object:
     """Returns what a `type` statement says, where Python can without evaluating unknown names."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format, call_evaluate_function
-
-        if evaluate_value := getattr(alias, "evaluate_value", None):
-            return call_evaluate_function(evaluate_value, Format.FORWARDREF, owner=alias)
+    if evaluate_value := getattr(alias, "evaluate_value", None):
+        return call_evaluate_function(evaluate_value, Format.FORWARDREF, owner=alias)
     return getattr(alias, "__value__", None)
 
 

@@ -96,7 +96,7 @@ class Search:
         """Returns whether each part still holds what it held when its union returned it."""
         for value, before in self._contents.values():
             now = _contents_of(value)
-            if len(now) != len(before) or not all(map(is_, now, before)):
+            if len(now) != len(before) or not all(map(is_, now, before, strict=True)):
                 return False
         return True
 
@@ -152,9 +152,11 @@ class Search:
         if key in self._compared:
             return self._compared[key][1]
         if is_dict(form) and is_dict(stored) and form.keys() == stored.keys():
-            is_same = all(map(self._is_same, form.values(), map(stored.__getitem__, form)))
+            is_same = all(self._is_same(part, stored[name]) for name, part in form.items())
         elif is_list(form) and is_list(stored) and type_of(stored) is list:
-            is_same = len(form) == len(stored) and all(map(self._is_same, form, stored))
+            is_same = len(form) == len(stored) and all(
+                map(self._is_same, form, stored, strict=True)
+            )
         else:
             return is_same_value(form, stored)
         self._compared[key] = stored, is_same

@@ -20,7 +20,6 @@ from durable_core._functions.scope import scope
 from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_outside
 from durable_core._introspection.tasks import (
     Task,
-    context_of,
     errors_in_task_groups,
     errors_of_group_body,
     tasks_below,
@@ -134,7 +133,7 @@ class SagaPass:
     def tasks(self) -> dict[Task, Context]:
         """Returns the unfinished branches, the oldest first, with their context variables."""
         tasks = dict.fromkeys([*self._calls.lane.branches(), *self.callers()])
-        contexts = [(task, context_of(task)) for task in tasks]
+        contexts = [(task, task.get_context()) for task in tasks]
         return dict(sorted(contexts, key=lambda pair: pair[1][branch].created_at))
 
     async def errors_of_groups_around(self) -> list[BaseException]:

@@ -2,7 +2,6 @@
 
 import asyncio
 import inspect
-import sys
 from contextlib import suppress
 from datetime import timedelta
 
@@ -365,7 +364,6 @@ async def test_the_function_of_a_cleanup_step_makes_its_own_calls(shop):
     assert shop.done == ["unlock"]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 async def test_an_eager_task_of_a_cleanup_is_protected(shop):
     """RUN-CANCEL-CLEANUP: also if its creator is a task that a cleanup has created."""
 

@@ -1,7 +1,6 @@
 """A workflow does not go on past its own cleanup or compensation."""
 
 import asyncio
-import sys
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 
@@ -321,7 +320,6 @@ async def test_cleanup_waits_for_the_retry(shop, block):
     assert shop.done == ["ship", "release"]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 @CLEANUPS
 async def test_cleanup_in_an_eager_task_waits_for_the_retry(block):
     """RUN-CAUGHT-CLEANUP: such a task makes its call while its creator runs."""

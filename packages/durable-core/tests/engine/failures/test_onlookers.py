@@ -1,7 +1,6 @@
 """A step in the background is retried, although somebody else's callback reads its exception."""
 
 import asyncio
-import sys
 from contextlib import suppress
 from types import FunctionType
 
@@ -105,10 +104,7 @@ def report_eagerly(loop, coroutine, **options):
     "factory",
     [
         report_failures,
-        pytest.param(
-            report_eagerly,
-            marks=pytest.mark.skipif(sys.version_info < (3, 12), reason="no eager tasks"),
-        ),
+        report_eagerly,
     ],
 )
 async def test_that_of_a_task_factory(policy, factory, begin):

@@ -1,7 +1,6 @@
 """A loop tests for a stop before each step and ends in `Again`. The stop comes in the last step."""
 
 import asyncio
-import sys
 from contextlib import suppress
 
 import pytest
@@ -52,9 +51,7 @@ async def test_a_stop_during_the_last_step_reaches_the_next_iteration(
     assert not warnings_in(caplog)
 
 
-FACTORIES = [wrap_and_report, wrap_in_proxy]
-if sys.version_info >= (3, 12):
-    FACTORIES += [asyncio.eager_task_factory, wrap_eagerly]
+FACTORIES = [wrap_and_report, wrap_in_proxy, asyncio.eager_task_factory, wrap_eagerly]
 
 
 @pytest.mark.parametrize("factory", FACTORIES)

@@ -1,7 +1,6 @@
 """`asyncio.as_completed` has one order on every pass, or is refused."""
 
 import asyncio
-import sys
 from datetime import timedelta
 from types import ModuleType
 
@@ -72,7 +71,6 @@ async def test_tasks_that_have_ended_come_in_the_order_of_their_creation(trip, c
     assert not caplog.messages
 
 
-@pytest.mark.skipif(sys.version_info < (3, 13), reason="as_completed is no async iterator yet")
 async def test_an_async_for_has_that_order_too(trip):
     async def order(run):
         tasks = [asyncio.create_task(trip.search(run, hotel)) for hotel in HOTELS]

@@ -3,7 +3,6 @@ path.
 """
 
 import asyncio
-import sys
 from dataclasses import replace
 from datetime import timedelta
 
@@ -258,7 +257,6 @@ async def test_a_cancelled_step_that_cannot_stop_holds_up_no_other(probe):
     assert await probe.advance(body) == Completed("done")
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 async def test_eager_tasks_keep_the_order(probe):
     """RUN-ORDER: a task that runs inside `create_task` is not alone."""
     asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)

@@ -2,7 +2,6 @@
 
 import asyncio
 import inspect
-import sys
 import threading
 from contextlib import suppress
 from datetime import timedelta
@@ -246,7 +245,6 @@ async def test_a_step_that_a_parked_answer_will_cancel_takes_no_slot(probe):
     assert await result(store, "job/1") == Finished(None)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 async def test_eager_tasks_replay_a_long_each_without_recursion(probe):
     """RUN-EACH-LAZY: a recorded step ends without waiting, and then begins the next one."""
     pages = range(1000)

@@ -3,7 +3,6 @@ task.
 """
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
@@ -147,11 +146,9 @@ async def test_suspend_settle_holds_a_thousand_waits(probe: Probe) -> None:
     assert turns < 500
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 async def test_suspend_settle_with_tasks_that_start_eagerly(probe: Probe) -> None:
     """RUN-SUSPEND-SETTLE: the task factory of the loop makes no difference."""
-    if sys.version_info >= (3, 12):
-        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+    asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
     charge = Effect("charged")
 
     async def branch(run: Run) -> None:

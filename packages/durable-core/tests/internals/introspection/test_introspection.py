@@ -35,7 +35,6 @@ from durable_core._introspection.tasks import (
     awaited_by,
     awaited_futures,
     blocked_at,
-    context_of,
     coroutines_of,
     entered_by,
     is_in_task_group,
@@ -50,7 +49,7 @@ INTERNALS = "|".join(
         r"_getframe|currentframe|walk_tb|walk_stack|\.(f|tb|cr|gi|ag)_[a-z]+",  # frames
         r"\bdis\.|co_code|co_exceptiontable",  # bytecode
         r"_fut_waiter|_log_traceback|_asyncio_future",  # the private parts of asyncio
-        r"get_coro\b",  # it can crash the interpreter
+        r"get_coro\b",  # the coroutine of a task
     ]
 )
 
@@ -96,15 +95,14 @@ def test_a_context_holds_its_values_in_nodes_that_are_recognized():
     assert any(map(is_part_of_context, holders))
 
 
-async def test_a_task_shows_its_context_its_future_and_its_line():
-    future, context = asyncio.Future(), contextvars.Context()
+async def test_a_task_shows_its_future_and_its_line():
+    future = asyncio.Future()
 
     async def wait():
         await future
 
-    task = asyncio.create_task(wait(), context=context)
+    task = asyncio.create_task(wait())
     await asyncio.sleep(0)
-    assert context_of(task) is context
     assert awaited_by(task) is future
     assert "test_introspection.py" in line_of(task)
     future.set_result(None)
@@ -235,7 +233,6 @@ async def test_until_done_outlasts_a_cancellation_and_raises_it_afterwards():
 
 
 async def test_a_running_coroutine_awaits_nothing():
-    """Python 3.12 misreads a counter in the bytecode, which changes with each `await`."""
     found = set()
 
     async def look():

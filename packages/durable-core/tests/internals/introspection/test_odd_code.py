@@ -3,6 +3,7 @@
 import _thread
 import asyncio
 import sys
+import types
 from contextvars import Context
 from functools import partial
 from queue import SimpleQueue
@@ -66,13 +67,11 @@ def test_a_function_that_wraps_itself_starts_no_loop():
     assert starts_event_loop(wrapper) is False
 
 
-def test_a_lazy_import_that_fails_stands_for_nothing(monkeypatch):
-    class Placeholder:
-        def resolve(self):
-            raise ImportError
-
-    monkeypatch.setattr(lazy_imports, "_PLACEHOLDER", Placeholder)
-    assert lazy_imports.resolved(Placeholder()) is None
+def test_a_lazy_import_that_fails_stands_for_nothing():
+    namespace = {"__name__": "shop"}
+    exec("lazy import a_module_that_is_missing as gone", namespace)
+    assert type(namespace["gone"]) is types.LazyImportType
+    assert lazy_imports.resolved(namespace["gone"]) is None
 
 
 def test_a_call_from_c_counts_as_the_applications():
@@ -188,5 +187,5 @@ def test_an_except_clause_with_an_unknown_jump_is_code(monkeypatch):
 
     waiting = catches()
     next(waiting)
-    monkeypatch.setattr(unwinding, "_JUMPS_IF_UNMATCHED", ())
+    monkeypatch.setattr(unwinding, "_JUMP_IF_UNMATCHED", "ANOTHER")
     assert unwinding.may_run_code(waiting.gi_frame, KeyError())

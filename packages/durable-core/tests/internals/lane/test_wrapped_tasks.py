@@ -1,7 +1,6 @@
 """A monitoring tool that wraps the coroutine of each task changes nothing."""
 
 import asyncio
-import sys
 from datetime import timedelta
 
 import pytest
@@ -34,9 +33,8 @@ TOOLS = {
     "twice": by_factory(wrap_twice),
     "proxy": by_factory(wrap_in_proxy),
     "before the loop": before_the_loop,
+    "eager": by_factory(wrap_eagerly),
 }
-if sys.version_info >= (3, 12):
-    TOOLS["eager"] = by_factory(wrap_eagerly)
 
 
 @pytest.fixture(params=TOOLS)

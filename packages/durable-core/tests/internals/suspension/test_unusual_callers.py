@@ -55,6 +55,6 @@ async def test_a_dormant_call_of_a_task_that_the_lane_does_not_know_adds_no_bran
 
 
 async def test_a_task_of_no_run_is_a_root_of_the_pass_without_one():
-    """RUN-SUSPEND-SHARED: as is a task whose context Python 3.11 does not show."""
+    """RUN-SUSPEND-SHARED"""
     task = asyncio.current_task()
     assert task in list(outside._roots([task], Lane(object())))

@@ -78,7 +78,7 @@ def _is_part_of(typed: object, stored: object) -> bool:
         return all(name in fields and _is_part_of(value, fields[name]) for name, value in given)
     if isinstance(typed, list) and isinstance(stored, list):
         own, items = cast("list[object]", typed), cast("list[object]", stored)
-        return len(own) == len(items) and all(map(_is_part_of, own, items))
+        return len(own) == len(items) and all(map(_is_part_of, own, items, strict=True))
     return typed == stored
 
 

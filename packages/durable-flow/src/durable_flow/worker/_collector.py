@@ -14,7 +14,6 @@ not.
 import asyncio
 import gc
 import os
-import sys
 from asyncio.tasks import sleep
 from collections.abc import Generator
 from contextlib import contextmanager
@@ -23,7 +22,7 @@ from typing import Never
 from durable_core import Worker
 from durable_core.worker.supervision import Control
 
-_DEFAULTS = [(700, 10, 10)] if sys.version_info < (3, 13) else [(2000, 10, 10), (2000, 10, 0)]
+_DEFAULT = (2000, 10, 10)
 # More containers than the passes of a worker have at a time. It is no round number, so that it
 # differs from a threshold that the application chooses.
 _RAISED = 50_021
@@ -34,13 +33,13 @@ _LITTLE_GARBAGE = 50  # objects between two checks
 
 
 def _raise_default() -> None:
-    if gc.get_threshold() in _DEFAULTS:
+    if gc.get_threshold() == _DEFAULT:
         gc.set_threshold(_RAISED)
 
 
 def _restore_default() -> None:
     if gc.get_threshold()[0] == _RAISED:
-        gc.set_threshold(_DEFAULTS[0][0])
+        gc.set_threshold(_DEFAULT[0])
 
 
 def _count_collected() -> int:

@@ -121,7 +121,7 @@ def perform_lazy_imports(module: ModuleType) -> None:
 
 def _named_modules() -> set[str]:
     """Returns the names in all import statements so far. Some name attributes."""
-    return {*getattr(sys, "lazy_modules", ()), *sys.modules}
+    return {*sys.lazy_modules, *sys.modules}
 
 
 def _resolve_names(module: ModuleType) -> None:

@@ -197,19 +197,13 @@ def _on_builtin(frame: FrameType | None, called: object) -> None:
         sys.setprofile(None)  # this thread has outlived the last watch
     elif kind := kinds.kind_of_builtin(name, owner):
         _note(frame, kind, owner)
-    elif _replaces_hook(name, owner) and frame and module_of(frame) != __name__:
+    elif owner is sys and name == "setprofile" and frame and module_of(frame) != __name__:
         _note_lost_hook()
 
 
 def _note_lost_hook() -> None:
     if origin := _current_origin():
         origin.watch.is_complete = False
-
-
-def _replaces_hook(name: str, owner: object) -> bool:
-    if sys.version_info < (3, 12) and type(owner).__module__ == "cProfile":
-        return True
-    return owner is sys and name == "setprofile"
 
 
 def _on_function(frame: FrameType) -> None:

@@ -188,7 +188,7 @@ def groups(
     stored = [one.reason or "" for one in failures]
     reasons = [formatting.headline(reason) for reason in stored] if error_first else stored
     ids = [one.workflow for one in failures]
-    compared = list(map(without_key, reasons, ids)) if error_first else reasons
+    compared = list(map(without_key, reasons, ids, strict=True)) if error_first else reasons
     cause_of = causes(compared)
     for one, reason, text in zip(failures, reasons, compared, strict=True):
         cause = body_of(one.workflow), cause_of[text]

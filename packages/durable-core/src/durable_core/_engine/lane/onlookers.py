@@ -5,7 +5,7 @@
         await asyncio.wait_for(asyncio.shield(invoicing), 5)
     await run.step("pack", pack)
 
-Python 3.14 leaves a callback on that task, which logs the exception. Once asyncio has marked the
+`shield` leaves a callback on that task, which logs the exception. Once asyncio has marked the
 exception as retrieved, the workflow would count as having caught it, and get no retry.
 Tests: `test_onlookers.py`.
 

@@ -7,7 +7,6 @@ unread. Test: `test_a_stop_during_the_last_step_reaches_the_next_iteration`.
 """
 
 import asyncio
-import sys
 from collections.abc import Callable, Generator
 from contextvars import Context
 from dataclasses import dataclass
@@ -77,7 +76,7 @@ class WaitTask(asyncio.Task[object]):
     ) -> None:
         """As in `asyncio.Task`. The callbacks of asyncio ask for the end when run."""
         self.looks.is_touched |= owner_of_caller() not in (*_LIBRARIES, Owner.ENGINE)
-        if context is None:  # Python 3.11 does not take it for the default
+        if context is None:  # asyncio's C code does not take it for the default
             super().add_done_callback(fn)
         else:
             super().add_done_callback(fn, context=context)
@@ -113,11 +112,11 @@ def create_wait_task(
         loop: asyncio.AbstractEventLoop, coroutine: AnyCoroutine, /, **options: object
     ) -> Task:
         loop.set_task_factory(own_factory)  # a task that starts eagerly may create others
-        if is_eager and sys.version_info >= (3, 12):
+        if is_eager:
             options.setdefault("eager_start", True)
         task = WaitTask.__new__(WaitTask)
         task.looks = looks
-        initialize = cast("Function", WaitTask.__init__)  # its options depend on the version
+        initialize = cast("Function", WaitTask.__init__)  # it gets the options of any caller
         initialize(task, coroutine, loop=loop, **options)
         return task
 

@@ -82,7 +82,7 @@ class Window(Generic[T]):
         Once a step is interrupted, as by a suspension, the steps that have not begun are left out.
         """
         if len(self._names) <= self._size:
-            steps = map(self._step, self._names, self._items)
+            steps = map(self._step, self._names, self._items, strict=True)
             return await asyncio.gather(*steps, return_exceptions=True)  # noqa: TID251 - one that fails ends no other
         self._ended = [None] * len(self._names)
         self._context = copy_context()  # of the branch: `make_room` may be called inside a step

@@ -4,7 +4,6 @@ import atexit
 import gc
 import logging
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from types import BuiltinMethodType, MethodType
 
@@ -45,30 +44,16 @@ class ExitHandlers:
 
     def __init__(self) -> None:
         self._all: list[object] = []
-        try:
-            atexit.unregister(_Matcher(self._all.append))
-        except Exception as error:
-            log.warning(
-                "--preload cannot list all exit handlers, because the __eq__ of one raises %r. "
-                "That handler and the later ones run in each process, also with "
-                "--atexit-in-supervisor",
-                error,
-            )
+        atexit.unregister(_Matcher(self._all.append))
         self._unknown = [handler for handler in self._all if not _is_harmless(handler)]
         self._arguments: list[object] = []
 
     def keep_arguments(self) -> None:
         """Or `unregister` would finalize an argument, such as a temporary file, in each fork.
 
-        Before Python 3.14, the arguments are in a tuple and a dict to which no object refers. Since
-        then, they share a tuple with their handler.
+        The arguments share a tuple with their handler.
         """
-        objects = gc.get_objects()
-        referred = {id(part) for one in objects for part in gc.get_referents(one)}
-        roots = [one for one in objects if type(one) in (tuple, dict) and id(one) not in referred]
-        referrers = gc.get_referrers(*self._unknown)
-        entries: list[object] = [one for one in referrers if type(one) is tuple]
-        self._arguments = roots + entries
+        self._arguments = [one for one in gc.get_referrers(*self._unknown) if type(one) is tuple]
 
     def has_method_of(self, owner: object) -> bool:
         """Returns whether an object has a handler of its own that each fork keeps."""
@@ -77,8 +62,7 @@ class ExitHandlers:
     def leave_to_supervisor(self) -> None:
         """In a fork, unregisters the handlers that may undo the import for all processes."""
         unknown = set(map(id, self._unknown))
-        with suppress(Exception):  # the supervisor has warned of it
-            atexit.unregister(_Matcher(lambda handler: id(handler) in unknown))
+        atexit.unregister(_Matcher(lambda handler: id(handler) in unknown))
 
     def log_unknown(self) -> None:
         """Names those handlers. This is no warning, because many libraries have a harmless one."""
