@@ -61,8 +61,8 @@ class Agency:
         await settled(self.store, self.clock, [self.trip, self.reservation])
         return await self.trip.result(self.store, 1)
 
-    async def cancel(self):
-        await self.trip.cancel(self.store, 1)
+    async def cancel(self, *, dismiss=False):
+        await self.trip.cancel(self.store, 1, dismiss=dismiss)
         return await self.settle()
 
     async def revive(self):
@@ -100,8 +100,9 @@ async def failed_group(agency, branch):
     assert not (await agency.start(trip)).cancelled
 
 
-async def test_cancel_of_such_a_failed_group_skips_its_handler(agency, failed_group, caplog):
-    assert await agency.cancel() == CANCELLED
+async def test_cancel_of_such_a_failed_group_is_refused(agency, failed_group, caplog):
+    assert "fails before its `except Cancelled`" in (await agency.cancel()).reason
+    assert await agency.cancel(dismiss=True) == CANCELLED
     assert "refund" not in agency.done
     assert "without further cleanup" in caplog.text
 
@@ -191,7 +192,8 @@ async def test_twin_a_repeated_call_gets_the_end_of_a_cancelled_child(agency, ca
 
     assert "hotel" in (await agency.start(trip)).reason
     assert capsys.readouterr().out == "released hotel\n"
-    assert await agency.cancel() == CANCELLED
+    assert not (await agency.cancel()).cancelled
+    assert await agency.cancel(dismiss=True) == CANCELLED
     assert agency.done == ["refund"]
 
 
@@ -269,10 +271,10 @@ async def test_a_form_runs_and_passes_a_crash_test_without_a_warning(agency, for
 # A `gather` that returns exceptions
 
 
-async def test_a_workflow_that_gathers_its_cancellation_finishes(agency):
+async def test_a_workflow_that_gathers_its_cancellation_fails(agency):
     @workflow
     async def trip(run: Run) -> None:
         await asyncio.gather(run.awaiting("approved", bool), return_exceptions=True)
 
     assert await agency.start(trip) is None
-    assert await agency.cancel() == Finished(None)
+    assert (await agency.cancel()).reason.startswith("CancellationSwallowed")

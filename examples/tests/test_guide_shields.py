@@ -1,4 +1,4 @@
-"""The shields of the guide to cancellation, with a cancellation in their first step."""
+"""The protected blocks of the guide to cancellation, with a cancellation in their first step."""
 
 from datetime import timedelta
 

@@ -27,7 +27,7 @@ from durable_console._check.syntax import (
 )
 from durable_console._check.values import Value
 
-_HARM = "so a cancelled workflow goes on"
+_HARM = "so a cancelled workflow fails"
 _TASK_CANCEL = Search(lambda _program, _scope, call: receiver(call, "cancel"))
 
 
@@ -58,7 +58,8 @@ def swallowed_cancellation(program: Program, scope: Scope) -> Iterator[Mistake]:
         if _passes_on(program, scope, handler) or is_in_cleanup(scope, node):
             continue
         if not handler.name or not _raises_outcome(program, scope, handler):
-            yield Mistake(scope, handler, f"this catches `Cancelled`, {_HARM}: catch `Exception`")
+            text = "this catches `Cancelled`, so a cancelled workflow goes on: catch `Exception`"
+            yield Mistake(scope, handler, text)
 
 
 def _passes_on(program: Program, scope: Scope, handler: ast.ExceptHandler) -> bool:
