@@ -311,6 +311,29 @@ async def test_each_debt_gets_one_reminder_unless_it_is_paid_while_no_worker_run
     await simulate(scenario, [debts.debt, debts.remind], skip=skip, fail_on_io=True)
 
 
+async def test_an_overdue_reminder_is_not_sent_for_a_newer_debt(shop):
+    debts = shop.debts
+
+    async def bounce(to: str, text: str, key: str) -> None:
+        raise ConnectionError
+
+    async def scenario(sim):
+        debts.send_mail = bounce
+        await debts.debt.send(sim.store, "ada", debts.Payment(False, sim.clock.now()), once="old")
+        await sim.run(until=3 * DAY + HOUR)
+        for is_paid, once in (True, "paid"), (False, "new"):
+            payment = debts.Payment(is_paid, sim.clock.now())
+            await debts.debt.send(sim.store, "ada", payment, once=once)
+            sim.clock.advance(MINUTE)
+        mails = effects_of(sim, shop, debts)
+        await sim.run(until=2 * DAY)
+        assert not mails
+        await sim.run(until=DAY)
+        assert len(mails) == 1
+
+    await simulate(scenario, [debts.debt, debts.remind], skip=NO_FAULTS)
+
+
 @with_and_without_faults
 @pytest.mark.parametrize("customer", ["ada", "bob"])
 async def test_a_withdrawal_is_paid_once_or_comes_back(shop, skip, customer):
