@@ -182,3 +182,8 @@ def retrieve_error(task: asyncio.Future[T]) -> BaseException | None:
 def share_with_thread(future: asyncio.Future[T]) -> None:
     """Marks a future that a thread will end, so that no search of the heap has to find that out."""
     setattr(future, "_durable_shared", True)  # noqa: B010
+
+
+def is_shared_with_thread(future: object) -> bool:
+    """Returns whether `share_with_thread` has marked a future."""
+    return hasattr(future, "_durable_shared")

@@ -12,6 +12,8 @@ from durable_core.history._cancellation import BEGUN, UNDOING
 from durable_core.history._records import History, count_numbered
 from durable_core.history._retries import read_failure
 
+UNDONE = "durable:undone "
+"""Followed by the number of a decision: its block has no undo left to run."""
 COMPLETED = "life:saga:"
 """Followed by the step of a block's first undo: the block is complete."""
 LEFT_OPEN = "life:saga-open:"

@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 
 import pytest
-from orders import HOUR, ORDER, Orders
+from orders import HOUR, ORDER, Orders, dismissed
 
 from durable_conformance.testing import one_pass, replay
 from durable_core import (
@@ -648,7 +648,7 @@ async def test_cancelling_a_workflow_that_has_compensated_does_not_compensate_ag
 
     await shop.run(order, ship=1)
     await cancel(shop.store, ORDER, "enough")
-    assert await shop.work(order) == Failed("enough", cancelled=True)
+    assert await dismissed(shop, order) == Failed("enough", cancelled=True)
     assert shop.done == ["refund"]
 
 
