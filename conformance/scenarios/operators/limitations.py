@@ -57,15 +57,14 @@ def _has_ended_a_child_first(move: Move) -> bool:
     )
 
 
-_SHIPS_REFUNDED = "a-fixed-bug-ships-a-refunded-order"
-_REFUNDS_SHIPPED = "a-cancellation-refunds-what-a-forced-child-has-shipped"
+_FORCED = "a-forced-retry-contradicts-a-refund"
 _SKIPPED_CLEANUP = "cancelling-a-failed-workflow-skips-its-cleanup"
 
 EXCUSES = [
-    Excuse(_SHIPS_REFUNDED, rules.ships_nothing_refunded, _was_warned),
-    Excuse(_SHIPS_REFUNDED, rules.ships_nothing_refunded, _has_retried_parent_and_child),
-    Excuse(_REFUNDS_SHIPPED, rules.refunds_nothing_shipped, _was_warned),
-    Excuse(_REFUNDS_SHIPPED, rules.refunds_nothing_shipped, _has_forced_only_a_descendant),
+    Excuse(_FORCED, rules.ships_nothing_refunded, _was_warned),
+    Excuse(_FORCED, rules.ships_nothing_refunded, _has_retried_parent_and_child),
+    Excuse(_FORCED, rules.refunds_nothing_shipped, _was_warned),
+    Excuse(_FORCED, rules.refunds_nothing_shipped, _has_forced_only_a_descendant),
     Excuse(_SKIPPED_CLEANUP, rules.owes_no_refund, _has_failed_with_give_up),
     Excuse(_SKIPPED_CLEANUP, rules.owes_no_refund, _has_ended_a_child_first),
 ]

@@ -12,8 +12,17 @@ from conformance.scenarios.operators.world import Attempt
 
 
 def accepts_what_it_offers(move: Move) -> Iterator[str]:
-    if move.command.offer and not move.reply.is_accepted:
+    if move.command.offer and not move.reply.is_accepted and not _is_retry_of_log(move):
         yield f"the offered {move.command.verb} is refused"
+
+
+def _is_retry_of_log(move: Move) -> bool:
+    """The log knows neither the family nor later commands, and leaves the check to the retry."""
+    command, before = move.command, move.before
+    if command.verb != "retry" or command.workflow not in before.shown:
+        return False
+    is_logged = command in printed_in("\n".join(before.world.log.get(command.workflow, ())))
+    return is_logged and command not in printed_in(before.shown[command.workflow])
 
 
 def denies_no_cleanup(move: Move) -> Iterator[str]:

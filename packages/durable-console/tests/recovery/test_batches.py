@@ -389,7 +389,10 @@ async def test_no_fork_is_advised_that_repeats_finished_children(outage, size):
     await outage.fail("locked/1", size)
     shown = await outage.cli("show locked/1")
     assert "durable fork" not in shown
-    assert "do the rest by hand" in shown
+    billing.down.clear()
+    await outage.follow(shown, "retry")
+    assert await outage.state("locked/1") == "finished"
+    assert sorted(billing.charged) == list(range(size))
 
 
 async def test_the_cause_of_several_children_is_printed_once(outage):

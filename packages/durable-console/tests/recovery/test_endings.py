@@ -35,9 +35,15 @@ async def test_a_deletion_promises_no_cleanup_of_a_failed_child(outage):
 
 
 async def test_the_fork_after_a_numbered_reversal_has_its_condition(outage):
+    await outage.fail("reversed_shipment/1")
+    shown = await outage.cli("show reversed_shipment/1")
+    assert "only if nothing compensates for the failure: durable fork" in shown
+
+
+async def test_the_retry_after_a_numbered_reversal_has_its_condition(outage):
     await outage.fail("numbered_shipment/1")
     shown = await outage.cli("show numbered_shipment/1")
-    assert "only if nothing compensates for the failure: durable fork" in shown
+    assert "compensates for the failure: durable retry numbered_shipment/1 --force" in shown
 
 
 async def shown_with(outage, words):

@@ -203,10 +203,15 @@ async def test_the_advised_supply_prevents_a_second_payment(bank, shape):
     assert bank.payments == 1
 
 
-@pytest.mark.parametrize("shape", ["job", "compensated"])
-async def test_no_supply_is_advised_for_a_job_or_after_a_compensation(bank, shape):
-    await bank.fail(shape)
+async def test_no_supply_is_advised_for_a_job(bank):
+    await bank.fail("job")
     assert "supply" not in await bank.cli("show", "w/1")
+
+
+async def test_a_supply_is_advised_only_if_nothing_has_compensated(bank):
+    await bank.fail("compensated")
+    shown = await bank.cli("show", "w/1")
+    assert "If it took effect and nothing has compensated, record the result of 'pay'" in shown
 
 
 async def test_a_search_that_stops_early_says_so(bank):

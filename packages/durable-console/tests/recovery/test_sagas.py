@@ -228,11 +228,11 @@ async def test_a_run_that_has_got_past_its_failure_owes_nothing(outage):
 
 
 async def test_the_offer_of_a_fork_says_that_a_failed_attempt_may_have_taken_effect(outage):
-    await outage.fail("numbered_shipment/1")
-    for said in await views(outage, "numbered_shipment/1"):
+    await outage.fail("reversed_shipment/1")
+    for said in await views(outage, "reversed_shipment/1"):
         assert "new idempotency keys: check first whether 'move 1' took effect" in said
-    assert "new idempotency keys" in await outage.do("retry numbered_shipment/1")
-    forked = await outage.follow(await outage.cli("show numbered_shipment/1"), "fork")
+    assert "new idempotency keys" in await outage.do("retry reversed_shipment/1")
+    forked = await outage.follow(await outage.cli("show reversed_shipment/1"), "fork")
     assert "the fork repeats that" in forked
 
 

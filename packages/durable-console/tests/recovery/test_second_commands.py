@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 from desk import Desk
-from outage import ONCE, Outage
+from outage import Outage
 
 from durable_core import Cancelled, StepFailed, start
 
@@ -31,13 +31,13 @@ async def test_twin_a_cancelled_child_without_a_cleanup_leaves_the_refund_to_its
 
 
 async def test_an_order_whose_child_has_shipped_alone_is_not_started_again(outage):
-    await outage.fail("cancellable_order/1", "notifying_order/1")
-    assert "A new run repeats every step" in await outage.cli("show notifying_order/1")
+    await outage.fail("cancellable_order/1", "resigning_order/1")
+    assert "A new run repeats every step" in await outage.cli("show resigning_order/1")
     outage.down.clear()
     await outage.do("retry shipment/1 --force --yes")
-    shown = await outage.cli("show notifying_order/1")
+    shown = await outage.cli("show resigning_order/1")
     assert "new id" not in shown
-    assert "by hand, and leave notifying_order/1 failed" in shown
+    assert "by hand, and leave resigning_order/1 failed" in shown
     assert "leave cancellable_order/1 failed" in await outage.cli("cancel cancellable_order/1", 1)
     assert "left out cancellable_order/1" in await outage.do("retry --all --yes")
     assert outage.done == ["notify", "ship"]
@@ -48,7 +48,7 @@ async def test_no_fork_refunds_what_a_child_has_shipped_alone(outage):
         with suppress(StepFailed):
             await outage.functions["order"](run)
         try:
-            await run.step("refund", outage.call, "refund", retry=ONCE)
+            await run.step("refund", outage.call, "refund", failures=(ConnectionError,))
         except StepFailed:
             await run.step("notify", outage.call, "notify")
             raise
@@ -57,9 +57,9 @@ async def test_no_fork_refunds_what_a_child_has_shipped_alone(outage):
     outage.down.add("refund")
     await outage.fail("billing/1", "shipment/1")
     outage.down.clear()
-    assert "durable fork" in await outage.cli("show billing/1")
+    assert "durable fork" in await outage.cli("show billing/1 --full")
     await outage.do("retry shipment/1 --force --yes")
-    assert "durable fork" not in await outage.cli("show billing/1")
+    assert "durable fork" not in await outage.cli("show billing/1 --full")
     await outage.do("retry --all --yes")
     assert outage.done == ["notify", "ship"]
 
@@ -86,10 +86,10 @@ async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(o
     outage.down.clear()
     shown = await outage.cli("show returns/1")
     assert "new id" not in shown
-    assert "End returns/1. That may skip 'deliver' and the rest of its cleanup" in shown
+    assert "only if nothing compensates for the failure: durable retry returns/1 --force" in shown
     if is_retried:
         await outage.do("retry shipment/1 --force --yes")
-        assert "End returns/1 once shipment/1 has finished" in await outage.cli("show returns/1")
+        assert "new id" not in await outage.cli("show returns/1")
     await outage.do("cancel returns/1 --give-up deliver --yes")
     assert await outage.state("returns/1") == "finished"
     for by_hand in ["refund"] if is_retried else ["ship", "refund"]:
@@ -98,7 +98,16 @@ async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(o
     assert outage.done == ["notify", "ship", "refund"]
 
 
-async def test_work_by_hand_waits_for_a_child_that_still_cleans_up(outage):
+async def test_a_forced_retry_completes_a_cleanup_whose_child_a_step_has_followed(outage):
+    await outage.fail("returns/1", "shipment/1")
+    await outage.do("cancel returns/1 --yes")
+    outage.down.clear()
+    await outage.follow(await outage.cli("show returns/1"), "retry")
+    assert await outage.state("returns/1") == "finished"
+    assert outage.done == ["notify", "ship", "refund"]
+
+
+async def test_a_child_that_is_given_up_still_cleans_up(outage):
     async def slow_refund(run):
         try:
             await outage.functions["order"](run)
@@ -110,7 +119,7 @@ async def test_work_by_hand_waits_for_a_child_that_still_cleans_up(outage):
     outage.functions["slow_refund"] = slow_refund
     await outage.fail("returns/1", "slow_refund/1")
     await outage.do("cancel returns/1 --yes")
-    assert "every workflow below it have ended or failed" in await outage.cli("show returns/1")
+    assert "durable cancel returns/1 --give-up deliver" in await outage.cli("show returns/1")
     await outage.do("cancel returns/1 --give-up deliver --yes")
     assert "cancelling" in await outage.cli("tree returns/1")
     assert outage.done == ["notify"]

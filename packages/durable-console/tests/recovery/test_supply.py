@@ -60,19 +60,18 @@ async def test_a_numbered_reversal_is_no_item_of_the_same_batch(outage):
     assert "stays failed" in await outage.cli("supply --safe numbered/1 'pay 1' --text paid")
 
 
-async def test_a_lost_attempt_before_an_unlock_is_forked_only_without_an_effect(outage):
+async def test_a_lost_attempt_before_an_unlock_is_supplied_and_then_forced(outage):
     await outage.fail("locked/1", cut_off=["pay"])
-    assert "by hand" in await outage.cli("supply --safe locked/1 pay --text paid", 1)
-    shown = await outage.cli("show locked/1")
-    assert "but only if the lost attempt had no effect" in shown
-    await outage.follow(shown, "fork")
-    assert await outage.state("locked/1-2") == "finished"
+    said = await outage.do("supply --safe locked/1 pay --text paid")
+    assert await outage.state("locked/1") == "failed"
+    await outage.follow(said, "retry")
+    assert (await outage.state("locked/1"), outage.done) == ("finished", ["pay", "unlock"])
 
 
 async def test_work_by_hand_is_advised_only_if_nothing_has_compensated(outage):
     """The console cannot tell an unlock from a refund, after which the order must not ship."""
-    await outage.fail("locked/1", cut_off=["pay"])
-    said = await outage.cli("supply --safe locked/1 pay --text paid", 1)
+    await outage.fail("refunding/1")
+    said = await outage.cli("supply --safe refunding/1 ship --text sent", 1)
     assert "If it took effect and nothing has compensated, do the rest of the work by hand" in said
 
 

@@ -158,6 +158,13 @@ class Shapes:
             await self._step(run, "notify")
             raise
 
+    async def resigning_order(self, run):
+        """Its error does not lead back to the child, so not even `--force` runs that."""
+        with suppress(StepFailed):
+            return await self.order(run)
+        await self._step(run, "notify")
+        raise GiveUp("not shipped")
+
     async def open_order(self, run):
         with suppress(StepFailed):
             await self.notifying_order(run)
@@ -226,6 +233,13 @@ class Shapes:
             await run.step("move 1", self._call, "ship", retry=ONCE)
         finally:
             await run.step("move 2", self._call, "refund")
+
+    async def reversed_shipment(self, run):
+        """Its error does not lead back to the failed step, so not even `--force` runs that."""
+        with suppress(StepFailed):
+            return await run.step("move 1", self._call, "ship", retry=ONCE)
+        await run.step("move 2", self._call, "refund")
+        raise GiveUp("not shipped")
 
     async def numbered(self, run):
         try:

@@ -10,7 +10,7 @@ from saga_shop import Shop
 from timed_family import ONCE, ORDER
 from timed_world import CACHES, in_virtual_time, seconds
 
-from durable_core import GiveUp, NotAsked, Retry, cancel, revive
+from durable_core import GiveUp, NotAsked, Retry, RetryRefused, cancel, revive
 from durable_flow.saga import Saga, Undone
 
 SOON = Retry(first=seconds(3), most=seconds(3), attempts=3)
@@ -106,9 +106,16 @@ class RandomShop(Shop):
                     with suppress(NotAsked):
                         await cancel(self.store, ORDER)
                 else:
-                    await revive(self.store, ORDER)
+                    await self._retry()
                 await asyncio.sleep(self.chance.choice([0, 5]))
         pytest.fail("the order does not end")
+
+    async def _retry(self):
+        """Not even force may let a block go on after its undo."""
+        try:
+            await revive(self.store, ORDER)
+        except RetryRefused:
+            await revive(self.store, ORDER, force=True)
 
 
 @pytest.mark.parametrize(
