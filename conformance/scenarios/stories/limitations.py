@@ -1,14 +1,12 @@
 """The known limitations that excuse a wrong end of a story."""
 
-import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from conformance.scenarios.stories.calls import CLIENT, Point
-from conformance.scenarios.stories.disturbances import Crash, Disturbance
-from durable_core import history, keys
+from conformance.scenarios.stories.disturbances import Disturbance
+from durable_core import keys
 
-_REVIVALS = "revive", "make_due"  # the second on a split store
 _DELETIONS = "delete", "discard"  # the second on a split store
 _DELETE_IN_MOTION = "deleting-an-unfinished-workflow-races-with-its-work"
 
@@ -19,45 +17,6 @@ class Excuse:
 
     limitation: str
     applies: Callable[[Disturbance], bool]
-
-
-def _has_lost_a_revival(run: Disturbance) -> bool:
-    """A child was revived before the crash, and its next record, after the crash, is a failure."""
-    if not isinstance(run, Crash) or run.position is None:
-        return False
-    revived: set[str] = set()
-    for position, point in enumerate(run.points):
-        if point.method in _REVIVALS and position < run.position:
-            revived.add(point.workflow)
-        elif (point.side, point.method) == ("after", "record") and point.workflow in revived:
-            if position > run.position and _is_failure_report(point.key):
-                return True
-            revived.remove(point.workflow)
-    return False
-
-
-def _is_failure_report(key: str) -> bool:
-    return re.sub(r"\d+", "0", key) == history.failure_report_key(0)
-
-
-LOST_REVIVAL = Excuse("a-crash-uses-up-a-revival", _has_lost_a_revival)
-
-
-def lost_revival_of(job: str) -> Excuse:
-    """The crash comes between the revival of a job with `on_failure` and its next record."""
-
-    def applies(run: Disturbance) -> bool:
-        if not isinstance(run, Crash) or run.position is None:
-            return False
-        writes = [
-            point.method
-            for point in run.points[: run.position]
-            if (point.side, point.workflow) == ("after", job)
-            and point.method in ("record", *_REVIVALS)
-        ]
-        return bool(writes) and writes[-1] in _REVIVALS
-
-    return Excuse(LOST_REVIVAL.limitation, applies)
 
 
 def deletion_misses(workflow: str, *methods: str, stalls: int = 1) -> Excuse:

@@ -12,7 +12,6 @@ import pytest
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from conformance.scenarios.stories.calls import Connection, Point
 from conformance.scenarios.stories.disturbances import Disturbance, RandomStalls
-from conformance.scenarios.stories.limitations import LOST_REVIVAL
 from conformance.scenarios.stories.stage import Repeated, Stage, Wrong
 from conformance.scenarios.stories.story import Setup, Story
 from conformance.scenarios.stories.world import BEAT
@@ -78,8 +77,7 @@ def try_once(story: Story, setup: Setup, disturbance: Disturbance) -> Trial:
     except Repeated as repeated:
         return Trial(disturbance, str(repeated))
     except Wrong as wrong:
-        excuses = LOST_REVIVAL, *story.excuses
-        met = (one.limitation for one in excuses if one.applies(disturbance))
+        met = (one.limitation for one in story.excuses if one.applies(disturbance))
         return Trial(disturbance, str(wrong), next(met, ""))
     except Exception as error:
         return Trial(disturbance, f"raises {error!r}")

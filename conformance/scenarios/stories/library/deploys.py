@@ -93,7 +93,7 @@ async def fix_the_codec_and_revive_the_child(stage: Stage):
         await signal(stage.store, "shipment/1", "go", True)
         await stage.ends("shipment/1", FAILED)
     await stage.deploy()
-    await revive(stage.store, "shipment/1")
+    await revive(stage.store, "shipment/1", force=True)
     await stage.ends("order/1", "shipped")
 
 

@@ -47,7 +47,7 @@ async def cancel_again_after_a_counted_step_has_failed(stage: Stage):
     await arrange_failed_cleanup(stage)
     with stage.arranging():
         world.outage("pay")
-        await revive(stage.store, "payout/1")
+        await revive(stage.store, "payout/1", force=True)
         await stage.ends("payout/1", FAILED)
         await stage.all_end()
     await cancel(stage.store, "membership/1")
@@ -138,7 +138,7 @@ async def cancel_root_while_a_revived_grandchild_runs(stage: Stage):
     with stage.arranging():
         await stage.all_end()
         world.repair()
-        await revive(stage.store, "crate/early")
+        await revive(stage.store, "crate/early", force=True)
         await stage.happens("load early", 2)
     await cancel_during_a_step(stage)
     await refunds_last(stage)

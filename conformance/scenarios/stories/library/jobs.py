@@ -7,7 +7,6 @@ from conformance.scenarios.stories.library.shared import (
     arrange_failure,
     room,
 )
-from conformance.scenarios.stories.limitations import lost_revival_of
 from conformance.scenarios.stories.stage import (
     CANCELLED,
     FAILED,
@@ -70,7 +69,7 @@ async def waiting_key_beside_failure(stage: Stage):
     await stage.happens("index 2")
 
 
-@recovery(ANY_STORE, excuses=(lost_revival_of("export/1"),))
+@recovery(ANY_STORE)
 async def revived_job_fails_again(stage: Stage):
     world.outage("export")
     await export.workflow.start(stage.store, 1, {})

@@ -83,7 +83,7 @@ async def checkout(run: Run) -> str:
 
 @recovery((Setup.PLAIN, Setup.SPLIT))
 async def revive_failure_that_has_waited(stage: Stage):
-    """The cache meets a known limitation: "once all branches have ended, both may miss" it."""
+    """Nothing shows that "invoice" is no refund, so the retry has to be forced."""
     with stage.arranging():
         world.outage("ship")
         await checkout.start(stage.store, 1)
@@ -91,7 +91,7 @@ async def revive_failure_that_has_waited(stage: Stage):
     await stage.ends("checkout/1", FAILED)
     stage.happened_at_most("ship", 1)
     world.repair()
-    await revive(stage.store, "checkout/1")
+    await revive(stage.store, "checkout/1", force=True)
     await stage.ends("checkout/1", "shipped")
 
 
@@ -156,9 +156,6 @@ async def is_sent_once_more(stage: Stage, payment: str) -> None:
 async def supply_and_revive(stage: Stage, payment: str) -> None:
     await stage.store.checkpointer.supply(payment, "send", "by hand")
     await revive(stage.store, payment)
-    await stage.all_end()
-    if stage.has_crashed:  # which may have spent the revival, as Known limitations says
-        await revive(stage.store, payment)
     await stage.ends(payment, "by hand")
     stage.happened_at_most("send", 1)
 

@@ -55,7 +55,7 @@ async def revive_parent_as_soon_as_it_fails(stage: Stage):
 @recovery(EVERY_SETUP)
 async def revive_child_then_parent(stage: Stage):
     await arrange_failure(stage, order, False, at="ship")
-    await revive(stage.store, "shipment/1")
+    await revive(stage.store, "shipment/1", force=True)
     await beat()
     await revive(stage.store, "order/1")
     await stage.ends("order/1", "shipped")
@@ -64,9 +64,9 @@ async def revive_child_then_parent(stage: Stage):
 
 @recovery(EVERY_SETUP)
 async def revive_all_that_failed(stage: Stage):
-    """As `durable revive --reason` does."""
     await arrange_failure(stage, order, False, at="ship")
-    await asyncio.gather(revive(stage.store, "order/1"), revive(stage.store, "shipment/1"))
+    child = revive(stage.store, "shipment/1", force=True)
+    await asyncio.gather(revive(stage.store, "order/1"), child)
     await stage.ends("order/1", "shipped")
     stage.happened("ship", 2)
 
@@ -183,7 +183,7 @@ async def each_revival_pays_once(stage: Stage):
 async def payment_fails_after_both_were_revived(stage: Stage):
     await arrange_failure(stage, payroll, True, at="check")
     world.outage("pay")
-    await revive(stage.store, "payout/1")
+    await revive(stage.store, "payout/1", force=True)
     await revive(stage.store, "payroll/1")
     await signal(stage.store, "payout/1", "go", True)
     await stage.ends("payroll/1", FAILED)
@@ -230,7 +230,7 @@ async def both_fail_after_a_revival(stage: Stage):
     with stage.arranging():
         world.outage("check books", "pay")
         for failed in "payout/1", "audited_payroll/1":
-            await revive(stage.store, failed)
+            await revive(stage.store, failed, force=failed == "payout/1")
             await stage.suspends(failed)
         await signal(stage.store, "audited_payroll/1", "audit", True)
         await stage.ends("audited_payroll/1", FAILED)

@@ -58,7 +58,7 @@ async def retry_the_failed_child_of_a_saga(stage: Stage):
     await package_tour.start(stage.store, 1)
     await stage.ends("shipment/1", FAILED, CANCELLED)
     world.repair()
-    await revive(stage.store, "shipment/1")
+    await revive(stage.store, "shipment/1", force=True)
     await stage.ends("package_tour/1", FAILED)
     await revive(stage.store, "package_tour/1")
     await is_refunded_last(stage, FAILED)

@@ -14,8 +14,9 @@ from durable_core import keys
 from durable_core.errors import NotParsed
 from durable_core.history._children import children
 from durable_core.history._lost_attempts import read_begun_key
-from durable_core.history._records import History, count_numbered
+from durable_core.history._records import History, count_numbered, is_failure_report
 from durable_core.history._retries import is_reset
+from durable_core.history.bad_ends import count_bad_ends
 
 NEEDS_REVIVE = "life:needs-revive"
 """The workflow has failed with a call that only `revive` may run again."""
@@ -27,6 +28,11 @@ REVIVED = f"{keys.ENDED}durable:revive/"  # every store accepts `ended:` [DUR-AR
 """Followed by the id of a request: somebody has revived this workflow, or a parent."""
 
 
+def last_note_key(records: History) -> str:
+    """Returns the key before `next_note_key`. It has no record if nothing was ever noted."""
+    return f"{keys.REVIVABLE}{count_numbered(records, keys.REVIVABLE)}"
+
+
 def next_note_key(records: History) -> str:
     """Returns the key for the next note."""
     return f"{keys.REVIVABLE}{count_numbered(records, keys.REVIVABLE) + 1}"
@@ -34,8 +40,8 @@ def next_note_key(records: History) -> str:
 
 def noted_steps(records: History) -> list[str]:
     """Returns the calls that the next revival runs again, although their failures are recorded."""
-    count = count_numbered(records, keys.REVIVABLE)
-    return _calls_at(records, f"{keys.REVIVABLE}{count}") if count else []
+    note = last_note_key(records)
+    return _calls_at(records, note) if note in records else []
 
 
 def _calls_at(records: History, note: str) -> list[str]:
@@ -76,9 +82,27 @@ def revivable_children(records: History) -> list[str]:
 # Requests
 
 
-def revival_request(at: datetime | None) -> tuple[str, str | None]:
-    """Returns the key and the value of a new request. `at` is the time of a parent's revival."""
-    return REVIVED + os.urandom(8).hex(), None if at is None else at.isoformat()
+def revival_request(records: History, at: datetime | None) -> tuple[str, str | None]:
+    """Returns the key and the value of a new request. `at` is the time of a parent's revival.
+
+    Load the `records` before you ask whether the workflow has failed. The request then proves that
+    the store has had the last failure in them.
+    """
+    return _prefix_for_failure(records) + os.urandom(
+        8
+    ).hex(), None if at is None else at.isoformat()
+
+
+def is_failure_revived(records: History) -> bool:
+    """Returns whether a request is for the last failure, and no slow one for an earlier failure."""
+    prefix = _prefix_for_failure(records)
+    return any(key.startswith(prefix) for key in records)
+
+
+def _prefix_for_failure(records: History) -> str:
+    """Has a count that grows with each record that makes a worker keep a failure after a crash."""
+    notes, reports = count_numbered(records, keys.REVIVABLE), sum(map(is_failure_report, records))
+    return f"{REVIVED}{notes + reports + count_bad_ends(records)}-"
 
 
 def passed_on_at(record: object) -> datetime | None:

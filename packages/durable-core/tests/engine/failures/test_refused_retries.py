@@ -289,9 +289,6 @@ async def test_no_crash_loses_a_forced_retry(failure):
             await revive(world.store, ORDER, force=True)
             has_died = await world.run_worker(functions, writes)
             ended = await world.settle(functions, ORDER)
-            if failure is in_child and isinstance(ended, Failed):  # a crash has used up its retry
-                await revive(world.store, ORDER, force=True)
-                ended = await world.settle(functions, ORDER)
         assert ended == Finished(None)
         if not has_died:
             return

@@ -6,7 +6,7 @@ import pytest
 from orders import HOUR, ORDER
 from shipments import SHIPMENT, Shipments
 
-from durable_core import Failed, Finished, cancel, delete, revive, start, status, workflows
+from durable_core import Failed, Finished, cancel, delete, start, status, workflows
 from durable_flow import workflow
 from durable_flow.waiting import result_of
 
@@ -18,9 +18,9 @@ def shop(monkeypatch):
     return Shipments(monkeypatch)
 
 
-async def test_a_child_whose_revival_met_a_crash_is_revived_again(shop):
+async def test_a_child_whose_revival_met_a_crash_is_revived_again_after_the_stores_own_revive(shop):
     await shop.fail()
-    await revive(shop.store, SHIPMENT, force=True)
+    await shop.store.revive(SHIPMENT)
     await shop.crash_on_delivery()
     await shop.settle(HOUR)
     assert (await shop.state(SHIPMENT), shop.tried["ship"]) == ("failed", 1)

@@ -20,6 +20,18 @@ def _(real, records):
     return None
 
 
+@breaks(
+    "RUN-RETRY-CRASH", f"{REVIVAL}:is_failure_revived", "a crash uses up the retry of a payment"
+)
+def _(real, records):
+    return False
+
+
+@breaks("RUN-RETRY-CRASH", f"{REVIVAL}:is_failure_revived", "a slow request repeats a payment")
+def _(real, records):
+    return True
+
+
 @breaks("RUN-REVIVED-WAKE", f"{LINK}.follow_up", "a child only reports")
 async def _(real, link, accepted):
     return None

@@ -48,7 +48,7 @@ from durable_core.history._context import with_context
 from durable_core.history._details import as_noted
 from durable_core.history._handlers import handler_id, handler_input, job_name
 from durable_core.history._lost_attempts import counted_steps
-from durable_core.history._revivals import tried_since_revival
+from durable_core.history._revivals import is_failure_revived, tried_since_revival
 from durable_core.history.bad_ends import (
     BadEnd,
     bad_end_key,
@@ -119,9 +119,10 @@ class JobLink(Feature):
         if keys.CANCEL in records:  # it does not run again, so its failure stays the last bad end
             self._is_handled = not delivery.lapses
             return None
+        may_be_unstored = bool(delivery.lapses) and not is_failure_revived(records)
         # A call revives a job for its own run, and not for the one that has failed.
-        if delivery.lapses or (self._has_waiting_key and waiting_calls(records)):
-            self._is_handled = not delivery.lapses
+        if may_be_unstored or (self._has_waiting_key and waiting_calls(records)):
+            self._is_handled = not may_be_unstored
             return Fail(end.reason, None, error=GiveUp(end.reason))
         if self._has_waiting_key and tried_since_revival(records):
             log.warning(

@@ -14,6 +14,7 @@ from durable_core.history._cancellation import cancel_reason
 from durable_core.history._children import starting_link
 from durable_core.history._details import as_noted
 from durable_core.history._records import last_failure_id, reported_trace
+from durable_core.history._revivals import is_failure_revived
 from durable_core.keys import CANCEL, INPUT, LIFE, PARENT
 from durable_core.worker._decisions import Decision, Fail, Finish
 from durable_core.worker._failure_line import RetryRefused
@@ -66,7 +67,7 @@ class ParentLink(Feature):
         if reported is None:
             return None
         if not history.is_cancellation_pending(records):  # a cancelled child runs in order to end
-            if self._lease.turn.delivery.lapses:
+            if self._lease.turn.delivery.lapses and not is_failure_revived(records):
                 # its worker died after the parent had the failure, and before the store had it
                 return Fail(reported, None, error=GiveUp(reported), trace=reported_trace(records))
             # the parent of a cancelled child does not wait for a cleanup that has failed
