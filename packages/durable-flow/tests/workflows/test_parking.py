@@ -109,7 +109,7 @@ async def test_twin_a_wait_releases_a_lock(function):
     assert await calls_of(function) == 3
 
 
-async def test_twin_a_collected_failure_does_not_wait_for_a_signal():
+async def test_twin_a_collected_failure_that_waits_is_logged(caplog):
     """RUN-BLOCKING-CACHED"""
 
     async def request() -> None:
@@ -123,6 +123,8 @@ async def test_twin_a_collected_failure_does_not_wait_for_a_signal():
 
     async with Bench(lambda run: run.call(approval)).running() as bench:
         await bench.do("start")
+        assert "'request' has failed, and the workflow first waits for 'a'" in caplog.text
+        await bench.do("signal", "a", 1)
         assert isinstance(await bench.plain.result(bench.store, 1), Failed)
 
 

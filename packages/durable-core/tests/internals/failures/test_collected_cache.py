@@ -2,9 +2,12 @@
 
 import pytest
 from collecting import Shop, has_failed, receipt, refunding
+from orders import ORDER
+
+from durable_core import signal
 
 
-async def test_a_cache_does_not_keep_a_failure_that_has_waited_at_a_signal(policy):
+async def test_a_cache_that_takes_over_a_waiting_failure_raises_it_after_the_signal(policy):
     """RUN-COLLECTED: a history grows long enough for the cache only while the failure waits."""
     shop = Shop(None)
     order = refunding(shop, Shop.declared, Shop.sleep, receipt)
@@ -12,4 +15,6 @@ async def test_a_cache_does_not_keep_a_failure_that_has_waited_at_a_signal(polic
         patch.setattr("durable_core._engine.passes.keeping.Keeping.keep", lambda *_: False)
         await shop.begin(order)
     shop.cache = policy
+    assert await shop.work(order) is None
+    await signal(shop.store, ORDER, "received", True)
     assert has_failed(await shop.work(order))

@@ -211,19 +211,6 @@ def _(real, cancellation, call, entries, *, may_wait):
     return entries
 
 
-COLLECTED = "durable_core._engine.failures.collected"
-
-
-@breaks("RUN-COLLECTED", f"{COLLECTED}:_is_for_sender", "a sleeping branch is dropped")
-def _(real, wait):
-    return True
-
-
-@breaks("RUN-COLLECTED", f"{COLLECTED}:_is_for_sender", "a failure waits for a signal")
-def _(real, wait):
-    return False
-
-
 FOLLOWERS = "durable_core._engine.failures.followers:Followers"
 REVIVAL = "durable_core._engine.records.revival"
 
@@ -289,3 +276,23 @@ def _(real, completions, coroutine):
 def _(real, habits, place, message):
     habits.when_found = None
     real(habits, place, message)
+
+
+PASS = "durable_core._engine.passes.active_pass:ActivePass"
+SIBLINGS = "durable_core._engine.failures.siblings"
+
+
+@breaks("RUN-COLLECTED", f"{PASS}._is_failure_waiting", "a sleeping branch is dropped")
+@breaks("RUN-SIBLING-CLEANUP", f"{SIBLINGS}:_is_final", "a sibling's cleanup is lost")
+def _(real, *_, **__):
+    return False
+
+
+@breaks("RUN-SIBLING-CLEANUP", f"{SIBLINGS}:_is_final", "a cleanup runs before a retry")
+def _(real, *_, **__):
+    return True
+
+
+@breaks("RUN-SIBLING-CLEANUP", f"{SIBLINGS}:_unshielded", "a shield is cancelled")
+def _(real, tasks):
+    return list(tasks)
