@@ -8,11 +8,12 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Coroutine, Sequence
+from inspect import signature
 from typing import TypeAlias, cast
 
 from conformance.compatibility.layouts import LAYOUTS, Layout
 from conformance.compatibility.write import observe
-from durable_core import Catalog, Durable
+from durable_core import Catalog, Durable, revive
 
 Part: TypeAlias = Callable[[Layout, str], Coroutine[object, object, None]]
 
@@ -26,6 +27,13 @@ class Bug(Exception):
 def die() -> None:
     """Ends the process as a crash does."""
     os.kill(os.getpid(), signal.SIGKILL)
+
+
+async def revive_child(durable: Durable, child: str) -> bool:
+    """Retries a child without its parent, which takes `force` in a release that has it."""
+    if "force" in signature(revive).parameters:
+        return await revive(durable, child, force=True)
+    return await revive(durable, child)
 
 
 async def until_waiting(durable: Durable, workflow: str) -> None:
