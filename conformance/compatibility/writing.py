@@ -11,9 +11,10 @@ from collections.abc import Callable, Coroutine, Sequence
 from inspect import signature
 from typing import TypeAlias, cast
 
+import durable_core
 from conformance.compatibility.layouts import LAYOUTS, Layout
 from conformance.compatibility.write import observe
-from durable_core import Catalog, Durable, revive
+from durable_core import Catalog, Durable
 
 Part: TypeAlias = Callable[[Layout, str], Coroutine[object, object, None]]
 
@@ -31,6 +32,7 @@ def die() -> None:
 
 async def revive_child(durable: Durable, child: str) -> bool:
     """Retries a child without its parent, which takes `force` in a release that has it."""
+    revive = durable_core.revive  # the first releases lack it
     if "force" in signature(revive).parameters:
         return await revive(durable, child, force=True)
     return await revive(durable, child)

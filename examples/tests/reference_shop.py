@@ -60,8 +60,8 @@ class ReferenceShop:
     async def cancel(self):
         await self.started.cancel(self.store, 1)
 
-    async def retry(self):
-        await revive(self.store, self.started.id(1))
+    async def retry(self, *, force=False):
+        await revive(self.store, self.started.id(1), force=force)
 
     async def outcome(self, **conditions):
         """Lets time pass, and returns the workflow's state and all effects so far."""

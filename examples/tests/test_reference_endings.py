@@ -2,7 +2,7 @@
 
 import pytest
 
-from durable_core import Cancelled, Finished
+from durable_core import Cancelled, Finished, RetryRefused
 from examples.tests.reference_shop import ReferenceShop
 
 
@@ -20,14 +20,15 @@ async def test_a_retry_runs_the_failed_step(failing):
 
 async def test_no_retry_runs_a_step_that_another_has_followed(failing):
     await failing.start("polite_greeting", down={"offer"})
-    await failing.retry()
+    with pytest.raises(RetryRefused):
+        await failing.retry()
     assert await failing.outcome() == ("failed", ["goodbye"])
 
 
-async def test_a_step_without_a_policy_runs_again_after_its_cleanup(failing):
+async def test_a_forced_retry_runs_a_step_again_after_its_cleanup(failing):
     failing.deploy('"offer", retry=Retry()', '"offer"')
     await failing.start("polite_greeting", down={"offer"})
-    await failing.retry()
+    await failing.retry(force=True)
     assert await failing.outcome() == ("finished", ["goodbye", "offer"])
 
 
@@ -55,7 +56,7 @@ async def test_no_cancel_reaches_a_step_that_another_has_followed(failing, caplo
 async def test_one_caught_exception_fails_the_workflow(failing):
     await failing.start("announcement", down={"mail"}, hours=0)
     assert await failing.outcome() == ("failed", ["alert"])
-    await failing.retry()
+    await failing.retry(force=True)
     assert await failing.outcome() == ("finished", ["alert", "mail"])
 
 

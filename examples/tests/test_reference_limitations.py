@@ -25,10 +25,12 @@ async def test_a_retry_does_not_ship_a_refunded_order(shop):
     assert await shop.outcome() == ("failed", ["charge", "refund"])
 
 
-async def test_a_cancellation_refunds_a_shipped_order(shop):
+async def test_a_cancellation_refunds_what_a_forced_child_has_shipped(shop):
     await shop.start("refunds_for_a_child", down={"ship"})
     (child,) = await workflows(shop.store, prefix="shipment/")
-    await revive(shop.store, child.workflow)
+    with pytest.raises(RetryRefused):
+        await revive(shop.store, child.workflow)
+    await revive(shop.store, child.workflow, force=True)
     assert await shop.outcome() == ("failed", ["charge", "ship"])
     await shop.cancel()
     assert await shop.outcome() == ("cancelled", ["charge", "ship", "refund"])
