@@ -1,4 +1,4 @@
-"""What needs code of its own on Windows. `.ci/windows` runs this there, with Postgres on Linux."""
+"""What needs code of its own on Windows. There the sample runs this file."""
 
 import asyncio
 import os

@@ -22,8 +22,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: astral-sh/setup-uv@v8.2.0
-        with:
-          python-version: "3.11"
       - run: .ci/lint
       - run: .ci/types
         if: ${{ !cancelled() }}
@@ -36,8 +34,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: astral-sh/setup-uv@v8.2.0
-        with:
-          python-version: "3.11"
       - run: sudo .ci/system_packages
       - run: .ci/tests
 
@@ -51,8 +47,6 @@ jobs:
         with:
           fetch-depth: 0 # the base, and the released commits
       - uses: astral-sh/setup-uv@v8.2.0
-        with:
-          python-version: "3.11"
       - run: sudo .ci/system_packages
       # As root, because some tests mount a disk or act as two users. sudo would reset the PATH.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/touched --since="$BASE" --allow-empty

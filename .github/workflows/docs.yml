@@ -21,8 +21,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: astral-sh/setup-uv@v8.2.0
-        with:
-          python-version: "3.11"
       - run: .ci/docs
       - uses: actions/upload-pages-artifact@v5.0.0
         with:

@@ -17,8 +17,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: astral-sh/setup-uv@v8.2.0
-        with:
-          python-version: "3.11"
       - id: tag
         run: .ci/plan "$GITHUB_REF_NAME" >>"$GITHUB_OUTPUT"
 
@@ -31,8 +29,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: astral-sh/setup-uv@v8.2.0
-        with:
-          python-version: "3.11"
       - run: uv build --no-sources --package "$NAME" --out-dir dist
       - run: uv run --locked --no-default-groups --group release twine check --strict dist/*
       - name: the wheel works beside the released siblings
@@ -51,8 +47,6 @@ jobs:
         with:
           fetch-depth: 0 # the released commits
       - uses: astral-sh/setup-uv@v8.2.0
-        with:
-          python-version: "3.11"
       - run: .ci/compatibility -m "" # with the nightly tests
 
   publish:

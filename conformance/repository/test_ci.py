@@ -53,7 +53,7 @@ def test_some_nightly_part_runs_each_test(nightly, markers):
 def test_github_runs_each_nightly_part(nightly):
     workflow = (ROOT / ".github/workflows/nightly.yml").read_text()
     in_matrix = " ".join(re.findall(r"parts: ([a-z ]+) }", workflow)).split()
-    jobs = re.findall(r"^  (citus|windows):", workflow, re.MULTILINE)
+    jobs = re.findall(r"^  (citus):", workflow, re.MULTILINE)
     assert {*in_matrix, *jobs} == {part for part, _ in nightly}
 
 

@@ -3,7 +3,6 @@
 import json
 import os
 import shlex
-import shutil
 import signal
 import socket
 import subprocess
@@ -24,12 +23,9 @@ from durable_flow.blocking import BlockingClient
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.name != "posix", reason="these servers fork")]
 
 SITES = Path(__file__).parent / "sites"
-PLUGIN = "python{}{}".format(*sys.version_info)
+UWSGI_PROGRAM = Path(sys.executable).with_name("uwsgi")  # a system's is for another Python
 GUNICORN = "{python} -m gunicorn --no-control-socket -b fd://{fd} -t 100 {site}:wsgi"
-UWSGI = (
-    f"uwsgi --plugin {PLUGIN} --http-socket fd://{{fd}} --module {{site}}:wsgi --need-app "
-    "--die-on-term -p 2"
-)
+UWSGI = "{uwsgi} --http-socket fd://{fd} --module {site}:wsgi --need-app --die-on-term -p 2"
 SERVERS = {
     "gunicorn-sync": f"{GUNICORN} -w 2",
     "gunicorn-threads": f"{GUNICORN} --threads 4",
@@ -66,11 +62,6 @@ def url(request, tmp_path):
     return request.getfixturevalue("postgres_database").replace(":", "+psycopg:", 1)
 
 
-def skip_without_uwsgi():
-    if not shutil.which("uwsgi") or not Path(f"/usr/lib/uwsgi/plugins/{PLUGIN}_plugin.so").exists():
-        pytest.skip(f"needs Debian's uwsgi-core and uwsgi-plugin-python3, with the plugin {PLUGIN}")
-
-
 @contextmanager
 def serving(server, site, url, log):
     """Gives a function that gets a path. The server has to end at SIGTERM, without a traceback."""
@@ -81,7 +72,10 @@ def serving(server, site, url, log):
     with socket.create_server(("127.0.0.1", 0)) as listener, log.open("w") as output:
         address = f"http://127.0.0.1:{listener.getsockname()[1]}"
         command = SERVERS[server].format(
-            python=shlex.quote(sys.executable), fd=listener.fileno(), site=f"{site}_site"
+            python=shlex.quote(sys.executable),
+            uwsgi=shlex.quote(str(UWSGI_PROGRAM)),
+            fd=listener.fileno(),
+            site=f"{site}_site",
         )
         process = subprocess.Popen(
             shlex.split(command),
@@ -114,8 +108,8 @@ def serving(server, site, url, log):
 @pytest.mark.parametrize(("site", "server"), CASES)
 def test_requests_start_workflows(site, server, url, tmp_path):
     """RUN-CLIENT-SERVER: also while another request waits for a result."""
-    if server.startswith("uwsgi"):
-        skip_without_uwsgi()
+    if server.startswith("uwsgi") and not UWSGI_PROGRAM.exists():
+        pytest.skip("needs `uv pip install uwsgi`, which takes a C compiler and libpython")
     engine = create_engine(url, poolclass=NullPool)
     with engine.begin() as connection:
         connection.execute(text("CREATE TABLE orders (id integer)"))

@@ -107,7 +107,7 @@ def test_the_helper_needs_no_file():
     run("pytest", *files, database=django_database("sqlite:///unused.db"))
 
 
-@pytest.mark.skipif(django.VERSION < (6,), reason="django.tasks needs Django 6 and Python 3.12")
+@pytest.mark.skipif(django.VERSION < (6,), reason="django.tasks needs Django 6")
 def test_tasks(database):
     run("pytest", "check_tasks.py", database=database)
 

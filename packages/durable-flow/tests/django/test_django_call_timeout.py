@@ -51,7 +51,7 @@ class Test(SimpleTestCase):
 """
 
 
-@pytest.mark.skipif(django.VERSION < (6,), reason="django.tasks needs Django 6 and Python 3.12")
+@pytest.mark.skipif(django.VERSION < (6,), reason="django.tasks needs Django 6")
 def test_get_result_of_a_task_gives_up_on_a_server_that_is_frozen(url_for, tmp_path):
     project = Project(tmp_path, url_for("pysqlite"))
     with servers.redis() as server, server.paused():

@@ -12,7 +12,7 @@ from durable_flow.blocking import BlockingClient
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(django.VERSION < (6,), reason="django.tasks needs Django 6 and Python 3.12"),
+    pytest.mark.skipif(django.VERSION < (6,), reason="django.tasks needs Django 6"),
 ]
 
 TASKS = """
