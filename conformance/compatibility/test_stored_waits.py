@@ -43,6 +43,12 @@ async def test_a_cancelled_workflow_of_a_release_completes_its_cleanup(fixture):
         for workflow in cleanups.STARTED:
             await store.arrive(workflow, "refunded", "yes")
         async with Worker(store).running(workflows.bodies()):
+            await ends_of(store, cleanups.STARTED)
+            # Its code has gained a step without a patch. RUN-ADDED-REFUSED
+            refused = await durable_core.result(store, cleanups.UNNOTICED)
+            assert "its cleanup would miss 'charge'" in refused.reason
+            workflows.is_deployed = False
+            assert await durable_core.revive(store, cleanups.UNNOTICED)
             ends = await ends_of(store, cleanups.STARTED)
     assert ends == dict.fromkeys(cleanups.STARTED, CANCELLED)
     assert steps_by_workflow(workflows.ran) == LEFT_OF_CLEANUPS

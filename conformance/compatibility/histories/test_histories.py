@@ -14,7 +14,10 @@ from conformance.compatibility.histories.random_programs import BROKEN_RULE
 from conformance.compatibility.histories.stage import play
 
 # The numbers of the stops that end differently on purpose, by layer and script. Say why above each.
-CHANGED: dict[tuple[str, str], Container[int]] = {}
+CHANGED: dict[tuple[str, str], Container[int]] = {
+    # The release skipped the added step. Until a call is chosen, that is refused. RUN-ADDED-REFUSED
+    ("deploys", "unpatched, deployed at 10, cancelled at 20"): range(12),
+}
 
 # Of so many stops of a script, `.ci/compatibility` takes one.
 SAMPLE = dict.fromkeys(LAYERS, 5) | {"agents": 8, RANDOM: 30}

@@ -94,10 +94,7 @@ async def _interpret(play: Play, node: Node):
 
 
 async def _changed_step(play: Play, node: Node) -> None:
-    """Runs the step that only one version of the code has. It is not on the path.
-
-    It returns nothing, so that a cancelled workflow skips it. RUN-ADDED-SKIP
-    """
+    """Runs the step that only one version of the code has. It is not on the path."""
     if node.change != ("added" if play.world.is_deployed else "removed"):
         return
     key = f"before {node.name}"

@@ -18,8 +18,8 @@ def test_a_step_that_a_def_gains_beside_a_loser_keeps_a_later_race():
     check(Program(Node("sequence", "n22", 2, parts), events, is_racy=True, seed=247))
 
 
-def test_a_cancellation_beside_an_added_step_comes_after_the_recorded_calls():
-    """RUN-ADDED-SKIP: the workflow is cancelled before its first pass with the new code."""
+def test_a_cancellation_beside_an_added_step_does_not_change_the_path():
+    """RUN-ADDED-REFUSED: the workflow is cancelled before its first pass with the new code."""
     recorded = Node(
         "sequence", "n1", 1, (Node("step", "n2", 4, change="added"), Node("sleep", "n3"))
     )

@@ -44,9 +44,8 @@ async def test_revive_lets_an_added_step_use_its_fallback(shop, caplog):
     assert shop.done == ["charge", "note for later", "ship"]
 
 
-@pytest.mark.parametrize(("fee", "refund"), [("added", 105), ("patched", 100)])
-async def test_a_patch_keeps_a_skipped_step_out_of_the_refund(shop, caplog, fee, refund):
-    """RUN-ADDED-SKIP"""
+async def test_a_patch_keeps_an_added_fee_out_of_the_refund(shop):
+    """RUN-ADDED-REFUSED"""
 
     async def charge(amount: int) -> None:
         shop.apply(f"charge {amount}")
@@ -69,7 +68,9 @@ async def test_a_patch_keeps_a_skipped_step_out_of_the_refund(shop, caplog, fee,
 
     await shop.run(version(None))
     await cancel(shop.store, ORDER)
-    assert (await shop.work(version(fee))).cancelled
-    assert shop.done == ["charge 100", f"refund {refund}"]
-    advice = ("skips 'fee'", "goes on as if that had run", "behind `run.patched`")
-    assert [part in caplog.text for part in advice] == [fee == "added"] * 3
+    refused = await shop.work(version("added"))
+    assert "would miss 'goods'" in refused.reason
+    assert "behind `run.patched`" in refused.reason
+    await revive(shop.store, ORDER)
+    assert (await shop.work(version("patched"))).cancelled
+    assert shop.done == ["charge 100", "refund 100"]

@@ -36,6 +36,12 @@ class Shop(Orders):
         return await self.work(new)
 
 
+def missed_by(ended):
+    """Returns the list of calls for which the cancellation of a failed order is refused."""
+    assert not ended.cancelled
+    return ended.reason.partition("its cleanup would miss ")[2].partition(":")[0]
+
+
 def saga(shop, *steps, later=()):
     """Its cleanup is one step, whose name lists the steps that it has seen."""
 

@@ -53,34 +53,34 @@ def deploy_during_cleanup(request, shop):
         elif request.param == "message":
             await old.send(shop.store, key, True)
         await shop.settle(version(place, is_patched), HOUR)
-        assert (await old.result(shop.store, key)).cancelled
+        return await old.result(shop.store, key)
 
+    deploy.version = version
     return deploy
 
 
 @pytest.mark.parametrize("deploy_during_cleanup", ["signal", "message"], indirect=True)
 @pytest.mark.parametrize("is_patched", [False, True])
-async def test_each_waiting_cleanup_that_a_deploy_ends_is_logged(
-    shop, deploy_during_cleanup, is_patched, caplog
-):
+async def test_a_deploy_does_not_end_a_waiting_cleanup(shop, deploy_during_cleanup, is_patched):
     """RUN-ADDED-CLEANUP"""
-    for key in 1, 2:
-        await deploy_during_cleanup("above", is_patched=is_patched, key=key)
-    assert shop.log == ["rent", "rent"]
-    warned = [line.partition(":")[0] for line in caplog.messages if "inside the `try`" in line]
-    assert warned == ["rental/1", "rental/2"]
+    refused = await deploy_during_cleanup("above", is_patched=is_patched)
+    assert not refused.cancelled
+    assert "inside the `try`" in refused.reason
+    await revive(shop.store, "rental/1")
+    await shop.settle(deploy_during_cleanup.version("try", True))
+    assert shop.log == ["rent", "give back"]
 
 
 async def test_twin_a_patched_call_inside_the_try_keeps_the_cleanup(
     shop, deploy_during_cleanup, caplog
 ):
     """RUN-ADDED-CLEANUP"""
-    await deploy_during_cleanup("try", is_patched=True)
+    assert (await deploy_during_cleanup("try", is_patched=True)).cancelled
     assert (shop.log, caplog.messages) == (["rent", "give back"], [])
 
 
 async def test_twin_a_patch_extends_a_waiting_cleanup(shop, deploy_during_cleanup, caplog):
-    await deploy_during_cleanup("finally", is_patched=True)
+    assert (await deploy_during_cleanup("finally", is_patched=True)).cancelled
     assert (shop.log, caplog.messages) == (["rent", "audit", "give back"], [])
 
 

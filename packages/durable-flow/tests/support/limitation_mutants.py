@@ -9,7 +9,7 @@ breaks = MUTANTS.breaks
 
 ENGINE = "durable_core._engine"
 FLOW = "durable_flow.workflows"
-LEFT_WAIT = f"{ENGINE}.added.skipping:Skipping._find_left_wait"
+LEFT_WAIT = f"{ENGINE}.added.missed:MissedCalls._find_left_wait"
 RUNS = f"{FLOW}._numbered:NumberedRuns"
 
 
@@ -45,13 +45,14 @@ def _(*_):
 
 @breaks("RUN-SIGNAL-STRAY", f"{FLOW}._stray_signals:_named_by", "a wait in a helper is overlooked")
 @breaks("RUN-ADDED-CLEANUP", LEFT_WAIT, "a cleanup ends in silence")
-def _(*_):
+def _(real, missed):
     return []
 
 
-@breaks("RUN-ADDED-CLEANUP", LEFT_WAIT, "a cleanup that has run is reported")
-def _(real, skipping, _called):
-    return real(skipping, ())
+@breaks("RUN-ADDED-CLEANUP", LEFT_WAIT, "a cleanup that has run is refused")
+def _(real, missed):
+    missed._called = ()
+    return real(missed)
 
 
 @breaks("RUN-HOLD-ADDED", "durable_core.execution._holds:_free_unreached", "a deadlock is silent")

@@ -205,7 +205,7 @@ class SagaPass:
     def is_path_final(self) -> bool:
         """Whether no tool runs the pass, and a replay of its order will get as far."""
         replay = self._replay
-        return not (self.is_run_by_tool or replay.skipping.is_trial or replay.failures.errors)
+        return not (self.is_run_by_tool or replay.failures.errors)
 
     async def note_after_order(self, marker: str) -> None:
         """Writes a marker that depends on the winners of races."""

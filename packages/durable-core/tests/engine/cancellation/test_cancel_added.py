@@ -5,22 +5,11 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
-from changed_orders import CANCELLED, KINDS, Shop, rental, saga
+from changed_orders import CANCELLED, KINDS, Shop, missed_by, rental, saga
 from orders import HOUR, ORDER
 
-from durable_core import (
-    Cancelled,
-    Finished,
-    Retry,
-    Run,
-    Worker,
-    cancel,
-    keys,
-    revive,
-    signal,
-    start,
-)
-from durable_core.history import cancellation_point, cancellation_warnings
+from durable_core import Cancelled, Retry, Run, Worker, cancel, keys, result, revive, signal, start
+from durable_core.history import cancellation_warnings
 
 
 @pytest.fixture
@@ -30,52 +19,68 @@ def shop(policy):
 
 @KINDS
 @pytest.mark.parametrize(
-    ("steps", "undo"),
+    ("steps", "missed"),
     [
-        ("audit charge pack", "audit charge pack"),
-        ("audit check charge log pack", "audit check charge log pack"),
-        ("audit charge pack thank", "audit charge pack"),
-        ("charge pack thank", "charge pack"),
-        ("bill pack", "bill pack"),
-        ("pack thank", "pack"),
-        ("charge wrap thank", "charge"),
-        ("charge thank", "charge"),
-        ("audit charge get_risk pack", "audit charge"),
-        ("charge audit get_risk pack", "charge"),
+        ("audit charge pack", "'charge', 'pack'"),
+        ("get_risk charge pack", "'charge', 'pack'"),
+        ("charge audit pack", "'pack'"),
+        ("bill pack", "'charge', 'pack'"),
+        ("charge wrap thank", "'pack'"),
+        ("charge thank", "'pack'"),
     ],
-    ids=[
-        "added",
-        "several added",
-        "added at both ends",
-        "added last",
-        "first renamed",
-        "first removed",
-        "last renamed",
-        "last removed",
-        "added with a result",
-        "added before one with a result",
-    ],
+    ids=["added", "with a result", "between", "first renamed", "last renamed", "last removed"],
 )
-async def test_a_step_is_skipped_only_on_the_way_to_a_recorded_one(shop, kind, steps, undo):
-    """RUN-ADDED-SKIP"""
+async def test_a_cancellation_that_would_miss_a_recorded_call_is_refused(shop, kind, steps, missed):
+    """RUN-ADDED-REFUSED: however often it is cancelled or retried, until the code is back."""
     old, new = kind(shop, "charge", "pack"), kind(shop, *steps.split())
-    assert await shop.cancel_after_deploy(old, new) == CANCELLED
-    assert shop.done == [f"undo {undo}"]
+    assert missed_by(await shop.cancel_after_deploy(old, new)) == missed
+    for again in cancel, revive:
+        await again(shop.store, ORDER)
+        assert missed_by(await shop.work(new)) == missed
+    await revive(shop.store, ORDER)
+    assert await shop.work(old) == CANCELLED
+    assert shop.done == ["undo charge pack"]
 
 
 @KINDS
-async def test_the_log_names_what_the_cleanup_has_not_seen(shop, kind, caplog):
+@pytest.mark.parametrize(
+    ("steps", "undo"),
+    [("charge pack thank", "undo charge pack"), ("pack thank", "undo pack")],
+    ids=["added last", "first removed"],
+)
+async def test_twin_a_change_that_leaves_no_call_ahead_is_not_refused(shop, kind, steps, undo):
+    """RUN-ADDED-REFUSED"""
+    old, new = kind(shop, "charge", "pack"), kind(shop, *steps.split())
+    assert await shop.cancel_after_deploy(old, new) == CANCELLED
+    assert shop.done == [undo]
+
+
+@KINDS
+async def test_the_cleanup_runs_without_the_calls_once_one_is_given_up(shop, kind, caplog):
     """RUN-ADDED-UNSEEN"""
-    await shop.cancel_after_deploy(kind(shop, "charge"), kind(shop, "get_risk", "charge"))
-    assert shop.done == ["undo"]
-    [warning] = caplog.messages
-    assert warning.startswith("order/1: is cancelled before its replay has reached 'charge'")
+    new = kind(shop, "audit", "charge", "pack")
+    refused = await shop.cancel_after_deploy(kind(shop, "charge", "pack"), new)
+    assert "`durable cancel order/1 --give-up charge`" in refused.reason
+    caplog.clear()
+    await cancel(shop.store, ORDER, give_up="charge")
+    assert (await shop.work(new), shop.done) == (CANCELLED, ["undo"])
+    for [warning] in caplog.messages, cancellation_warnings(await shop.records()):
+        assert "cleanup has not seen 'charge', 'pack'" in warning
 
 
-async def test_the_log_names_the_skipped_steps(shop, caplog):
-    await shop.cancel_after_deploy(saga(shop, "charge"), saga(shop, "audit", "charge"))
-    [warning] = caplog.messages
-    assert warning.startswith("order/1: is cancelled, and skips 'audit'")
+async def test_to_give_up_the_added_step_does_not_give_up_the_refund(shop):
+    """RUN-ADDED-UNSEEN"""
+    await shop.run(saga(shop, "charge"))
+    await cancel(shop.store, ORDER, give_up="audit")
+    assert missed_by(await shop.work(saga(shop, "audit", "charge"))) == "'charge'"
+
+
+async def test_a_dismissal_ends_it_without_its_cleanup(shop):
+    """RUN-CANCEL-DISMISS"""
+    new = saga(shop, "audit", "charge")
+    await shop.cancel_after_deploy(saga(shop, "charge"), new)
+    await cancel(shop.store, ORDER, dismiss=True)
+    assert (await shop.work(new), shop.done) == (CANCELLED, [])
 
 
 async def test_behind_a_patch_a_step_with_a_result_hides_nothing(shop, caplog):
@@ -88,7 +93,7 @@ async def test_behind_a_patch_a_step_with_a_result_hides_nothing(shop, caplog):
     assert (shop.done, caplog.messages) == (["undo charge"], [])
 
 
-async def test_unchanged_code_skips_nothing_on_the_way_to_an_early_answer(shop, caplog):
+async def test_twin_an_early_answer_is_not_missed(shop, caplog):
     order = saga(shop, "charge", "pack", later=["thank"])
     shop.outages["pack"] = 1
     await start(shop.store, ORDER)
@@ -99,7 +104,7 @@ async def test_unchanged_code_skips_nothing_on_the_way_to_an_early_answer(shop, 
     assert shop.done == ["charge", "undo charge"]
 
 
-async def test_unchanged_code_does_not_skip_a_background_step_that_has_failed(shop):
+async def test_twin_a_background_step_that_has_failed_hides_nothing(shop):
     async def order(run: Run):
         reminder = asyncio.create_task(shop.step(run, "remind"))
         try:
@@ -109,6 +114,7 @@ async def test_unchanged_code_does_not_skip_a_background_step_that_has_failed(sh
 
     shop.outages["remind"] = 99
     assert await shop.cancel_after_deploy(order, order) == CANCELLED
+    assert shop.done == ["undo charge pack label"]
 
 
 async def in_a_task(shop, run):
@@ -128,20 +134,39 @@ async def with_options(shop, run):
     await shop.step(run, "audit", at_most_once=True, timeout=HOUR)
 
 
-@pytest.mark.parametrize("added", [in_a_task, for_each, of_the_library, with_options])
-async def test_other_calls_without_a_result_are_skipped_too(shop, added):
+async def a_wait(shop, run):
+    await run.awaiting("approved", bool)
+
+
+async def a_sleep(shop, run):
+    await run.sleep("think", HOUR)
+
+
+@pytest.mark.parametrize(
+    "added", [in_a_task, for_each, of_the_library, with_options, a_wait, a_sleep]
+)
+async def test_a_patch_lets_a_refused_cancellation_clean_up(shop, added):
+    """RUN-ADDED-REFUSED"""
+    is_patched = False
+
     async def new(run: Run):
-        await added(shop, run)
+        if not is_patched or await run.patched("added"):
+            await added(shop, run)
         await saga(shop, "charge")(run)
 
-    assert await shop.cancel_after_deploy(saga(shop, "charge"), new) == CANCELLED
-    assert shop.done == ["undo charge"]
+    assert missed_by(await shop.cancel_after_deploy(saga(shop, "charge"), new)) == "'charge'"
+    is_patched = True
+    await revive(shop.store, ORDER)
+    assert (await shop.work(new), shop.done) == (CANCELLED, ["undo charge"])
 
 
-async def test_parallel_branches_each_skip_theirs(shop):
-    def version(*steps):
+@pytest.mark.parametrize("changed", ["a", "b", "c", "abc"])
+async def test_a_call_is_missed_although_other_branches_have_got_further(shop, changed):
+    """RUN-ADDED-REFUSED: a refused pass leaves the order as it is, so the next is refused too."""
+
+    def version(changed):
         async def parcel(run, name, packed):
-            for step in steps:
+            for step in ["pick", "audit", "pack"] if name in changed else ["pick", "pack"]:
                 await shop.step(run, f"{step} {name}")
             packed.append(name)
 
@@ -156,9 +181,12 @@ async def test_parallel_branches_each_skip_theirs(shop):
 
         return order
 
-    old, new = version("pick", "pack"), version("check", "pick", "audit", "pack")
-    assert await shop.cancel_after_deploy(old, new) == CANCELLED
-    assert shop.done == ["undo abc"]
+    missed = missed_by(await shop.cancel_after_deploy(version(""), version(changed)))
+    assert sorted(missed.split(", ")) == [f"'pack {name}'" for name in changed]
+    await revive(shop.store, ORDER)
+    assert missed_by(await shop.work(version(changed))) == missed
+    await revive(shop.store, ORDER)
+    assert (await shop.work(version("")), shop.done) == (CANCELLED, ["undo abc"])
 
 
 def sleeper(shop, *, sleeps=True, steps=()):
@@ -177,85 +205,64 @@ def sleeper(shop, *, sleeps=True, steps=()):
     return order
 
 
-async def test_a_recorded_sleep_is_reached_too(shop):
-    """RUN-ADDED-SKIP"""
-    new = sleeper(shop, steps=["audit"])
-    assert await shop.cancel_after_deploy(sleeper(shop), new) == CANCELLED
-    assert shop.done == ["undo at trial"]
+@pytest.mark.parametrize("change", [{"steps": ["audit"]}, {"sleeps": False}])
+async def test_a_recorded_sleep_is_missed_too(shop, change):
+    """RUN-ADDED-REFUSED"""
+    ended = await shop.cancel_after_deploy(sleeper(shop), sleeper(shop, **change))
+    assert (missed_by(ended), shop.done) == ("'trial'", [])
 
 
-async def test_a_removed_sleep_does_not_let_the_workflow_finish(shop):
-    """RUN-ADDED-SKIP"""
-    assert await shop.cancel_after_deploy(sleeper(shop), sleeper(shop, sleeps=False)) == CANCELLED
-    assert shop.done == ["undo at thank"]
+async def test_a_missed_child_is_cancelled_with_the_whole_cleanup(shop):
+    """RUN-ADDED-REFUSED"""
 
+    async def parcel(run: Run):
+        await run.awaiting("delivered", bool)
 
-async def test_a_loop_behind_a_removed_step_ends(shop):
-    async def new(run: Run):
-        await saga(shop, *(f"poll {number}" for number in range(1_100)))(run)
+    async def work(*steps):
+        async def order(run: Run):
+            for step in steps:
+                await shop.step(run, step)
+            try:
+                await run.child("ship", "parcel/1", returns=None)
+            except Cancelled:
+                await shop.step(run, "refund")
+                raise
 
-    assert await shop.cancel_after_deploy(saga(shop, "charge"), new) == CANCELLED
-    assert shop.done == ["undo"]
+        await Worker(shop.store).settle({"order": order, "parcel": parcel})
+        return await result(shop.store, ORDER)
 
-
-async def test_a_workflow_does_not_finish_without_the_skipped_step(shop):
-    """RUN-ADDED-SKIP: all its other calls have results."""
-    await shop.run(saga(shop, "charge"))
-    await shop.store.checkpointer.supply(ORDER, "shipped", True)
+    await start(shop.store, ORDER)
+    await work()
     await cancel(shop.store, ORDER)
-    assert await shop.work(saga(shop, "audit", "charge")) == CANCELLED
-    assert shop.done == ["charge", "undo audit charge"]
+    assert missed_by(await work("audit")) == "'ship'"
+    await revive(shop.store, ORDER)
+    assert (await work(), shop.done) == (CANCELLED, ["refund"])
+    assert (await result(shop.store, "parcel/1")).cancelled
 
 
-async def test_a_recorded_last_step_does_not_excuse_the_skipped_one(shop, caplog):
-    """RUN-ADDED-SKIP"""
-
-    async def new(run: Run):
-        await shop.step(run, "audit")
-        await shop.step(run, "charge")
-
-    assert await shop.cancel_after_deploy(saga(shop, "charge"), new) == CANCELLED
-    assert caplog.messages[-1].endswith("because it has made all its calls but 'audit'")
-
-
-async def test_an_answer_that_has_come_is_seen_if_a_call_is_left(shop):
-    await shop.run(saga(shop, "charge"))
-    await signal(shop.store, ORDER, "shipped", True)
-    await cancel(shop.store, ORDER)
-    assert await shop.work(saga(shop, "audit", "charge", later=["thank"])) == CANCELLED
-    assert cancellation_point(await shop.records()).call == "thank"
-
-
-async def test_a_workflow_that_catches_cancelled_goes_on_as_usual(shop):
-    async def new(run: Run):
-        try:
-            await saga(shop, "audit", "charge")(run)
-        except Cancelled:
-            await run.sleep("a while", HOUR)
-            await shop.step(run, "survey")
-
-    assert await shop.cancel_after_deploy(saga(shop, "charge"), new) == Finished(None)
-    assert shop.done == ["undo audit charge", "survey"]
-
-
-@pytest.mark.parametrize("retry", [None, Retry(first=100 * HOUR, most=100 * HOUR)])
-async def test_an_added_step_that_keeps_failing_is_skipped(shop, retry):
-    """RUN-ADDED-SKIP: whether the workflow has failed at it, or it waits for its retry."""
+@pytest.mark.parametrize("retry", [None, Retry(attempts=1), Retry(100 * HOUR, 100 * HOUR)])
+async def test_an_added_step_that_keeps_failing_does_not_hide_the_charge(shop, retry):
+    """RUN-ADDED-REFUSED: whether the workflow has failed at it, or it waits for its retry."""
+    is_patched = False
 
     async def new(run: Run):
-        await shop.step(run, "audit", retry=retry)
-        await saga(shop, "charge")(run)
+        if not is_patched or await run.patched("audit"):
+            await shop.step(run, "audit", retry=retry)
+        await saga(shop, "charge", later=["thank"])(run)
 
     await shop.run(saga(shop, "charge"))
     shop.outages["audit"] = 99
     await signal(shop.store, ORDER, "shipped", True)
     await shop.work(new)
     await cancel(shop.store, ORDER)
+    assert missed_by(await shop.work(new)) == "'charge'"
+    is_patched = True
+    await revive(shop.store, ORDER)
     assert await shop.work(new) == CANCELLED
     assert shop.done == ["charge", "undo charge"]
 
 
-async def test_a_cancellation_during_one_added_step_skips_the_next(shop):
+async def test_a_cancellation_during_one_added_step_is_refused_at_the_next(shop):
     async def cancel_meanwhile() -> None:
         await cancel(shop.store, ORDER)
         shop.clock.advance(timedelta(seconds=10))  # so that the pass looks for it
@@ -266,8 +273,8 @@ async def test_a_cancellation_during_one_added_step_skips_the_next(shop):
 
     await shop.run(saga(shop, "charge"))
     await signal(shop.store, ORDER, "shipped", True)
-    assert await shop.work(new) == CANCELLED
-    assert shop.done == ["charge", "undo audit charge"]
+    assert missed_by(await shop.work(new)) == "'charge'"
+    assert shop.done == ["charge"]
 
 
 async def test_an_added_step_that_fails_during_the_cancellation_is_not_compensated(shop):
@@ -287,13 +294,13 @@ async def test_an_added_step_that_fails_during_the_cancellation_is_not_compensat
 
     await shop.run(saga(shop, "charge"))
     await signal(shop.store, ORDER, "shipped", True)
-    assert await shop.work(new) == CANCELLED
-    assert shop.done == ["charge", "undo charge"]
+    assert missed_by(await shop.work(new)) == "'charge'"
+    assert shop.done == ["charge"]
 
 
 @pytest.mark.parametrize("cleanup", ["release", "get_deposit"])
-async def test_an_added_step_of_a_cleanup_runs(shop, cleanup):
-    """RUN-ADDED-SKIP"""
+async def test_twin_an_added_step_of_a_cleanup_runs(shop, cleanup):
+    """RUN-ADDED-REFUSED"""
 
     async def new(run: Run):
         try:
@@ -305,32 +312,6 @@ async def test_an_added_step_of_a_cleanup_runs(shop, cleanup):
     shop.outages[cleanup] = 1
     assert await shop.cancel_after_deploy(saga(shop, "rent", "charge"), new) == CANCELLED
     assert shop.done == [cleanup, "undo charge"]
-
-
-async def test_a_trial_does_not_run_a_cleanup_for_a_step_that_it_skips(shop):
-    """RUN-ADDED-SKIP"""
-
-    async def new(run: Run):
-        await shop.step(run, "rent")
-        try:
-            await shop.step(run, "train")
-        finally:
-            await shop.step(run, "release")
-
-    assert await shop.cancel_after_deploy(saga(shop, "charge"), new) == CANCELLED
-    assert shop.done == []
-
-
-async def test_a_trial_gets_past_an_added_cleanup_which_then_runs(shop):
-    async def new(run: Run):
-        try:
-            await shop.step(run, "audit")
-        finally:
-            await shop.step(run, "release")
-        await saga(shop, "charge")(run)
-
-    assert await shop.cancel_after_deploy(saga(shop, "charge"), new) == CANCELLED
-    assert shop.done == ["release", "undo charge"]
 
 
 async def test_a_removed_step_does_not_block_a_cleanup_that_keeps_failing(shop):
@@ -353,34 +334,40 @@ async def test_a_removed_step_does_not_block_a_cleanup_that_keeps_failing(shop):
     assert (await shop.work(new), shop.done) == (CANCELLED, ["complain"])
 
 
-async def test_a_deploy_during_the_cleanup_does_not_end_it(shop):
-    """RUN-ADDED-SKIP"""
-    assert await shop.cancel_after_deploy(rental(shop), rental(shop)) is None
-    assert await shop.work(rental(shop, first=["audit"])) == CANCELLED
-    assert shop.done == ["give back"]
+async def test_a_deploy_during_the_cleanup_does_not_change_what_it_undoes(shop):
+    """RUN-ADDED-REFUSED"""
+    shop.outages["undo charge"] = 3
+    old = saga(shop, "charge")
+    assert not (await shop.cancel_after_deploy(old, old)).cancelled
+    await revive(shop.store, ORDER)
+    assert missed_by(await shop.work(saga(shop, "fee", "charge"))) == "'charge'"
+    await revive(shop.store, ORDER)
+    assert (await shop.work(old), shop.done) == (CANCELLED, ["undo charge"])
 
 
 @pytest.mark.parametrize(
-    ("added", "unseen"),
-    [
-        ({"first": ["get_risk"]}, ["rent", "draining"]),
-        ({"then": ["audit"]}, ["draining"]),
-    ],
-    ids=["with a result", "after the last record"],
+    ("added", "missed"),
+    [({"first": ["audit"]}, "'rent'"), ({"then": ["audit"]}, "'draining'")],
+    ids=["before a record", "after the last record"],
 )
-async def test_a_cleanup_that_a_deploy_ends_is_reported(shop, added, unseen, caplog):
-    """RUN-ADDED-UNSEEN"""
+@pytest.mark.parametrize("is_given_up", [False, True])
+async def test_a_deploy_does_not_end_a_cleanup(shop, added, missed, is_given_up):
+    """RUN-ADDED-REFUSED RUN-ADDED-UNSEEN"""
     assert await shop.cancel_after_deploy(rental(shop), rental(shop)) is None
-    assert await shop.work(rental(shop, **added)) == CANCELLED
-    listed = ", ".join(map(repr, unseen))
-    assert listed in caplog.messages[-1]
-    [warning] = cancellation_warnings(await shop.records())
-    assert listed in warning
+    assert missed_by(await shop.work(rental(shop, **added))) == missed
+    if is_given_up:
+        await cancel(shop.store, ORDER, give_up=missed.strip("'"))
+        assert (await shop.work(rental(shop, **added)), shop.done) == (CANCELLED, [])
+        [warning] = cancellation_warnings(await shop.records())
+        assert missed in warning
+    else:
+        await revive(shop.store, ORDER)
+        assert (await shop.work(rental(shop)), shop.done) == (CANCELLED, ["give back"])
 
 
 @pytest.mark.parametrize("changed", ["", " a", " b"])
-async def test_a_deploy_that_ends_the_cleanup_of_one_branch_is_reported(shop, changed, caplog):
-    """RUN-ADDED-UNSEEN"""
+async def test_a_deploy_does_not_end_the_cleanup_of_one_branch(shop, changed):
+    """RUN-ADDED-REFUSED"""
 
     def version(changed):
         async def order(run: Run):
@@ -390,14 +377,15 @@ async def test_a_deploy_that_ends_the_cleanup_of_one_branch_is_reported(shop, ch
         return order
 
     assert await shop.cancel_after_deploy(version(""), version("")) is None
-    assert await shop.work(version(changed)) == CANCELLED
-    for name in (" a", " b"):
-        is_reported = f"'draining{name}'" in caplog.text
-        assert is_reported == (f"give back{name}" not in shop.done) == (name == changed)
+    if changed:
+        assert missed_by(await shop.work(version(changed))) == f"'rent{changed}'"
+        await revive(shop.store, ORDER)
+    assert await shop.work(version("")) == CANCELLED
+    assert sorted(shop.done) == ["give back a", "give back b"]
 
 
-async def test_a_step_inside_a_step_of_the_cleanup_is_not_reported(shop, caplog):
-    """RUN-ADDED-UNSEEN: no replay reaches it."""
+async def test_twin_a_step_inside_a_step_of_the_cleanup_is_not_missed(shop, caplog):
+    """RUN-ADDED-REFUSED: no replay reaches it."""
 
     async def order(run: Run):
         async def drain() -> None:
@@ -413,9 +401,26 @@ async def test_a_step_inside_a_step_of_the_cleanup_is_not_reported(shop, caplog)
     assert (shop.done, caplog.messages) == (["stop"], [])
 
 
+async def test_twin_a_step_inside_a_step_that_waits_for_its_retry_is_not_missed(shop):
+    """RUN-ADDED-REFUSED"""
+
+    async def order(run: Run):
+        async def pack() -> None:
+            await shop.step(run, "label")
+            raise ConnectionError
+
+        try:
+            await run.step("pack", pack, retry=Retry(100 * HOUR, 100 * HOUR))
+        except Cancelled:
+            await shop.step(run, "refund")
+            raise
+
+    assert (await shop.cancel_after_deploy(order, order), shop.done) == (CANCELLED, ["refund"])
+
+
 @pytest.mark.parametrize("returns", [None, str])
-async def test_unchanged_code_does_not_skip_a_step_that_has_timed_out(shop, returns, caplog):
-    """RUN-ADDED-SKIP"""
+async def test_twin_a_step_that_has_timed_out_is_not_taken_for_an_added_one(shop, returns, caplog):
+    """RUN-ADDED-REFUSED"""
 
     async def hang():
         await asyncio.Event().wait()
@@ -436,8 +441,8 @@ async def test_unchanged_code_does_not_skip_a_step_that_has_timed_out(shop, retu
     assert (shop.done, caplog.messages) == (["undo charge"], [])
 
 
-async def test_unchanged_code_is_not_reported_if_cancelled_comes_at_a_failed_step(shop, caplog):
-    """RUN-ADDED-UNSEEN: the chosen call is the one after it."""
+async def test_twin_cancelled_may_come_at_a_failed_step(shop, caplog):
+    """RUN-ADDED-REFUSED: the chosen call is the one after it."""
 
     async def cancel_and_fail() -> None:
         await cancel(shop.store, ORDER)
@@ -454,17 +459,21 @@ async def test_unchanged_code_is_not_reported_if_cancelled_comes_at_a_failed_ste
 
 
 async def test_a_crash_after_any_record_changes_nothing():
-    """RUN-ADDED-SKIP"""
+    """RUN-ADDED-UNSEEN"""
+
+    async def give_up(shop):
+        await shop.run(saga(shop, "charge", "pack"))
+        await cancel(shop.store, ORDER, give_up="pack")
+        return saga(shop, "charge", "audit", "pack")
+
     reference = Shop()
-    steps = ("audit", "charge", "log", "get_risk", "pack")
-    await reference.cancel_after_deploy(saga(reference, "charge", "pack"), saga(reference, *steps))
+    await reference.work(await give_up(reference))
     records = await reference.records()
     later = list(records)[list(records).index(keys.CANCEL) + 1 :]
-    for kept in range(later.index("undo audit charge") + 1):
+    for kept in range(later.index("undo charge") + 1):
         shop = Shop()
-        await shop.run(saga(shop, "charge", "pack"))
-        await cancel(shop.store, ORDER)
+        new = await give_up(shop)
         for key in later[:kept]:
             await shop.store.checkpointer.supply(ORDER, key, records[key])
-        assert await shop.work(saga(shop, *steps)) == CANCELLED
-        assert shop.done == ["charge", "pack", "undo audit charge"]
+        assert await shop.work(new) == CANCELLED
+        assert shop.done == ["charge", "pack", "undo charge"]

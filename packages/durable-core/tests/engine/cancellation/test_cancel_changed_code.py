@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from changed_orders import missed_by
 from orders import ORDER, Orders, cancel_and_work
 
 from durable_core import Cancelled, Failed, OutcomeUnknown, Run, cancel, start
@@ -17,8 +18,8 @@ def shop():
     return Orders()
 
 
-async def test_a_trial_runs_no_cleanup_step_that_has_a_result(shop):
-    """RUN-ADDED-SKIP"""
+async def test_a_refused_cancellation_runs_no_cleanup_step(shop):
+    """RUN-ADDED-REFUSED"""
 
     async def nothing() -> None:
         pass
@@ -35,7 +36,7 @@ async def test_a_trial_runs_no_cleanup_step_that_has_a_result(shop):
             await shop.step(run, "give back")
 
     await shop.run(old)
-    assert await cancel_and_work(shop, new) == CANCELLED
+    assert missed_by(await cancel_and_work(shop, new)) == "'charge'"
     assert shop.done == ["charge"]
 
 
@@ -61,8 +62,8 @@ async def test_code_that_cannot_parse_a_record_leaves_the_cleanup_to_code_that_c
     assert shop.done == ["quote", "charge", "refund"]
 
 
-async def test_a_trial_skips_no_step_whose_outcome_is_unknown(shop):
-    """RUN-ADDED-SKIP: so it gets to the step that was added for that case."""
+async def test_a_step_whose_outcome_is_unknown_is_missed_too(shop):
+    """RUN-ADDED-REFUSED"""
     began = asyncio.Event()
 
     async def nothing() -> None:
@@ -101,7 +102,8 @@ async def test_a_trial_skips_no_step_whose_outcome_is_unknown(shop):
     await asyncio.wait([crashing])
     await checkpointer.release(holder)
     assert await shop.work(old, hours=1) is None
-    assert await cancel_and_work(shop, new) == CANCELLED
+    assert missed_by(await cancel_and_work(shop, new)) == "'reserve', 'pay', 'ask the bank'"
+    assert await cancel_and_work(shop, old) == CANCELLED
     assert shop.done == ["reserve", "ask the bank", "refund"]
 
 
@@ -123,5 +125,6 @@ async def test_the_failure_of_a_cleanup_step_is_handled_although_history_lies_ah
             raise
 
     await shop.run(old, release=1)
-    assert await cancel_and_work(shop, new) == CANCELLED
+    await cancel(shop.store, ORDER, "enough", give_up="charge")
+    assert await shop.work(new) == CANCELLED
     assert shop.done == ["charge", "alert"]

@@ -11,7 +11,6 @@ from orders import ORDER, Orders
 
 from durable_core import (
     Completed,
-    Failed,
     Finished,
     Worker,
     cancel,
@@ -147,8 +146,8 @@ async def test_a_limit_without_a_wait_list_may_follow_one_that_has_one(probe):
     assert outcome == Completed(1)
 
 
-async def test_a_trial_runs_no_transaction_of_a_cleanup():
-    """RUN-ADDED-SKIP: nothing was rented, so nothing is given back."""
+async def test_a_refused_cancellation_runs_no_transaction_of_a_cleanup():
+    """RUN-ADDED-REFUSED: nothing was rented, so nothing is given back."""
     shop = Orders()
 
     async def nothing() -> None:
@@ -167,7 +166,7 @@ async def test_a_trial_runs_no_transaction_of_a_cleanup():
 
     await shop.run(old)
     await cancel(shop.store, ORDER, "enough")
-    assert await shop.work(new) == Failed("enough", cancelled=True)
+    assert "its cleanup would miss 'charge'" in (await shop.work(new)).reason
     assert shop.done == ["charge"]
 
 

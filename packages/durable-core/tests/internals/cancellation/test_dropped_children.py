@@ -26,12 +26,11 @@ class Parent(dict):
         return LINK
 
 
-def pass_with(records, *, is_replaying=False, is_trial=False, is_under_way=False):
+def pass_with(records, *, is_replaying=False, is_under_way=False):
     """Returns a double of the `Replay` of a pass in which no step has failed."""
     replay = mock.Mock(records=Parent(records), interceptor=None)
     replay.record_empty_reads = mock.AsyncMock()
     replay.order.log = mock.Mock(is_replaying=is_replaying, required=0, saved=0)
-    replay.skipping.is_trial = is_trial
     replay.calls.is_under_way.return_value = is_under_way
     replay.failures.unrecorded = mock.Mock(steps_in_view=list, due=[])
     return replay
@@ -61,10 +60,9 @@ async def test_an_interrupted_start_does_not_cancel_the_child_of_another_parent(
     assert await drop(pass_with(STARTING), other) == (False, [])
 
 
-@pytest.mark.parametrize("state", ["is_replaying", "is_trial"])
-async def test_a_drop_waits_during_a_replay_or_a_trial(state):
+async def test_a_drop_waits_during_a_replay():
     """RUN-CHILD-CANCELLABLE: a later pass may not cancel the task."""
-    assert await drop(pass_with(STARTED, **{state: True})) == (False, ["hotel"])
+    assert await drop(pass_with(STARTED, is_replaying=True)) == (False, ["hotel"])
 
 
 @pytest.mark.parametrize(("records", "is_under_way"), [({}, False), (STARTING, True)])

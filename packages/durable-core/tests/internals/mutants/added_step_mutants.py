@@ -42,33 +42,27 @@ def _(real, ahead, key):
     return False
 
 
-SKIPPING = "durable_core._engine.added.skipping:Skipping"
+MISSED = "durable_core._engine.added.missed:MissedCalls"
 
 
-@breaks("RUN-ADDED-SKIP", f"{SKIPPING}.skips", "Cancelled comes at the added step")
-def _(real, skipping, key, parse, called):
-    return False
-
-
-@breaks("RUN-ADDED-SKIP", f"{SKIPPING}.end_trial", "a step is skipped on the way to a removed one")
-async def _(real, skipping):
-    skipping._confirmed += skipping._in_doubt
-    return await real(skipping)
-
-
-@breaks("RUN-ADDED-SKIP", f"{SKIPPING}.refuse_return", "a workflow finishes without a step")
-def _(real, skipping):
+@breaks("RUN-ADDED-REFUSED", f"{MISSED}.check_before_choice", "Cancelled comes at the added step")
+async def _(real, missed, waits):
     return None
 
 
-@breaks("RUN-ADDED-UNSEEN", f"{SKIPPING}._find_unseen", "a cleanup misses calls in silence")
-async def _(real, skipping, called):
+@breaks("RUN-ADDED-REFUSED", f"{MISSED}.note_cancelled", "a deploy changes what a cleanup undoes")
+def _(real, missed):
+    return None
+
+
+@breaks("RUN-ADDED-REFUSED", f"{MISSED}.check_end", "a deploy ends a cleanup")
+async def _(real, missed):
+    return None
+
+
+@breaks("RUN-ADDED-UNSEEN", "durable_core._engine.added.missed:given_up", "it stays refused")
+def _(real, records):
     return []
-
-
-@breaks("RUN-ADDED-UNSEEN", f"{SKIPPING}.before_end", "a deploy ends a cleanup in silence")
-async def _(real, skipping, called):
-    return None
 
 
 TELLING = "durable_core._engine.added.telling:Telling"
@@ -91,3 +85,16 @@ def _(real, telling, waits):
 )
 def _(real, waiting, new, active):
     return ()
+
+
+OVERTAKING = "durable_core._engine.order.overtaking:Overtaking"
+
+
+@breaks("RUN-ORDER-RETRIED", f"{OVERTAKING}.pass_failures", "a retry overtakes other branches")
+def _(real, overtaking):
+    return False
+
+
+@breaks("RUN-ORDER-RETRIED", f"{OVERTAKING}.note_failed", "a replay leaves its recorded calls")
+def _(real, overtaking, key, find_unreached):
+    return real(overtaking, key, tuple)

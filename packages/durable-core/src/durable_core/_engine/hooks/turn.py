@@ -29,8 +29,7 @@ class TurnsOfPass:
     @property
     def is_closing(self) -> bool:
         state = self._active.calls.state
-        is_interrupted = bool(state.suspended) or state.lost is not None or state.is_cancelled
-        return is_interrupted or self._active.replay.skipping.is_trial
+        return bool(state.suspended) or state.lost is not None or state.is_cancelled
 
     @property
     def is_suspending(self) -> bool:
