@@ -28,6 +28,7 @@ WRONG = {
     "lambda": (saga('await saga.finish("ship", lambda: 1)'), "DUR201", "`saga.finish(name"),
     "repeated name": (saga(f'await run.step("ship", ship)\n{SHIP}'), "DUR202", "ship"),
     "no await": (saga('saga.finish("ship", ship)'), "DUR203", "add `await`"),
+    "no await of a signal": (saga('saga.finish_on("collected", bool)'), "DUR203", "add `await`"),
     "own exception": (saga(f"try: {SHIP}\nexcept SoldOut: pass"), "DUR303", "forever"),
     "forever": (
         f"try: {RESERVE.format('Retry.forever()')}\nexcept SoldOut: pass",
@@ -51,6 +52,7 @@ RIGHT = {
         f'{SHIP}\nawait run.sleep("pause", DAY)\nawait run.child("inspect", inspection, 1)'
     ),
     "cleanup below it": saga(f"{SHIP}\n{GUARDED}"),
+    "cleanup below a signal": saga(f'await saga.finish_on("collected", bool)\n{GUARDED}'),
     "cleanup in a helper": saga(f"async def bill():\n{indent(GUARDED, ' ')}\n{SHIP}\nawait bill()"),
 }
 

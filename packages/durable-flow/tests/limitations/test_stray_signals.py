@@ -9,7 +9,7 @@ from limitation_bench import policy as policy
 from limitation_bench import shop as shop
 
 from durable_core import Finished, Run
-from durable_flow import workflow
+from durable_flow import Saga, workflow
 from durable_flow.inbox import BlockingInbox, Inbox
 
 
@@ -69,6 +69,12 @@ async def test_a_signal_in_place_of_a_message_is_logged_once(shop, function, pol
 async def directly(run):
     await with_inbox(run)
     return await run.awaiting("paid", str)
+
+
+async def in_a_saga(run):
+    await with_inbox(run)
+    async with Saga(run) as saga:
+        return await saga.finish_on("paid", str)
 
 
 async def in_a_helper(run):
@@ -144,7 +150,15 @@ async def test_twin_a_method_of_the_input_waits_for_an_early_signal(shop, functi
 
 @pytest.mark.parametrize(
     "function",
-    [directly, in_a_helper, in_a_nested_function, in_a_method, in_a_table, traced(directly)],
+    [
+        directly,
+        in_a_saga,
+        in_a_helper,
+        in_a_nested_function,
+        in_a_method,
+        in_a_table,
+        traced(directly),
+    ],
 )
 async def test_twin_an_early_signal_is_kept_for_its_wait(shop, function, policy, caplog):
     """RUN-SIGNAL-STRAY"""

@@ -78,7 +78,7 @@ async def test_a_child_with_a_saga_is_undone_first_and_the_wait_is_no_failure(ca
 
 
 @in_virtual_time
-async def test_a_child_that_no_worker_has_taken_is_awaited_since_it_may_have_a_shield():
+async def test_a_child_that_no_worker_has_taken_is_awaited_and_begins_no_shield():
     shop = Shop(lambda run: give_up_beside(run, send(run, "a", queue="depot")))
 
     @shop.define
@@ -88,7 +88,7 @@ async def test_a_child_that_no_worker_has_taken_is_awaited_since_it_may_have_a_s
     assert await shop.run_order() is None
     async with shop.worker(), shop.worker("depot"):
         assert is_undone(await shop.after(60))
-    assert shop.done == ["charge", "ship", "refund"]
+    assert shop.done == ["charge", "refund"]
 
 
 @pytest.mark.parametrize("remedy", ["worker", "give up"])

@@ -93,7 +93,7 @@ def is_saga(program: Program, scope: Scope, node: ast.AST) -> bool:
 
 def is_below_finish(program: Program, scope: Scope, inner: ast.AST) -> bool:
     """Returns whether a node comes after a statement with `saga.finish`, in the same block."""
-    if "finish" not in scope.methods_called:
+    if not any(method in scope.methods_called for method in ("finish", "finish_on")):
         return False
     around = dict(scope.around(inner))
 

@@ -16,6 +16,7 @@ from durable_console._service.reading.kept_slots import kept_for
 from durable_console._service.text import formatting
 from durable_console._service.text.causes import causes, describes, with_shared_parts, without_key
 from durable_core import NotParsed, Retry, Store, result, status
+from durable_core._flow import unparsed, without_metadata
 from durable_core._flow.history import shell_option, signal_of
 from durable_core.contract import (
     Failed,
@@ -332,14 +333,14 @@ async def results(store: Store, workflows: Sequence[Listed]) -> dict[str, Result
 
 async def _result_of(store: Store, workflow: str) -> Result | None:
     try:
-        ended = await result(store, workflow)
+        ended = await result(store, workflow, unparsed)
     except NotParsed:
         return Result("finished", encoded.UNREADABLE)
     if isinstance(ended, Failed):
         return Result("cancelled", ended.reason)
     if ended is None or ended.value is None:
         return None
-    line = formatting.as_text(ended.value).replace("\n", " ")
+    line = formatting.as_text(without_metadata(ended.value)).replace("\n", " ")
     return Result("finished", formatting.shortened(line, _MOST_SHOWN))
 
 
