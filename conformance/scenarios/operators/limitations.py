@@ -7,7 +7,6 @@ from conformance.scenarios.operators import rules
 from conformance.scenarios.operators.command import Command
 from conformance.scenarios.operators.family import ROOT
 from conformance.scenarios.operators.fates import SLOW
-from conformance.scenarios.operators.library.steps import NO_CARRIER
 from conformance.scenarios.operators.move import Move
 from conformance.scenarios.operators.world import kind_of
 
@@ -42,31 +41,13 @@ def _has_forced_only_a_descendant(move: Move) -> bool:
     return is_alone and not shipping.command.is_safe
 
 
-def _has_failed_with_give_up(move: Move) -> bool:
-    root = move.before.members.get(ROOT)
-    return root is not None and root.reason == NO_CARRIER
-
-
-def _has_ended_a_child_first(move: Move) -> bool:
-    """The child had not failed, so its cancellation or deletion has failed the root."""
-    return any(
-        one.command.verb in ("cancel", "delete")
-        and one.command.workflow not in (ROOT, None, *one.before.failed)
-        and ROOT in one.after.failed
-        for one in move.way
-    )
-
-
 _FORCED = "a-forced-retry-contradicts-a-refund"
-_SKIPPED_CLEANUP = "cancelling-a-failed-workflow-skips-its-cleanup"
 
 EXCUSES = [
     Excuse(_FORCED, rules.ships_nothing_refunded, _was_warned),
     Excuse(_FORCED, rules.ships_nothing_refunded, _has_retried_parent_and_child),
     Excuse(_FORCED, rules.refunds_nothing_shipped, _was_warned),
     Excuse(_FORCED, rules.refunds_nothing_shipped, _has_forced_only_a_descendant),
-    Excuse(_SKIPPED_CLEANUP, rules.owes_no_refund, _has_failed_with_give_up),
-    Excuse(_SKIPPED_CLEANUP, rules.owes_no_refund, _has_ended_a_child_first),
 ]
 
 

@@ -149,7 +149,8 @@ def _is_warned_of(command: Command, before: State) -> bool:
 
 
 def _waives_the_refund(command: Command, family: Family, before: State) -> bool:
-    if command.given_up or command == Command("delete", (ROOT,)):
+    is_dismissal = "--dismiss" in command.options and command.workflow in (ROOT, None)
+    if command.given_up or is_dismissal or command == Command("delete", (ROOT,)):
         return True
     if family.is_strict:
         return False

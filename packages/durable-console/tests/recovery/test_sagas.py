@@ -188,19 +188,17 @@ async def test_a_failed_shielded_step_is_given_up_with_the_first_cancellation(ou
     assert outage.done == ["charge", "refund", "release"]
 
 
-@pytest.mark.parametrize(
-    ("option", "rest"), [("--give-up ship", ["refund", "release"]), ("", ["ship"])]
-)
-async def test_a_repaired_saga_ships_unless_its_shielded_step_is_given_up(outage, option, rest):
+@pytest.mark.parametrize("option", ["--give-up ship", ""])
+async def test_a_repaired_saga_does_not_begin_its_shielded_step(outage, option):
     options = {}
     add_checkout(outage, lambda run: asyncio.shield(ship(outage, retry=options["retry"])(run)))
     await outage.fail("checkout/1")
     for said in *await views(outage), await outage.cli("cancel checkout/1 --dry-run"):
-        assert "it runs even if it has not begun" in said
+        assert "it may run even if it has not begun" in said
     options["retry"] = FOREVER
     outage.down.clear()
     await outage.do(f"cancel checkout/1 {option} --yes")
-    assert outage.done == ["charge", *rest]
+    assert outage.done == ["charge", "refund", "release"]
 
 
 async def test_a_result_of_its_type_completes_a_shielded_step_that_keeps_failing(outage):

@@ -24,6 +24,16 @@ async def test_a_worker_with_one_slot_serves_many_askers():
     assert {(await shop.result(shop.pay, key)).value for key in range(10)} == {*range(1, 11)}
 
 
+async def test_its_shield_costs_no_marker():
+    """RUN-ENTITY-RUN-ASK"""
+    shop = Shop()
+    assert await shop.run(shop.pay, 5) == Finished(5)
+    [asker] = await shop.store.workflows(prefix="pay/")
+    assert not [
+        key for key in await shop.store.checkpointer.load(asker.workflow) if "shield" in key
+    ]
+
+
 async def test_a_refusal_is_raised():
     """RUN-ENTITY-RUN-ASK"""
     shop = Shop()

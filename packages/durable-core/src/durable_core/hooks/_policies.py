@@ -17,6 +17,7 @@ class FlowPolicy(StepPolicy):
         is_called_by_user: Whether the user's code calls the step, and so could have an
             `except StepFailed` around it.
         awaits_reply: Whether the step snoozes until an entity replies.
+        has_marked_shield: Whether a record shows already that the shield around the step has begun.
         is_undo: Whether the step is an undo. Its result is recorded as `None`, `retry=` applies to
             a `DurableError` too, and all that its function writes is a crossing.
     """
@@ -24,6 +25,7 @@ class FlowPolicy(StepPolicy):
     label = ""
     is_called_by_user = True
     awaits_reply = False
+    has_marked_shield = False
     is_undo = False
 
     def ends_snooze(self, _wait: Wait, /) -> tuple[str, str] | None:

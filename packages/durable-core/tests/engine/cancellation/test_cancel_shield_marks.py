@@ -20,6 +20,10 @@ async def directly(run, ship):
     await asyncio.shield(run.step("ship", ship))
 
 
+async def eagerly(run, ship):
+    await asyncio.shield(asyncio.create_task(run.step("ship", ship), eager_start=True))
+
+
 async def in_a_nested_task(run, ship):
     async def both():
         await asyncio.gather(run.step("ship", ship))
@@ -51,7 +55,7 @@ async def by_scope(run, ship):
 
 
 SHIELDS = pytest.mark.parametrize(
-    "shielded", [directly, in_a_nested_task, below_an_ended_task, by_each, by_scope]
+    "shielded", [directly, eagerly, in_a_nested_task, below_an_ended_task, by_each, by_scope]
 )
 
 
@@ -112,11 +116,15 @@ async def test_a_shield_does_not_begin_after_a_signal_or_a_fix(shop, shielded, h
     assert shop.done == ["refund"]
 
 
-async def test_twin_a_step_outside_a_shield_writes_no_marker(shop):
+async def test_twin_only_the_first_step_of_a_shield_writes_a_marker(shop):
     """RUN-CANCEL-SHIELD-BEGUN"""
 
     async def order(run: Run):
-        await asyncio.gather(shop.step(run, "pack"), asyncio.shield(shop.step(run, "ship")))
+        async def dispatch():
+            await shop.step(run, "ship")
+            await shop.step(run, "invoice")
+
+        await asyncio.gather(shop.step(run, "pack"), asyncio.shield(dispatch()))
         await run.awaiting("delivered", bool)
 
     await start(shop.store, ORDER)

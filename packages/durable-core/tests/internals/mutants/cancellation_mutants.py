@@ -114,9 +114,9 @@ async def _(real, finalizer, failure, records):
     return failure
 
 
-@breaks("RUN-CANCEL-SHIELD-BEGUN", f"{PACKAGE}.shield_marks:is_in_own_shield", "it has no marker")
-def _(real, running):
-    return False
+@breaks("RUN-CANCEL-SHIELD-BEGUN", f"{PACKAGE}.shield_marks:_shielded_place", "it has no marker")
+def _(real, place):
+    return None
 
 
 @breaks("RUN-CANCEL-BRANCHES", f"{PACKAGE}.cancellation:bare_futures", "it misses an own future")

@@ -130,6 +130,8 @@ class EntityCall(ABC):
 class Posting(FlowPolicy, ABC):
     """The function and the policy of the step of a call, which has begun at `since`."""
 
+    has_marked_shield = True  # by the second read of the clock
+
     def __init__(self, call: EntityCall, since: datetime) -> None:
         self._call = str(call)
         self._is_isolated = call.hooks.waits.is_isolated

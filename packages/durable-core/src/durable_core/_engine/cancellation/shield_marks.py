@@ -6,31 +6,52 @@
 Without a record the next pass would raise `Cancelled` at "ship", and refund a shipped order.
 Tests: `test_cancel_shield_marks.py`.
 
-[RUN-CANCEL-SHIELD-BEGUN] Before the first attempt of a step in a shield of the application, the
-    pass records a marker. A shield with such a step has begun. Any other shield outside a cleanup
-    does not begin after `cancel`, unless a step has failed since, or the last pass was cut off or
-    has failed: a worker of 0.15 writes no marker.
+[RUN-CANCEL-SHIELD-BEGUN] Before a shield of the application runs its first step, the pass records a
+    marker. A shield with such a step has begun. Any other shield outside a cleanup does not begin
+    after `cancel`, unless a step has failed since, or the last pass was cut off or is being
+    retried: a worker of 0.15 writes no marker.
 """
 
-from durable_core._engine.branches import branch
+from asyncio.tasks import sleep
+
+from durable_core._engine.branches import Branch, branch
 from durable_core._engine.cancellation.strays import own_shielded_scopes
+from durable_core._engine.records.records import Records
+from durable_core._engine.suspension import Call
+from durable_core._engine.suspension.state import PassState
 from durable_core._introspection.cleanup_blocks import is_only_framework, waiting_frames
 from durable_core._introspection.futures import has_shield
 from durable_core._introspection.tasks import Task, awaited_futures
+from durable_core.history._cancellation import IN_SHIELD
 
 
-def is_in_own_shield(running: Task) -> bool:
-    """Returns whether the application has shielded the running task, or a living ancestor.
+async def mark_shield(step: Call, records: Records, state: PassState) -> None:
+    """Records the marker if the running task's step is the first that a shield runs in this pass.
 
-    Each step asks, so this does without `Strays`, which follows tasks only after a cancellation.
+    Each step comes here, so this does without `Strays`, which follows tasks only after a
+    cancellation.
     """
     place = branch.get(None)
+    if place is not None and place.is_starting:
+        await sleep(0)  # an eager task gets its shield only once it has paused
+        state.raise_if_over()
+    shielded = _shielded_place(place)
+    is_due = own_shielded_scopes(step.task) if shielded is None else not shielded.is_marked
+    if is_due and IN_SHIELD + step.key not in records:
+        state.raise_if_over()
+        await records.note(IN_SHIELD + step.key, None)
+    if shielded is not None:
+        shielded.is_marked = True
+
+
+def _shielded_place(place: Branch | None) -> Branch | None:
+    """Returns the nearest place, upwards from this one, whose task the application has shielded."""
     while place is not None and (creator := place.living_creator()) is not None:
         task = place.living_task
         if task and has_shield(task) and not _is_awaited_by_framework(task, creator.living_task):
-            return True
+            return place
         place = creator
-    return bool(own_shielded_scopes(running))
+    return None
 
 
 def _is_awaited_by_framework(task: Task, creator: Task | None) -> bool:

@@ -9,9 +9,10 @@
 Tests: `test_cancel_failed.py`.
 
 [RUN-CANCEL-REFUSED] A cancelled workflow stays failed if its error has passed an `except Cancelled`
-    of the application, or if it fails while a call inside such a `try` waits for `Cancelled`. The
-    reason has the line, and the ways on. Another `cancel` or a retry changes nothing, unless the
-    code has changed.
+    of the application, or if it fails while a call inside such a `try` waits for `Cancelled`. So it
+    does if it fails before `Cancelled`, and before it has read all recorded results. The reason has
+    the line or the results, and the ways on. Another `cancel` or a retry changes nothing, unless
+    the code has changed.
 [RUN-CANCEL-DISMISS] After `cancel(dismiss=True)` the workflow runs what it can of its cleanup, and
     then ends as cancelled wherever it would have stayed failed.
 """
