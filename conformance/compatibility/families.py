@@ -18,7 +18,7 @@ from datetime import timedelta
 from typing import Never
 
 from conformance.compatibility.layouts import Layout
-from conformance.compatibility.writing import die, revive_child, run_command
+from conformance.compatibility.writing import die, force_retry, run_command
 from durable_core import Cancelled, Durable, Entry, Retry, Run, Worker, cancel, revive, start
 from durable_flow import workflow
 from durable_flow.inbox import Inbox
@@ -146,7 +146,7 @@ async def _leave_revivals(store: Durable[Never]) -> None:
     for key in keys:
         await start(store, f"order/{key}", key)
     await _settle(store, Families(*keys))
-    assert await revive_child(store, f"shipment/{FOLLOWING}")
+    assert await force_retry(store, f"shipment/{FOLLOWING}")
     for key in keys:
         await _settle(store, Families(FAILED_AGAIN))
         assert await revive(store, f"order/{key}")

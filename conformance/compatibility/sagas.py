@@ -18,7 +18,7 @@ from typing import Never, TypeAlias
 from unittest import mock
 
 from conformance.compatibility.layouts import Layout
-from conformance.compatibility.writing import die, revive_child, run_command
+from conformance.compatibility.writing import die, force_retry, run_command
 from durable_core import (
     Cancelled,
     Durable,
@@ -205,7 +205,7 @@ async def _leave_waiting_parent_and_die(store: Durable[Never], shop: Shop) -> No
     await start(store, parent, AWAITING)
     await _settle(store, shop)
     shop.hanging = {child}
-    assert await revive_child(store, child)
+    assert await force_retry(store, child)
     async with Worker(store, name="old worker", limit=1).running(shop.bodies):
         await shop.has_hung.acquire()
         await cancel(store, parent)

@@ -30,12 +30,12 @@ def die() -> None:
     os.kill(os.getpid(), signal.SIGKILL)
 
 
-async def revive_child(durable: Durable, child: str) -> bool:
-    """Retries a child without its parent, which takes `force` in a release that has it."""
+async def force_retry(durable: Durable, workflow: str) -> bool:
+    """Retries a workflow, with `force` in a release that would otherwise refuse."""
     revive = durable_core.revive  # the first releases lack it
     if "force" in signature(revive).parameters:
-        return await revive(durable, child, force=True)
-    return await revive(durable, child)
+        return await revive(durable, workflow, force=True)
+    return await revive(durable, workflow)
 
 
 async def until_waiting(durable: Durable, workflow: str) -> None:

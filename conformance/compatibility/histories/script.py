@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import durable_core as client
 from conformance.compatibility.histories.corpus import Ending
 from conformance.compatibility.histories.outside import DEPLOY, REPAIR, Fault, Outside, Services
-from durable_core import Retry
+from durable_core import Durable, Retry, errors
 
 if TYPE_CHECKING:
     from conformance.compatibility.histories.stage import Stage
@@ -46,6 +47,12 @@ class Move:
 def call(function: Callable[..., Awaitable[object]], *args: object, at: float = 0, **options: Any):
     """Returns the move that calls a function with the store and these arguments."""
     return Move(lambda stage: function(stage.store, *args, **options), at)
+
+
+async def retry_in_vain(store: Durable, workflow: str) -> None:
+    """Retries a workflow that the release only fails again, and that this code refuses."""
+    with suppress(getattr(errors, "RetryRefused", ())):
+        await client.revive(store, workflow)
 
 
 def look(function: Callable[..., Awaitable[object]], *args: object, at: float, **options: Any):
@@ -114,9 +121,11 @@ class Script:
     def repaired(self) -> Script:
         return self.with_moves("repaired", Move(_repair, OPERATOR - 1))
 
-    def retried(self, workflow: str = "") -> Script:
+    def retried(
+        self, workflow: str = "", revive: Callable[..., Awaitable[object]] = client.revive
+    ) -> Script:
         """An operator repairs the services, and retries the workflow."""
-        retry = call(client.revive, workflow or self.workflow, at=OPERATOR)
+        retry = call(revive, workflow or self.workflow, at=OPERATOR)
         return self.with_moves("retried", Move(_repair, OPERATOR - 1), retry)
 
     def cancelled(self, when: float | str) -> Script:

@@ -13,6 +13,7 @@ from conformance.compatibility.histories.script import (
     call,
     started,
 )
+from conformance.compatibility.writing import force_retry
 from durable_flow import (
     Cancelled,
     Run,
@@ -83,7 +84,7 @@ SCRIPTS = [
     started(sale, shipment).down("pack").retried(),
     started(sale, shipment)
     .down("pack")
-    .retried(shipment.id("parcel"))
+    .retried(shipment.id("parcel"), force_retry)
     .with_moves("then its parent", call(sale.revive, 1, at=50)),
     started(sale, shipment).down("pack").cancelled(OPERATOR),
     started(sale, shipment).cancelled("pack"),

@@ -11,6 +11,7 @@ from conformance.compatibility.histories.outside import (
 from conformance.compatibility.histories.script import (
     FOREVER,
     TWICE,
+    retry_in_vain,
     started,
 )
 from durable_flow import (
@@ -75,7 +76,7 @@ SCRIPTS = [
     started(rental).cancelled(10).flaky("give back"),
     started(rental).cancelled(10).down("give back").given_up("give back"),
     started(rental).signalled("done").cancelled("give back"),
-    started(rental).signalled("done").down("bill").retried(),
+    started(rental).signalled("done").down("bill").retried(revive=retry_in_vain),
     started(trial).cancelled("convert"),
     started(trial).cancelled(20),
     started(trial).cancelled(20).down("goodbye").retried(),
@@ -85,6 +86,6 @@ SCRIPTS = [
     started(maintenance).down("start").given_up("start"),
     started(swallowing).cancelled(10),
     started(by_hand).down("ship"),
-    started(by_hand).down("ship").retried(),
+    started(by_hand).down("ship").retried(revive=retry_in_vain),
     started(by_hand).down("ship").cancelled("refund"),
 ]
