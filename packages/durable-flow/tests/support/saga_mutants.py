@@ -202,3 +202,8 @@ def _(*_):
 @breaks("RUN-SAGA-RESULT", "durable_flow._saga.sagas:note_abandoned", "a caught bug is forgotten")
 async def _(*_):
     pass
+
+
+@breaks("RUN-SAGA-SLEEP", f"{PASS}.is_cancelled_in_sleep", "the charge stays")
+async def _(*_):
+    return False

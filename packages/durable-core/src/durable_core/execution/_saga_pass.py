@@ -13,11 +13,13 @@ from datetime import timedelta
 from typing import Never, NoReturn, TypeVar, cast
 
 from durable_core._engine.branches import branch
+from durable_core._engine.cancellation.arrival import has_come_after
+from durable_core._engine.lane.timers import has_slept_since
 from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Call, SagaHooks, is_gate
 from durable_core._engine.waits.deciding import DecidingWait
 from durable_core._functions.scope import scope
-from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_outside
+from durable_core._introspection.cleanup_blocks import Cleanup, cleanup_in, first_line_outside
 from durable_core._introspection.tasks import (
     Task,
     errors_in_task_groups,
@@ -111,10 +113,17 @@ class SagaPass:
 
     def handlers_around_caller(self) -> frozenset[object]:
         """Returns the `except` blocks that the caller is in, or its task was created in."""
+        cleanup = self._cleanup_around_caller()
+        return frozenset() if cleanup is None else cleanup.handlers
+
+    def is_caller_in_cleanup(self) -> bool:
+        """Returns whether the caller is in `finally`, `except` or `__exit__`, or its task was."""
+        return self._cleanup_around_caller() is not None
+
+    def _cleanup_around_caller(self) -> Cleanup | None:
         cleanups = self._replay.cancellation.cleanups
         own = cleanup_in(cleanups.frames_of_caller())
-        cleanup = own or cleanups.around_task(self._calls.current_task())
-        return frozenset() if cleanup is None else cleanup.handlers
+        return own or cleanups.around_task(self._calls.current_task())
 
     # Tasks
 
@@ -244,6 +253,23 @@ class SagaPass:
     def request_poll(self) -> None:
         """Has the next call look for a cancellation in the store, before it writes."""
         self._replay.cancellation.request_poll()
+
+    @property
+    def timers_set(self) -> int:
+        """How many timers of asyncio the branches have set so far."""
+        return self._calls.lane.timers.count
+
+    async def is_cancelled_in_sleep(self, calls: Collection[str], timers_set: int) -> bool:
+        """Returns whether the caller has slept in asyncio after these calls, and was cancelled.
+
+        No other branch runs meanwhile, because a replay may not ask.
+        Test: `test_twin_the_look_for_a_cancellation_does_not_change_the_order`.
+        """
+        if not has_slept_since(timers_set):
+            return False
+        reading = asyncio.Task(has_come_after(self.records, calls), context=Context())
+        self._calls.lane.reserve_for(self.current_task())
+        return await reading
 
     @property
     def has_raised_cancelled(self) -> bool:

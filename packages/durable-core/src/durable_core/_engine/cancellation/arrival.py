@@ -70,6 +70,14 @@ async def date_during_pass(records: Records, end: datetime, returned: Collection
         await records.note(COUNTS_FROM, moment.isoformat())
 
 
+async def has_come_after(records: Records, calls: Iterable[str]) -> bool:
+    """Returns whether the store has a cancellation that follows the results of these calls."""
+    written = await _read_history(records)
+    results = (written[key].at for key in map(records.result_of, calls) if key and key in written)
+    arrival = min(cancellations_in(written, records.claim.now()), default=None)
+    return arrival is not None and all(at <= arrival for at in results)
+
+
 async def _read_history(records: Records) -> Mapping[str, Written]:
     return await records.claim.insist(None, partial(records.checkpointer.history, records.workflow))
 
