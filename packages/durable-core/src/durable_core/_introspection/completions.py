@@ -9,6 +9,8 @@ from durable_core._introspection.owners import is_of_user
 from durable_core._introspection.tasks import format_line
 
 _TAKER = "_AsCompletedIterator.__init__"  # the function that takes the awaitables, as `aws`
+_EMPTY: dict[object, object] = {}
+_ORDERED: tuple[type, ...] = (list, tuple, dict, type(_EMPTY.keys()), type(_EMPTY.values()))
 _MOST_FRAMES = 10  # between that function and the lane: asyncio's, the engine's, and a tool's
 
 
@@ -44,5 +46,5 @@ def calling_completion() -> Completion | None:
 
 
 def _if_ordered(given: object) -> Collection[object]:
-    is_ordered = isinstance(given, (list, tuple, dict, type({}.keys()), type({}.values())))
+    is_ordered = isinstance(given, _ORDERED)
     return cast("Collection[object]", given) if is_ordered else ()  # each of them is one

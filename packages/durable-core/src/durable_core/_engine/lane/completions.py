@@ -21,8 +21,12 @@ latter may share a counter or a lock, so they are refused.
 from bisect import bisect
 from collections import deque
 from collections.abc import Callable
+from typing import cast
+from weakref import WeakMethod
 
+from durable_core._engine.lane.host import Function
 from durable_core._engine.lane.timers import Callback
+from durable_core._functions.unawaited import Unawaited
 from durable_core._introspection.completions import Completion, calling_completion
 from durable_core._introspection.tasks import Task
 
@@ -38,7 +42,9 @@ class Completions:
 
     def __init__(self) -> None:
         self.when_unordered: Callable[[str], None] | None = None
-        self._reported: object = None  # the function that the futures with these ranks report to
+        # What the futures with these ranks report to. A strong reference would make the queue of
+        # that `as_completed` look shared.
+        self._reported: WeakMethod[Function] | None = None
         self._ranks: list[tuple[int, int]] = []
         self._positions: dict[int, int] = {}  # in the given list, by id
 
@@ -48,7 +54,9 @@ class Completions:
 
     def check_start(self, coroutine: object) -> None:
         """Refuses a coroutine that is about to become a task, if `as_completed` does that."""
-        is_call = getattr(coroutine, "__qualname__", "").startswith("Run.")
+        is_call = isinstance(coroutine, Unawaited) or getattr(
+            coroutine, "__qualname__", ""
+        ).startswith("Run.")
         if not is_call and (completion := calling_completion()) is not None:
             self._refuse(completion)
 
@@ -60,8 +68,8 @@ class Completions:
         """Schedules the report of a future that had ended before, and returns whether it is one."""
         if (completion := calling_completion()) is None:
             return False
-        if callback.function != self._reported:
-            self._reported, self._ranks = callback.function, []
+        if self._reported is None or callback.function != self._reported():
+            self._reported, self._ranks = WeakMethod(cast("Function", callback.function)), []
             self._positions = {id(one): index for index, one in enumerate(completion.given)}
         rank = self._rank(callback.args[0], completion)
         index = bisect(self._ranks, rank)
