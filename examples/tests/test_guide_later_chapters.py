@@ -21,6 +21,8 @@ from examples.tests.terminal import follow, pattern
 MINUTE, HOUR, DAY = timedelta(minutes=1), timedelta(hours=1), timedelta(days=1)
 SERVICES = ("price_of", "send_mail", "reserve", "charge", "ship", "take_back", "pay_out")
 
+# An order that is refused early calls no service.
+may_not_ship = pytest.mark.filterwarnings("ignore:no step has called services")
 with_and_without_faults = pytest.mark.parametrize(
     "skip",
     [pytest.param(NO_FAULTS, id="plain"), pytest.param([], id="faults", marks=pytest.mark.slow)],
@@ -55,9 +57,10 @@ def output_of(command):
 def effects_of(sim, shop, *modules):
     """Lets faults strike the services that the modules import, and returns what those do."""
     shop.services.done.clear()
+    fake = sim.service(shop.services, raises=TimeoutError)
     for module, name in itertools.product(modules, SERVICES):
         if hasattr(module, name):
-            setattr(module, name, sim.service(getattr(shop.services, name), raises=TimeoutError))
+            setattr(module, name, getattr(fake, name))
     return shop.services.done.values()
 
 
@@ -191,6 +194,7 @@ async def test_a_collected_item_stays_paid_although_no_worker_runs(shop, skip, e
 
 
 @with_and_without_faults
+@may_not_ship
 @pytest.mark.parametrize("paid_after", [HOUR, 3 * DAY])
 async def test_an_invoice_is_shipped_or_called_off(shop, skip, paid_after):
     order = shop.invoices.invoiced_order
@@ -386,6 +390,7 @@ async def test_a_declined_card_ends_a_membership(shop):
 
 
 @with_and_without_faults
+@may_not_ship
 @pytest.mark.parametrize(("item", "cents"), [("tea", 300), ("piano", 300), ("tea", 901)])
 async def test_credit_is_spent_exactly_if_the_order_ships(shop, skip, item, cents):
     wallet, order = shop.wallets.wallet, shop.credit.credit_order
@@ -420,7 +425,7 @@ async def test_an_outbox_keeps_the_order_of_mails(shop, skip):
 @pytest.mark.parametrize("block", blocks(10, "console"), ids=lambda block: block.split()[3])
 def test_the_tests_of_chapter_10_pass(shell, block):
     command, shown = block.removeprefix("$ ").splitlines()
-    assert re.search(f"^{pattern(shown)}", output_of(command), re.MULTILINE)
+    assert re.search(f"^{shown.removesuffix('…')}", output_of(command), re.MULTILINE)
 
 
 @pytest.mark.slow

@@ -89,9 +89,9 @@ async def test_the_row_says_shipped_exactly_if_the_item_is_paid_and_shipped(shop
 
     async def scenario(sim):
         shop.services.done.clear()
+        fake = sim.service(shop.services, raises=TimeoutError)
         for name in "price_of", "charge", "ship", "take_back":
-            fake = sim.service(getattr(shop.services, name), raises=TimeoutError)
-            setattr(shop.purchases, name, fake)
+            setattr(shop.purchases, name, getattr(fake, name))
         async with browser(shop) as web:
             await web.put(str(ID), params=TEA | {"item": item})
             await sim.run(until=timedelta(hours=2))
