@@ -255,7 +255,10 @@ async def test_a_child_that_somebody_revives_ends_with_its_parent(is_early):
         return Again(False)
 
     await start(shop.store, "top", True)
-    acts = [lambda: revive(shop.store, "flaky/1"), lambda: answer(shop.store, "top", "end", True)]
+    acts = [
+        lambda: revive(shop.store, "flaky/1", force=True),
+        lambda: answer(shop.store, "top", "end", True),
+    ]
     for act in acts if is_early else reversed(acts):
         await shop.settle([top, flaky])
         await act()
