@@ -268,8 +268,6 @@ async def test_wake_says_that_a_delay_stays(outage):
 async def test_no_cancellation_is_promised_where_a_shield_may_complete_the_work(outage, desk):
     async def order(run):
         await run.step("charge", outage.call, "charge")
-        if outage.down:
-            raise KeyError("address")
         await asyncio.shield(run.step("ship", outage.call, "ship"))
 
     await start(desk.store, "order/1", deadline=timedelta(hours=1))
