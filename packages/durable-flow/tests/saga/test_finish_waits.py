@@ -70,7 +70,7 @@ async def test_a_cancellation_waits_for_it_and_logs_its_name(wait, after, cache,
 @each_wait
 @in_virtual_time
 async def test_giving_it_up_ends_the_block_with_a_warning(wait, cache, caplog):
-    """RUN-SAGA-PAST RUN-SAGA-WAITS"""
+    """RUN-SAGA-PAST, RUN-SAGA-WAITS"""
     shop = Checkout(below=wait)
     async with shop.worker(cache=cache):
         await shop.start()
