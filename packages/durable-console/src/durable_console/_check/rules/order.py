@@ -164,14 +164,13 @@ def as_completed(program: Program, scope: Scope) -> Iterator[Mistake]:
 
 def _has_coroutine(program: Program, scope: Scope, given: ast.expr) -> bool:
     """Returns whether a collection visibly has a coroutine that is not a call of the run."""
-    sources = [(scope, given)]
-    if isinstance(given, ast.Name):
-        bindings = [(owner, owner.parents.get(node)) for owner, node in scope.origins(given)]
-        sources = [
-            (owner, binding.value)
-            for owner, binding in bindings
-            if isinstance(binding, (ast.Assign, ast.AnnAssign)) and binding.value
-        ]
+    match given:
+        case ast.Call(ast.Attribute(collection, "values"), []):
+            return _has_coroutine(program, scope, collection)
+        case ast.Name():
+            sources = list(_contents_of(scope, given))
+        case _:
+            sources = [(scope, given)]
     return any(
         _is_async(program, owner, function)
         for owner, source in sources
@@ -179,21 +178,52 @@ def _has_coroutine(program: Program, scope: Scope, given: ast.expr) -> bool:
     )
 
 
+def _contents_of(scope: Scope, variable: ast.Name) -> Iterator[tuple[Scope, ast.expr]]:
+    """Yields the collections that a variable is assigned, and what is added to them."""
+    origins = list(scope.origins(variable))
+    for owner, node in origins:
+        match owner.parents.get(node):
+            case ast.Assign(value=value) | ast.AnnAssign(value=ast.expr() as value):
+                yield owner, value
+    for call in scope.calls:
+        match call:
+            case ast.Call(ast.Attribute(ast.Name(variable.id) as target, method), [added]):
+                is_same = any(origin in origins for origin in scope.origins(target))
+                if is_same and method in ("append", "add", "extend"):
+                    yield scope, added if method == "extend" else ast.List([added])
+
+
 def _makers_of_items(items: ast.expr) -> list[ast.expr]:
-    """Returns the functions whose results are the items of a collection."""
+    """Returns the functions whose results are the items of a collection, or a dict's values."""
     match items:
-        case ast.List(elements) | ast.Tuple(elements) | ast.Set(elements):
-            return [one.func for one in elements if isinstance(one, ast.Call)]
+        case ast.List(elements) | ast.Tuple(elements) | ast.Set(elements) | ast.Dict(_, elements):
+            return [maker for element in elements for maker in _makers_of(element)]
         case ast.ListComp(item) | ast.SetComp(item) | ast.GeneratorExp(item):
-            return [item.func] if isinstance(item, ast.Call) else []
+            return _makers_of(item)
+        case ast.DictComp(_, ast.expr() as item):
+            return _makers_of(item)
+        case ast.BinOp(left, ast.Add(), right):
+            return _makers_of_items(left) + _makers_of_items(right)
+        case ast.Call(ast.Name("list" | "tuple" | "set"), [collection]):
+            return _makers_of_items(collection)
         case ast.Call(ast.Name("map"), [function, *_]):
             return [function]
         case _:
             return []
 
 
+def _makers_of(item: ast.expr) -> list[ast.expr]:
+    match item:
+        case ast.Call(function):
+            return [function]
+        case ast.Starred(collection):  # also in a comprehension
+            return _makers_of_items(collection)
+        case _:
+            return []
+
+
 def _is_async(program: Program, scope: Scope, function: ast.expr) -> bool:
-    if program.name(scope, function) == "asyncio.wait_for":
+    if program.name(scope, function) in ("asyncio.wait_for", "asyncio.sleep", "asyncio.to_thread"):
         return True
     found = program.function(scope, function)
     return found is not None and isinstance(found.node, ast.AsyncFunctionDef)
