@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from orders import HOUR, ORDER, Orders
 
-from durable_core import Cancelled, Failed, Finished, Run, Worker, cancel, start
+from durable_core import Cancelled, Failed, Finished, Retry, Run, Worker, cancel, start
 
 
 @pytest.fixture
@@ -144,3 +144,22 @@ async def test_twin_a_step_keeps_its_position_if_a_recorded_call_has_needed_its_
     assert await shop.run(order, quote=1) == Finished(True)
     assert shop.done == ["pack", "label", "say on time", "quote"]
     assert "needs the step" not in caplog.text
+
+
+async def test_a_retry_policy_keeps_the_first_although_a_branch_looks_at_the_task(shop):
+    async def order(run: Run):
+        quoted = []
+
+        async def ask(carrier):
+            await shop.step(run, f"quote {carrier}", retry=Retry(HOUR, HOUR))
+            quoted.append(carrier)
+            if len(quoted) == 1:
+                await shop.step(run, f"book {carrier}")
+
+        north, south = (asyncio.create_task(ask(carrier)) for carrier in ("north", "south"))
+        await south
+        await shop.step(run, "say done" if north.done() else "say waiting")
+        await north
+
+    assert await shop.run(order, **{"quote north": 1}) == Finished(None)
+    assert shop.done == ["quote south", "book south", "say waiting", "quote north"]

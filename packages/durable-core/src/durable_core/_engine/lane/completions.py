@@ -54,9 +54,7 @@ class Completions:
 
     def check_start(self, coroutine: object) -> None:
         """Refuses a coroutine that is about to become a task, if `as_completed` does that."""
-        is_call = isinstance(coroutine, Unawaited) or getattr(
-            coroutine, "__qualname__", ""
-        ).startswith("Run.")
+        is_call = isinstance(coroutine, Unawaited)
         if not is_call and (completion := calling_completion()) is not None:
             self._refuse(completion)
 
