@@ -297,7 +297,7 @@ async def test_a_wait_that_the_function_has_left_behind_is_not_woken(monkeypatch
 
 
 @in_virtual_time
-async def test_steps_sleeps_and_timers_do_not_look(monkeypatch):
+async def test_steps_and_timers_do_not_look_and_a_sleep_only_at_its_end(monkeypatch):
     """RUN-LISTEN-COST"""
     world = World(monkeypatch)
 
@@ -305,8 +305,10 @@ async def test_steps_sleeps_and_timers_do_not_look(monkeypatch):
         await asyncio.gather(run.step("long", take, 9), run.sleep("nap", seconds(2)), take(3))
 
     async with world.working(body):
-        await until(8)
+        await until(1.9)
         assert not world.reads
+        await until(8)
+        assert world.reads == {"load": 1}
 
 
 @in_virtual_time
