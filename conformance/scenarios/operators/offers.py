@@ -70,6 +70,8 @@ def forms_in(member: str, page: str) -> Iterator[Command]:
                 yield Command("retry", (fields["workflow"],), offer=label)
             case "cancel" if "step" in fields:
                 yield Command("cancel", (member,), ("--give-up", fields["step"]), label)
+            case "cancel" if "dismiss" in fields:
+                yield Command("cancel", (member,), ("--dismiss",), label)
             case "cancel" | "delete":
                 yield Command(action, (member,), offer=label)
             case "answer":
