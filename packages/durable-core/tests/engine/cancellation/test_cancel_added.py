@@ -352,7 +352,7 @@ async def test_a_deploy_during_the_cleanup_does_not_change_what_it_undoes(shop):
 )
 @pytest.mark.parametrize("is_given_up", [False, True])
 async def test_a_deploy_does_not_end_a_cleanup(shop, added, missed, is_given_up):
-    """RUN-ADDED-REFUSED RUN-ADDED-UNSEEN"""
+    """RUN-ADDED-REFUSED, RUN-ADDED-UNSEEN"""
     assert await shop.cancel_after_deploy(rental(shop), rental(shop)) is None
     assert missed_by(await shop.work(rental(shop, **added))) == missed
     if is_given_up:

@@ -220,4 +220,5 @@ class MissedCalls:
         later = self._records.after(patches[-1])
         recorded = calls_in(self._records).items()
         left = {call for key, call in recorded if key in later or not key.startswith(keys.AGAIN)}
-        return [call for call in calls if call in left]
+        patched = {call for _, call in recorded} - left
+        return [call for call in calls if call not in patched]
