@@ -19,7 +19,7 @@ from durable_core import keys
 from durable_core._engine.records.records import Records
 from durable_core._log import log
 from durable_core._operations.cancelled_above import cancelled_above
-from durable_core.client._manage import status
+from durable_core.client import status
 from durable_core.contract import Catalog, Durable, Wait, offers
 from durable_core.history._arrival import AWAITS_PARENT, after_progress, timer_ends
 from durable_core.history._times import moment_at
