@@ -14,7 +14,6 @@ from durable_core import (
     Run,
     StepFailed,
     cancel,
-    keys,
     revive,
     start,
 )
@@ -304,18 +303,6 @@ async def test_twin_a_cleanup_and_a_begun_shield_run_before_the_value_is_raised(
 
     assert await cancelled(shop, order) == CANCELLED
     assert shop.done == ["stop", "start", "unlock"]
-
-
-async def test_a_workflow_that_an_earlier_release_has_let_go_on_keeps_going(shop):
-    """RUN-CANCEL-WENT-ON"""
-
-    async def order(run: Run):
-        await among_results(run)
-        return await shop.step(run, "tickets")
-
-    await start(shop.store, ORDER)
-    await shop.store.checkpointer.supply(ORDER, keys.WENT_ON + "tickets", "order (shop.py:3)")
-    assert await cancel_and_work(shop, order) == Finished("tickets")
 
 
 async def test_a_function_may_catch_it_from_a_task_whose_creator_is_gone(shop, caplog):

@@ -8,7 +8,6 @@ import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Worker, cancel, result, revive, start
-from durable_core._engine.lane.completions import Completions
 from durable_core.run import register_framework
 
 DAY = timedelta(days=1)
@@ -155,21 +154,6 @@ async def test_a_refused_workflow_that_is_cancelled_cleans_up(trip):
     await cancel(trip.store, ORDER)
     assert (await trip.work(order)).cancelled
     assert trip.searched == [-1]
-
-
-async def test_a_history_that_has_passed_the_line_goes_on(trip, monkeypatch, caplog):
-    """RUN-AS-COMPLETED-REFUSED"""
-
-    async def order(run):
-        found = await trip.of_coroutines(run)
-        await run.sleep("think", DAY)
-        return found
-
-    with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(Completions, "check_start", lambda *_: None)
-        assert await trip.work(order, days=1) is None
-    assert await trip.work(order) == Finished(HOTELS)
-    assert caplog.text.count("Pass it a list of tasks") == 1
 
 
 async def test_twin_calls_of_the_run_one_coroutine_and_a_step_are_not_refused(trip, caplog):

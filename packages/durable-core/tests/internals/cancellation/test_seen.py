@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from orders import HOUR, ORDER, Orders, cancelled
+from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled
 
 from durable_core import (
     Failed,
@@ -62,3 +62,15 @@ async def test_no_warning_names_a_wait_of_the_engine(shop, caplog, monkeypatch):
 
     assert await cancelled(shop, body) == CANCELLED
     assert repr(keys.CANCEL) not in caplog.text
+
+
+async def test_a_workflow_that_an_earlier_release_has_let_go_on_keeps_going(shop):
+    """RUN-CANCEL-WENT-ON"""
+
+    async def order(run: Run):
+        await asyncio.gather(*racers(run), return_exceptions=True)
+        return await shop.step(run, "tickets")
+
+    await start(shop.store, ORDER)
+    await shop.store.checkpointer.supply(ORDER, keys.WENT_ON + "tickets", "order (shop.py:3)")
+    assert await cancel_and_work(shop, order) == Finished("tickets")

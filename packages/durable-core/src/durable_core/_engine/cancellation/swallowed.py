@@ -14,6 +14,7 @@ skipped in silence. Tests: `test_cancel_seen.py`.
     a warning in its history.
 """
 
+from durable_core import history as _package  # noqa: F401  # pyright: ignore[reportUnusedImport]
 from durable_core.errors import Swallowed
 from durable_core.history._cancellation import dismiss_command
 
