@@ -196,9 +196,11 @@ async def payment_fails_after_the_stores_own_revive(stage: Stage):
     """That method leaves no request, so the revival dates from the parent's turn."""
     await arrange_failure(stage, payroll, True, at="check")
     world.outage("pay")
-    for failed in "payout/1", "payroll/1":
-        await stage.store.revive(failed)
-        await stage.suspends(failed)
+    with stage.arranging():  # without a request, a crash could use up the retry of a child
+        await stage.store.revive("payout/1")
+        await stage.suspends("payout/1")
+    await stage.store.revive("payroll/1")
+    await stage.suspends("payroll/1")
     await signal(stage.store, "payout/1", "go", True)
     await stage.ends("payroll/1", FAILED)
     stage.happened_at_most("pay", 1)

@@ -64,3 +64,12 @@ async def test_a_plain_retry_gets_past_a_fixed_bug_in_the_handler(outage, texts,
 async def test_a_child_that_has_failed_in_its_handler_is_not_retried_alone(outage):
     await outage.fail("order/1", "polite/1")
     assert "left out polite/1" in await outage.cli("retry polite/1", 1)
+
+
+async def test_a_second_cancel_says_that_only_force_runs_a_refused_cleanup(outage):
+    await outage.fail("returns/1", "shipment/1")
+    await outage.do("cancel returns/1 --yes")
+    outage.down.clear()
+    said = await outage.do("cancel returns/1 --yes")
+    assert "only `durable retry --force` runs 'deliver' again" in said
+    assert outage.done == ["notify"]

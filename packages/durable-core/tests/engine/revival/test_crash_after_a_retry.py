@@ -71,6 +71,17 @@ async def test_no_crash_loses_a_retry_or_makes_it_count_twice(shop, shape):
             return
 
 
+async def test_only_a_retry_runs_a_step_whose_exception_is_recorded(shop):
+    """RUN-CAUGHT-FINAL: the worker dies before the store has the failure."""
+    shop.functions = functions_of(shop, "caught exception")
+    await start(shop.store, ORDER)
+    shop.around("fail", ORDER, before=shop.lose_claim)
+    assert await shop.settle() is None
+    assert isinstance(await shop.settle(HOUR), Failed)
+    assert shop.tried["ship"] == 1
+    assert await shop.revive(ORDER) == DONE
+
+
 async def test_a_slow_request_does_not_repeat_a_counted_step_after_a_crash(shop):
     """RUN-RETRY-CRASH: the request is for the first failure, and comes during the second."""
     shop.functions["order"] = shop.ship_counted
