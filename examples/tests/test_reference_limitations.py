@@ -36,12 +36,12 @@ async def test_a_cancellation_refunds_what_a_forced_child_has_shipped(shop):
     assert await shop.outcome() == ("cancelled", ["charge", "ship", "refund"])
 
 
-async def test_cancelling_a_failed_workflow_skips_its_cleanup(shop):
+async def test_a_workflow_that_would_skip_its_cleanup_stays_failed(shop):
     await shop.start("refunds_on_cancel")
     await shop.signal("approved", False)
     assert await shop.outcome() == ("failed", ["charge"])
     await shop.cancel()
-    assert await shop.outcome() == ("cancelled", ["charge"])
+    assert await shop.outcome() == ("failed", ["charge"])
 
 
 async def test_a_second_cancel_adds_no_refund_to_the_voucher(shop):
@@ -55,11 +55,11 @@ async def test_a_second_cancel_adds_no_refund_to_the_voucher(shop):
 @pytest.mark.parametrize(
     ("name", "outcome"),
     [
-        ("ignores_cancel", ("finished", ["Ada", "all are invited"])),
+        ("ignores_cancel", ("failed", ["Ada"])),
         ("invitations", ("cancelled", ["Ada"])),
     ],
 )
-async def test_gather_swallows_a_cancellation(shop, name, outcome):
+async def test_no_step_follows_a_cancellation_that_gather_has_returned(shop, name, outcome):
     await shop.start(name, down={"Bob"}, hours=0)
     await shop.cancel()
     assert await shop.outcome() == outcome

@@ -17,14 +17,11 @@ Tests: `test_cancel_failed.py`.
     then ends as cancelled wherever it would have stayed failed.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from types import FrameType
 
 from durable_core._failure_report import leaves
-from durable_core._introspection.handlers import handler_of_cancelled
-from durable_core._introspection.owners import is_of_user
-from durable_core._introspection.tasks import format_line
-from durable_core._introspection.tracebacks import entries_of
+from durable_core._introspection.handlers import handler_around, handler_passed_by
 
 
 class UnreachedHandlers:
@@ -42,23 +39,14 @@ class UnreachedHandlers:
         Test: `test_the_handler_of_another_branch_keeps_it_failed`.
         """
         if self._around_gate is None:
-            places = ((frame, frame.f_lasti) for frame in frames)
-            self._around_gate = _first_handler(places, [BaseException])
+            self._around_gate = handler_around(frames)
 
     def skipped_by(self, error: BaseException, *, is_delivered: bool) -> str | None:
         """Returns the line of a handler that does not run if the workflow ends with an error."""
         for one in _with_causes(error):
-            places = ((entry.tb_frame, entry.tb_lasti) for entry in entries_of(one.__traceback__))
-            if line := _first_handler(places, [type(one), *map(type, leaves(one))]):
+            if line := handler_passed_by(one, [type(one), *map(type, leaves(one))]):
                 return line
         return None if is_delivered else self._around_gate
-
-
-def _first_handler(places: Iterable[tuple[FrameType, int]], raised: Collection[type]) -> str | None:
-    for frame, offset in places:
-        if is_of_user(frame) and (line := handler_of_cancelled(frame, offset, raised)):
-            return format_line(frame.f_code, line)
-    return None
 
 
 def _with_causes(error: BaseException) -> Iterator[BaseException]:
