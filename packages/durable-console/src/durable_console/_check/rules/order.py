@@ -182,15 +182,17 @@ def _contents_of(scope: Scope, variable: ast.Name) -> Iterator[tuple[Scope, ast.
     """Yields the collections that a variable is assigned, and what is added to them."""
     origins = list(scope.origins(variable))
     for owner, node in origins:
-        match owner.parents.get(node):
-            case ast.Assign(value=value) | ast.AnnAssign(value=ast.expr() as value):
-                yield owner, value
+        binding = owner.parents.get(node)
+        if isinstance(binding, (ast.Assign, ast.AnnAssign)) and binding.value:
+            yield owner, binding.value
     for call in scope.calls:
         match call:
             case ast.Call(ast.Attribute(ast.Name(variable.id) as target, method), [added]):
                 is_same = any(origin in origins for origin in scope.origins(target))
                 if is_same and method in ("append", "add", "extend"):
                     yield scope, added if method == "extend" else ast.List([added])
+            case _:
+                pass
 
 
 def _makers_of_items(items: ast.expr) -> list[ast.expr]:
