@@ -13,9 +13,7 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_core import Worker, start_many
 from durable_flow.worker import _collector, _serving
-from durable_flow.worker._collector import _BUSY, _DEFAULTS, _RAISED
-
-DEFAULT = _DEFAULTS[0]
+from durable_flow.worker._collector import _BUSY, _DEFAULT, _RAISED
 
 
 class Cycle:
@@ -28,7 +26,7 @@ def default_thresholds(monkeypatch):
     monkeypatch.setattr(_collector, "_TICK", 0)
     monkeypatch.setattr(_collector, "_RAISED_FOR", 3600)
     before = gc.get_threshold()
-    gc.set_threshold(*DEFAULT)
+    gc.set_threshold(*_DEFAULT)
     yield
     gc.set_threshold(*before)
 
@@ -71,17 +69,17 @@ async def running_steps(count, work=as_command):
     ("count", "work", "expected"),
     [
         (_BUSY, as_command, _RAISED),
-        (_BUSY - 1, as_command, DEFAULT[0]),
-        (_BUSY, Worker.run, DEFAULT[0]),
+        (_BUSY - 1, as_command, _DEFAULT[0]),
+        (_BUSY, Worker.run, _DEFAULT[0]),
     ],
 )
 async def test_only_a_busy_command_raises_the_threshold(count, work, expected):
     async with running_steps(count, work):
         meanwhile = gc.get_threshold()[0]
-    assert (meanwhile, gc.get_threshold()[0]) == (expected, DEFAULT[0])
+    assert (meanwhile, gc.get_threshold()[0]) == (expected, _DEFAULT[0])
 
 
-@pytest.mark.parametrize("chosen", [(0,), (701,), (50_000,), (DEFAULT[0], 20)])
+@pytest.mark.parametrize("chosen", [(0,), (701,), (50_000,), (_DEFAULT[0], 20)])
 async def test_thresholds_that_the_application_has_set_stay(chosen):
     gc.set_threshold(*chosen)
     before = gc.get_threshold()
@@ -101,7 +99,7 @@ async def test_a_raised_threshold_that_a_step_has_saved_and_sets_later_does_not_
     async with running_steps(1):
         gc.set_threshold(_RAISED)
         await some_turns_of_the_loop()
-        assert gc.get_threshold() == DEFAULT
+        assert gc.get_threshold() == _DEFAULT
 
 
 async def until_raised():
@@ -113,7 +111,7 @@ async def until_raised():
 
 
 def leave_cycles():
-    return [weakref.ref(Cycle()) for _ in range(2 * DEFAULT[0])]
+    return [weakref.ref(Cycle()) for _ in range(2 * _DEFAULT[0])]
 
 
 async def test_a_worker_that_stays_busy_still_frees_cycles(monkeypatch):
@@ -135,7 +133,7 @@ async def test_the_threshold_is_not_raised_while_steps_leave_cycles(monkeypatch)
             leave_cycles()
             await asyncio.sleep(0)
             thresholds.append(gc.get_threshold())
-        assert set(thresholds[4:]) == {DEFAULT}
+        assert set(thresholds[4:]) == {_DEFAULT}
         await until_raised()
 
 
@@ -144,10 +142,10 @@ async def test_the_threshold_is_not_raised_while_steps_leave_cycles(monkeypatch)
 async def test_a_forked_process_has_the_default_threshold():
     async with running_steps(_BUSY):
         if (pid := os.fork()) == 0:
-            os._exit(gc.get_threshold()[0] != DEFAULT[0])
+            os._exit(gc.get_threshold()[0] != _DEFAULT[0])
         assert await asyncio.to_thread(os.waitpid, pid, 0) == (pid, 0)
 
 
 def test_the_defaults_of_this_python_are_known():
     command = [sys.executable, "-S", "-c", "import gc; print(gc.get_threshold())"]
-    assert subprocess.check_output(command, text=True).strip() in map(str, _DEFAULTS)
+    assert subprocess.check_output(command, text=True).strip() == str(_DEFAULT)

@@ -93,7 +93,7 @@ def standing_refusal(records: History) -> Refusal | None:
     key = last_refusal_key(records)
     match records[key] if key in records else None:
         case {
-            "calls": names,
+            "calls": names,  # pyright: ignore[reportUnknownVariableType]
             "follower": str(follower),
             "force": bool(may_force),
             "futile": bool(is_futile),
