@@ -279,7 +279,7 @@ def _(real, habits, place, message):
 
 
 PASS = "durable_core._engine.passes.active_pass:ActivePass"
-SIBLINGS = "durable_core._engine.failures.siblings"
+SIBLINGS = "durable_core._engine.passes.siblings"
 
 
 @breaks("RUN-COLLECTED", f"{PASS}._is_failure_waiting", "a sleeping branch is dropped")
