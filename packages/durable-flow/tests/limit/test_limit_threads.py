@@ -185,7 +185,7 @@ async def test_twin_a_backlog_moves_although_each_step_waits_for_a_connection(wa
     async with office.exporting([], mails=40):
         await office.finish(40)
     assert office.most_within(0.9) == 2
-    assert office.sent[-1] < 40
+    assert office.sent[-1] < 41  # at worst four rounds of ten mails, in about ten seconds each
 
 
 @in_virtual_time
