@@ -254,7 +254,7 @@ async def test_a_handler_that_leaves_the_history_publishes_its_state(shop, is_ca
 
     await shop.run(shop.program(*OLD))
     if is_cancelled:
-        await cancel(shop.store, ORDER)
+        await cancel(shop.store, ORDER, give_up="ship")  # or it is refused
     await shop.deploy(order, audit=3)
     assert await shop.stream() == ["shipped", "stopped"]
 
