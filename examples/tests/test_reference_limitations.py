@@ -111,8 +111,10 @@ async def test_an_added_call_hides_an_undo(shop, condition, state):
     assert await shop.outcome() == (state, ["charge"])
 
 
-@pytest.mark.parametrize(("is_inside", "sent"), [(False, []), (True, ["closed"])])
-async def test_an_added_call_ends_a_cleanup(shop, is_inside, sent):
+@pytest.mark.parametrize(
+    ("is_inside", "outcome"), [(False, ("failed", [])), (True, ("cancelled", ["closed"]))]
+)
+async def test_an_added_call_ends_a_cleanup(shop, is_inside, outcome):
     added = re.search(r' +if await run.patched\("welcome.*\n.*\n', shop.code)[0]
     shop.deploy(added, "")
     await shop.start("rental")
@@ -123,7 +125,7 @@ async def test_an_added_call_ends_a_cleanup(shop, is_inside, sent):
     else:
         shop.deploy()
     await shop.signal("keys returned", True)
-    assert await shop.outcome() == ("cancelled", sent)
+    assert await shop.outcome() == outcome
 
 
 @pytest.mark.slow

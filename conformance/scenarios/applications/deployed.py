@@ -27,7 +27,7 @@ class _DeployedRun:
     def _call(self, method: Callable, key: str, *args: object, **options: object):
         self._world.calls[key] = None
         call = partial(method, key, *args, **options)
-        if key != self._world.added_before:
+        if key != self._world.added_before or self._run.workflow in self._world.patched_out:
             return call()
         if isinstance(self._run, BlockingRun):
             self._run.step(ADDED, service.audit)

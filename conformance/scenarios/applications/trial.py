@@ -112,6 +112,8 @@ class Trial(logging.Handler):
             await self._send_next_if_due()
             if self._is_busy() or self.world.backoffs:
                 continue
+            if self.world.added_before is not None and await self._patch():
+                continue
             ended = await result(self._client, self._id)
             if isinstance(ended, Failed) and await self._operate(ended):
                 continue
@@ -129,6 +131,20 @@ class Trial(logging.Handler):
         while backoffs and backoffs[0][0] <= self._elapsed():
             _, effect = backoffs.pop(0)
             await self.world.pass_moment(Phase.BACKOFF, effect)
+
+    async def _patch(self) -> bool:
+        """Patches and retries refused workflows, and says if there are any. RUN-ADDED-REFUSED"""
+        reasons = {
+            workflow: wakeup.reason or ""
+            for queue in self._memory._queues.values()
+            for workflow, wakeup in queue.wakeups.items()
+        }
+        refused = {one for one, reason in reasons.items() if "CancellationRefused" in reason}
+        refused -= self.world.patched_out
+        self.world.patched_out |= refused
+        for workflow in sorted(refused):
+            await revive(self._client, workflow, force=workflow != self._id)  # a child needs that
+        return bool(refused)
 
     async def _operate(self, failure: Failed) -> bool:
         """Does what an operator would about a failure, and returns whether that is anything."""

@@ -94,6 +94,7 @@ class World:
         begun: When each service was called, and for which effect.
         calls: The keys of all calls that workflows have made.
         added_before: The call in front of which the deployed code has a step.
+        patched_out: The workflows that a later patch keeps from that step.
         kills: How many workers have been killed.
         struck: How many of the faults have struck.
         down: The effects whose services are down.
@@ -118,6 +119,7 @@ class World:
         self.begun: list[tuple[timedelta, str]] = []
         self.calls: dict[str, None] = {}
         self.added_before: str | None = None
+        self.patched_out: set[str] = set()
         self.kills = 0
         self.struck = 0
         self.down = set(setting.down)

@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 import pytest
 from hold_bench import HOUR, LOCK, Shop
 
-from durable_core import Cancelled, Finished, GiveUp, Run, cancel, revive
+from durable_core import Cancelled, Finished, GiveUp, Run, cancel, result, revive
 from durable_flow import workflow
 from durable_flow.limit import Limit
 
@@ -37,20 +37,39 @@ def one_after_the_other(*numbers: int, last: str = "write") -> list[str]:
     return [f"order/{number} {step}" for number in numbers for step in ("read", last)]
 
 
-@pytest.mark.parametrize("last", ["write", "undo"])
+MOVES = {
+    "another in front": ({"whole": LOCK}, {"whole": (TENANT, LOCK)}),
+    "none in front": ({"whole": (WIDE, LOCK)}, {"whole": LOCK}),
+    "to the end": ({"whole": (LOCK, WIDE)}, {"whole": (WIDE, LOCK)}),
+    "to the front": ({"whole": (WIDE, LOCK)}, {"whole": (LOCK, WIDE)}),
+    "to the workflow": ({"lock": LOCK}, {"whole": LOCK}),
+    "to a block": ({"whole": LOCK}, {"lock": LOCK}),
+}
+
+
+async def test_a_cancellation_at_an_added_block_waits_for_a_patch_or_the_old_code(shop):
+    """RUN-ADDED-REFUSED: the block is a new call, above the recorded ones."""
+    before, after = MOVES["to a block"]
+    deploy(shop, **before)
+    await shop.start("order/1")
+    deploy(shop, **after)
+    await cancel(shop.store, "order/1")
+    await shop.settle()
+    assert "its cleanup would miss 'read'" in (await result(shop.store, "order/1")).reason
+    deploy(shop, **before)
+    await revive(shop.store, "order/1")
+    await shop.settle()
+    assert shop.done == one_after_the_other(1, last="undo")
+    assert await shop.store.limits() == []
+
+
 @pytest.mark.parametrize(
-    ("before", "after"),
-    [
-        pytest.param({"whole": LOCK}, {"whole": (TENANT, LOCK)}, id="another in front"),
-        pytest.param({"whole": (WIDE, LOCK)}, {"whole": LOCK}, id="none in front"),
-        pytest.param({"whole": (LOCK, WIDE)}, {"whole": (WIDE, LOCK)}, id="to the end"),
-        pytest.param({"whole": (WIDE, LOCK)}, {"whole": (LOCK, WIDE)}, id="to the front"),
-        pytest.param({"lock": LOCK}, {"whole": LOCK}, id="to the workflow"),
-        pytest.param({"whole": LOCK}, {"lock": LOCK}, id="to a block"),
-    ],
+    ("move", "last"),
+    [(move, "write") for move in MOVES] + [(one, "undo") for one in MOVES if one != "to a block"],
 )
-async def test_a_holder_keeps_a_limit_that_a_deploy_has_moved(shop, before, after, last):
+async def test_a_holder_keeps_a_limit_that_a_deploy_has_moved(shop, move, last):
     """RUN-HOLD-CHANGED"""
+    before, after = MOVES[move]
     deploy(shop, **before)
     await shop.start("order/1", "order/2")
     deploy(shop, **after)
