@@ -74,19 +74,25 @@ WRONG_SAGAS = {
         SHIPS,
     ),
     "a branch fails": (sagas.order_with_except(ship_in_a_bare_gather), SHIPS),
-    "no step follows the GiveUp of a child": (
-        sagas.order_with_finally(ship_in_a_silent_child),
-        SHIPS,
-    ),
     "a child fails": (sagas.order_with_except(ship_in_a_child_that_fails), "refunds a shipped"),
 }
+
+
+def is_found_in(order, complaint):
+    fates = {**sagas.FATES, "charge": WORKS}
+    family = replace(
+        sagas.saga_of_steps, workflows=[order, children.shipment, silent_child], fates=fates
+    )
+    return any(complaint in fault.complaint for fault in Search(family).faults())
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("order", "complaint"), WRONG_SAGAS.values(), ids=WRONG_SAGAS)
 def test_a_wrong_saga_is_found(order, complaint):
-    fates = {**sagas.FATES, "charge": WORKS}
-    family = replace(
-        sagas.saga_of_steps, workflows=[order, children.shipment, silent_child], fates=fates
-    )
-    assert any(complaint in fault.complaint for fault in Search(family).faults())
+    assert is_found_in(order, complaint)
+
+
+@pytest.mark.slow
+def test_twin_a_child_that_returns_its_give_up_ships_no_refunded_order():
+    """RUN-CAUGHT-RETURN"""
+    assert not is_found_in(sagas.order_with_finally(ship_in_a_silent_child), SHIPS)
