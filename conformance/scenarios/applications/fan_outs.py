@@ -1,6 +1,7 @@
 """Workflows that do several things concurrently."""
 
 import asyncio
+from dataclasses import replace
 
 from conformance.scenarios.applications.application import (
     DAY,
@@ -11,7 +12,7 @@ from conformance.scenarios.applications.application import (
     Story,
 )
 from conformance.scenarios.applications.world import Refused, service
-from durable_core import Cancelled, Retry, StepFailed
+from durable_core import Cancelled, Failed, Retry, StepFailed
 
 APPLICATIONS = Applications()
 application = APPLICATIONS.add
@@ -57,13 +58,26 @@ def book_all(run):
     return [run.step(f"book {item}", service.book, item, **options) for item in ITEMS]
 
 
-def booked_or_warned(story: Story) -> None:
-    """The workflow takes `Cancelled` for a success, of which the worker can only warn."""
-    if story.did("tickets") and not story.warned_of("return_exceptions"):
+def fails_only_for_swallowing(story: Story) -> None:
+    if isinstance(story.result, Failed) and not story.result.cancelled:
+        assert story.is_cancelled
+        assert story.result.reason.startswith("CancellationSwallowed")
+
+
+def booked_or_refused(story: Story) -> None:
+    """The workflow takes `Cancelled` for a success."""
+    fails_only_for_swallowing(story)
+    if story.did("tickets"):
         assert story.items("book") == set(ITEMS)
 
 
-@application(booked_or_warned)
+def tickets_or_nothing_or_refused(story: Story) -> None:
+    """The workflow may raise a `StepFailed` that stands before a `Cancelled`."""
+    fails_only_for_swallowing(story)
+    tickets_or_nothing(story)
+
+
+@application(booked_or_refused, Setting(may_fail=True))
 async def tour_that_overlooks_cancelled(run):
     results = await asyncio.gather(*book_all(run), return_exceptions=True)
     if any(isinstance(result, Exception) for result in results):
@@ -72,7 +86,12 @@ async def tour_that_overlooks_cancelled(run):
     return "booked"
 
 
-@application(tickets_or_nothing, Setting(), ONE_REFUSED, cleanups=["unbook"])
+@application(
+    tickets_or_nothing_or_refused,
+    Setting(),
+    replace(ONE_REFUSED, may_fail=True),
+    cleanups=["unbook"],
+)
 async def tour_that_raises_what_it_gathered(run):
     try:
         for result in await asyncio.gather(*book_all(run), return_exceptions=True):
