@@ -38,7 +38,7 @@ def replies_in(records: Mapping[str, object]) -> dict[str, str]:
 
 def asked_line(store: MemoryDurable, workflow: str, wait: Wait) -> str | None:
     """Returns the line for whose reply a `run.ask` waits, or `None` for another wait."""
-    records = _records_of(store, workflow)
+    records = records_of(store, workflow)
     match records.get(SENT_QUESTION + wait.key):
         case {"request": str(request)}:
             return "/".join(request.split("/")[:2])
@@ -54,7 +54,7 @@ def failed_request_of(line: Listed, listed: Iterable[Listed]) -> Listed | None:
 
 def is_line(store: MemoryDurable, workflow: str) -> bool:
     """Returns whether a workflow is the line of a key."""
-    return _role_of(_records_of(store, workflow)) == "line"
+    return _role_of(records_of(store, workflow)) == "line"
 
 
 def is_request(store: MemoryDurable, workflow: str) -> bool:
@@ -73,15 +73,16 @@ def works_for_entity(store: MemoryDurable, workflow: str) -> bool:
 
     These ignore a plain `cancel`.
     """
-    records = _records_of(store, workflow)
+    records = records_of(store, workflow)
     while keys.OUTCOME not in records:
         if (parent := parent_of(records)) is None:
             return _role_of(records) is not None
-        records = _records_of(store, parent)
+        records = records_of(store, parent)
     return False
 
 
-def _records_of(store: MemoryDurable, workflow: str) -> Mapping[str, object]:
+def records_of(store: MemoryDurable, workflow: str) -> Mapping[str, object]:
+    """Reads the records without a call of the store."""
     return store.checkpointer.view(workflow, store.memory.see(workflow).ledger.records)
 
 
