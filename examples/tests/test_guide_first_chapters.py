@@ -117,7 +117,13 @@ async def test_a_price_list_is_sent_or_the_owner_is_told(shop, item):
 @pytest.mark.slow
 async def test_each_day_gets_its_report_after_three_nights_without_a_worker(shop):
     async def scenario(sim):
-        mails = mails_of(sim, shop, shop.nightly)
+        mails, days = mails_of(sim, shop, shop.nightly), set()
+
+        async def customers_on(day):
+            days.add(day)
+            return ["ada"]
+
+        shop.nightly.customers_on = customers_on
         await schedule(
             sim.store, shop.nightly.report, "30 2 * * *", zone="Europe/Berlin", missed="each"
         )
@@ -125,7 +131,7 @@ async def test_each_day_gets_its_report_after_three_nights_without_a_worker(shop
         sim.clock.advance(3 * DAY)
         await sim.run(until=HOUR)
         assert len(set(mails)) == len(mails)
-        assert len(mails) == 3 or sim.cancelled
+        assert len(mails) == len(days) == 3 or sim.cancelled
 
     await simulate(scenario, [shop.nightly.report])
 
@@ -213,7 +219,7 @@ async def test_the_first_decision_counts_and_ends_the_reminders(shop, hours, mos
 
     async def scenario(sim):
         mails = mails_of(sim, shop, shop.discounts)
-        assert await decide(sim.store, 1, True) == "unknown or closed"
+        assert await decide(sim.store, 1, True) == "unknown"
         await discount.start(sim.store, 1, "ada")
         if hours:
             await sim.run(until=hours * HOUR)
@@ -223,6 +229,19 @@ async def test_the_first_decision_counts_and_ends_the_reminders(shop, hours, mos
         assert 1 <= len(mails) <= most_mails or (sim.cancelled and not mails)
 
     await simulate(scenario, [discount], fail_on_io=True)
+
+
+async def test_a_cancelled_discount_is_closed(shop):
+    discount = shop.discounts.discount
+
+    async def scenario(sim):
+        await discount.start(sim.store, 1, "ada")
+        await sim.run(until=HOUR)
+        await discount.cancel(sim.store, 1)
+        await sim.run(until=HOUR)
+        assert await shop.discounts.decide(sim.store, 1, True) == "closed"
+
+    await simulate(scenario, [discount], skip=ALL_FAULTS)
 
 
 async def test_a_discount_expires_after_two_reminders(shop):

@@ -171,6 +171,35 @@ async def test_a_customer_hears_cancelled_only_after_the_refund(shop, events, re
 
 
 @with_and_without_faults
+@pytest.mark.parametrize(
+    ("confirms_after", "calls_off_after", "is_paid"),
+    [(23, None, True), (25, None, False), (23, 119, False), (23, 121, True), (None, 2, False)],
+)
+async def test_the_deadlines_of_a_tasting_hold_while_no_worker_runs(
+    shop, skip, confirms_after, calls_off_after, is_paid
+):
+    tastings = shop.tastings
+    requests = (confirms_after, tastings.confirm), (calls_off_after, tastings.call_off)
+
+    async def scenario(sim):
+        effects, booked_at = effects_of(sim, shop, tastings), sim.clock.now()
+        booking = tastings.Booking(1, "ada", booked_at, begins=booked_at + 120 * HOUR)
+        await tastings.tasting.start(sim.store, 1, booking)
+        await sim.run(until=HOUR)
+        for hours, request in requests:
+            if hours:
+                sim.clock.advance(max(booked_at + hours * HOUR - sim.clock.now(), timedelta()))
+                for _ in range(2):
+                    await request(sim.store, booking, sim.clock.now())
+        sim.clock.advance(2 * HOUR)
+        has_paid = await sim.run(until=tastings.tasting.id(1)) == Finished("paid")
+        assert list(effects) == (["charge ada 900", "mail to ada: Paid"] if has_paid else [])
+        assert has_paid == is_paid or (sim.cancelled and not has_paid)
+
+    await simulate(scenario, [tastings.tasting], skip=skip, fail_on_io=True)
+
+
+@with_and_without_faults
 @pytest.mark.parametrize("events", ["", "collected", "collected cancel", "cancel collected"])
 async def test_a_collected_item_stays_paid_although_no_worker_runs(shop, skip, events):
     pickup = shop.pickups.pickup
@@ -254,6 +283,18 @@ async def test_a_hold_expires_on_time_while_no_worker_runs(shop, skip):
     await simulate(scenario, [hold, shop.jobs.mail], skip=skip, fail_on_io=True)
 
 
+async def test_a_hold_is_taken_although_the_take_has_overtaken_the_open(shop):
+    hold = shop.holds.hold
+
+    async def scenario(sim):
+        await hold.send(sim.store, "ada", "take", once="take")
+        await hold.send(sim.store, "ada", shop.holds.Open("ada"), once="open")
+        await sim.run(until=DAY)
+        assert (await hold.state(sim.store, "ada")).status == "taken"
+
+    await simulate(scenario, [hold, shop.jobs.mail], skip=NO_FAULTS)
+
+
 @with_and_without_faults
 async def test_missed_newsletters_are_skipped(shop, skip):
     news = shop.newsletters
@@ -315,6 +356,21 @@ async def test_each_debt_gets_one_reminder_unless_it_is_paid_while_no_worker_run
     await simulate(scenario, [debts.debt, debts.remind], skip=skip, fail_on_io=True)
 
 
+async def test_a_payment_in_time_counts_although_its_webhook_is_late(shop):
+    debts = shop.debts
+
+    async def scenario(sim):
+        mails, began = effects_of(sim, shop, debts), sim.clock.now()
+        await debts.debt.send(sim.store, "ada", debts.Payment(False, began), once="failed")
+        paid = debts.Payment(True, began + debts.TO_PAY - MINUTE)
+        await sim.run(until=paid.at - began + debts.WEBHOOK_DELAY)
+        await debts.debt.send(sim.store, "ada", paid, once="paid")
+        await sim.run(until=7 * DAY)
+        assert not mails
+
+    await simulate(scenario, [debts.debt, debts.remind], skip=NO_FAULTS)
+
+
 async def test_an_overdue_reminder_is_not_sent_for_a_newer_debt(shop):
     debts = shop.debts
 
@@ -365,17 +421,42 @@ async def test_a_member_who_leaves_while_no_worker_runs_is_not_charged_again(sho
     club = shop.clubs.club
 
     async def scenario(sim):
-        charges = effects_of(sim, shop, shop.clubs)
+        effects = effects_of(sim, shop, shop.clubs)
         await club.send(sim.store, "ada", "join", once="join")
-        await sim.run(until=59 * DAY)
+        await sim.run(until=73 * DAY)
         sim.clock.advance(2 * DAY)
         await club.send(sim.store, "ada", "leave", once="leave")
         await club.send(sim.store, "ada", "join", once="late")
         await sim.run(until=90 * DAY)
-        assert len(charges) == 2 or (sim.cancelled and len(charges) < 2)
+        kinds, expected = [one.split()[0] for one in effects], ["mail", "charge"] * 2 + ["mail"]
+        assert kinds == (expected[: len(kinds)] if sim.cancelled else expected)
         assert (await club.state(sim.store, "ada")).status == "ended"
 
-    await simulate(scenario, [club, shop.clubs.collect], skip=skip, fail_on_io=True)
+    functions = [club, shop.clubs.announce, shop.clubs.collect]
+    await simulate(scenario, functions, skip=skip, fail_on_io=True)
+
+
+@pytest.mark.parametrize("is_down", ["workers", "mail"])
+async def test_a_member_has_three_days_after_a_late_announcement(shop, is_down):
+    clubs = shop.clubs
+
+    async def bounce(to: str, text: str, key: str) -> None:
+        raise ConnectionError
+
+    async def scenario(sim):
+        await clubs.club.send(sim.store, "ada", "join", once="join")
+        await sim.run(until=10 * DAY)
+        if is_down == "mail":
+            clubs.send_mail = bounce
+            await sim.run(until=DAY + HOUR)
+        sim.clock.advance(5 * DAY)
+        effects = effects_of(sim, shop, clubs)
+        await sim.run(until=3 * DAY - MINUTE)
+        assert list(effects) == ["mail to ada: We will charge you in three days"]
+        await sim.run(until=HOUR)
+        assert list(effects)[1:] == ["charge ada 900"]
+
+    await simulate(scenario, [clubs.club, clubs.announce, clubs.collect], skip=NO_FAULTS)
 
 
 async def test_a_declined_card_ends_a_membership(shop):
@@ -383,10 +464,10 @@ async def test_a_declined_card_ends_a_membership(shop):
 
     async def scenario(sim):
         await club.send(sim.store, "bob", "join", once="join")
-        await sim.run(until=DAY)
+        await sim.run(until=15 * DAY)
         assert (await club.state(sim.store, "bob")).status == "ended"
 
-    await simulate(scenario, [club, shop.clubs.collect], skip=NO_FAULTS)
+    await simulate(scenario, [club, shop.clubs.announce, shop.clubs.collect], skip=NO_FAULTS)
 
 
 @with_and_without_faults

@@ -29,8 +29,8 @@ TESTED = {
     },
     "test_guide_first_chapters.py": {"04-jobs.md": "<script>", "06-waiting.md": "decide"},
     "test_guide_later_chapters.py": {
-        "08-payments.md": "cancel_order",
-        "09-entities.md": "add pay collect give_back credit_order",
+        "08-payments.md": "cancel_order confirm call_off",
+        "09-entities.md": "add pay announce collect give_back credit_order",
     },
     "test_guide_production.py": {"11-production.md": "place"},
     "test_guide_handing_over.py": {"steps.md": "hand_over"},
