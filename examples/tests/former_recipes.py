@@ -1,12 +1,26 @@
-"""Recipes that the guides taught before entities. Programs that have copied them must keep working.
+"""Recipes that the guides no longer teach. Programs that have copied them must keep working.
 
 `FormerRecipes` in `pages.py` runs this file, so that a test can replace its functions.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from durable_flow import Again, NotAsked, Retry, Run, Store, current_store, workflow
+from durable_flow import (
+    Again,
+    Finished,
+    GiveUp,
+    NotAsked,
+    Retry,
+    Run,
+    Saga,
+    StepFailed,
+    Store,
+    Undone,
+    current_store,
+    workflow,
+)
 
 
 @dataclass
@@ -107,3 +121,73 @@ async def on_signed(store: Store, number: int, due: datetime, buyer: str, at: da
     if at >= due:  # do not signal, because an event that was in time may still follow
         return "too late"
     return await accept_offer(store, number, due + REDELIVERY, buyer)
+
+
+async def send_reminder() -> None:  # a retry or a crash may send it twice
+    print("please decide")
+
+
+@workflow(retry=Retry())
+async def reminder(run: Run) -> None:
+    await run.sleep("three days", timedelta(days=3))
+    await run.step("remind", send_reminder)
+
+
+class Declined(Exception): ...  # the carrier has said no; a timeout is no refusal
+
+
+async def ship(item: str, key: str) -> None:  # the carrier drops a repeated key
+    print(f"{item} is shipped")
+
+
+async def call_off_payment(order_id: str) -> None:
+    """First makes the provider refuse payments for this order. Then refunds it, if it is paid."""
+
+
+@workflow(retry=Retry.forever())
+async def order(run: Run, item: str) -> str:
+    key = run.idempotency_key("ship")
+    try:
+        async with Saga(run) as saga:
+            saga.undo("call off", call_off_payment, run.workflow)  # an id such as "order/42"
+            if not await run.awaiting("paid", bool, timeout=timedelta(days=2), default=False):
+                raise GiveUp("not paid")
+            await saga.finish("ship", ship, item, key, failures=(Declined,))
+    except Undone as undone:
+        return undone.reason
+    return "shipped"
+
+
+async def payment_webhook(store: Store, number: int) -> str:
+    try:
+        sent = await order.signal(store, number, "paid", True)  # no `once=`, to rely on `first`
+    except NotAsked as refused:
+        if refused.state != "finished":
+            raise  # the order may not have started yet, so the provider has to try again
+        return "no open order"  # it was cancelled
+    return "received" if sent.first else "too late"
+
+
+@workflow(retry=Retry())
+async def request(run: Run) -> str:
+    for number in range(3):
+        if number > 0:
+            # In an outage, a decision waits for these retries, and the reminder may follow it.
+            with suppress(StepFailed):  # a lost reminder does not end the request
+                await run.step(f"remind {number}", send_reminder)
+        approved = await run.awaiting(
+            "approved", bool | None, timeout=timedelta(days=1), default=None
+        )
+        if approved is not None:
+            return "approved" if approved else "rejected"
+    return "gave up"
+
+
+async def decide_request(store: Store, number: int, approved: bool) -> str:
+    try:
+        # Not `answer`, which drops a decision that comes while a reminder is being sent.
+        await request.signal(store, number, "approved", approved)
+    except NotAsked as refused:
+        return str(refused)
+    ended = await request.result(store, number)
+    return f"closed: {ended.value}" if isinstance(ended, Finished) else "received"

@@ -16,14 +16,14 @@ from durable_flow import (
     workflow,
 )
 from examples.tests.effects import Effects
-from examples.tests.pages import Page
+from examples.tests.pages import FormerRecipes, Page
 
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)
 
 
 @pytest.mark.parametrize("is_down", [False, True])
 async def test_an_approval_during_a_reminder_counts(durable, is_down):
-    page, replies = Page("signals"), []
+    page, replies = FormerRecipes(), []
     request = page["request"]
 
     async def send_reminder() -> None:
@@ -40,7 +40,7 @@ async def test_an_approval_during_a_reminder_counts(durable, is_down):
 
 
 async def test_an_approval_after_the_last_wait_is_refused(durable):
-    page = Page("signals")
+    page = FormerRecipes()
     request = page["request"]
     await request.start(durable, 1)
     await skip_time(durable, [request], until=request.id(1))
@@ -48,7 +48,7 @@ async def test_an_approval_after_the_last_wait_is_refused(durable):
 
 
 async def test_a_webhook_tells_a_late_payment_from_a_repeated_one(durable):
-    page = Page("signals")
+    page = FormerRecipes()
     order, webhook = page["order"], page["payment_webhook"]
     await order.start_many(durable, {1: "piano", 2: "stool"})
     for passed in timedelta(0), 3 * DAY, DAY:
@@ -61,7 +61,7 @@ async def test_a_webhook_tells_a_late_payment_from_a_repeated_one(durable):
 
 @pytest.mark.parametrize("has_ended", [True, False])
 async def test_a_cancelled_order_refuses_a_payment_once_it_has_ended(durable, has_ended):
-    page = Page("signals")
+    page = FormerRecipes()
     order = page["order"]
     await order.start(durable, 1, "piano")
     await Worker(durable).settle(order)
@@ -86,7 +86,7 @@ async def test_a_cancelled_order_refuses_a_payment_once_it_has_ended(durable, ha
     ],
 )
 async def test_an_order_is_paid_exactly_if_it_ships(events):
-    page = Page("signals")
+    page = FormerRecipes()
 
     async def scenario(sim):
         books = set()

@@ -17,7 +17,7 @@ NO_HANDLERS = re.compile(r"main|scenario|late_confirmation|test_\w+|\w+Test|rena
 # The senders of each source, under the file whose tests repeat their requests.
 TESTED = {
     "test_guide_repeats.py": {
-        "signals.md": "decide payment_webhook decide_request rent_paid",
+        "signals.md": "decide rent_paid",
         "messages.md": "add_item add_row document_changed",
         "cancellation.md": "cancel_order",
         "runs.md": "place_order",
