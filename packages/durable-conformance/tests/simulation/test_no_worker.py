@@ -1,12 +1,13 @@
 """The fault `no worker`: a message or a cancellation waits, while a timer passes."""
 
-from datetime import timedelta
+from dataclasses import dataclass
+from datetime import datetime, timedelta
 
 import pytest
 from ledgers import FAULTS, HOUR, failure_of, ledger, write_once
 
 from durable_conformance.testing import simulate
-from durable_flow import Cancelled, Finished, Retry, Run, workflow
+from durable_flow import Cancelled, CurrentRequest, Finished, Retry, Run, entity, workflow
 
 DAY = timedelta(days=1)
 OF_STEPS = ["crash", "lost reply", "cancel"]
@@ -130,3 +131,36 @@ async def test_a_cancellation_waits_until_a_sleep_has_ended():
     await simulate(scenario, [cooling_off], skip="no worker")
     message = await failure_of(scenario, [cooling_off])
     assert "and then the cancellation of cooling_off/1 waits while no worker runs" in message
+
+
+@dataclass
+class Offer:
+    expires: datetime | None = None
+    is_taken: bool = False
+
+    def timers(self) -> list[tuple[datetime | None, str]]:
+        return [(self.expires, "expire")]
+
+
+def offer_judged_by(moment):
+    @entity(steps=False, timers=Offer.timers)
+    def offer(request: CurrentRequest, message: str, state: Offer) -> None:
+        if message == "open":
+            state.expires = request.arrived_at + 3 * DAY
+        else:
+            is_in_time = state.expires is not None and getattr(request, moment) < state.expires
+            state.is_taken, state.expires = message == "take" and is_in_time, None
+
+    async def scenario(sim):
+        await offer.send(sim.store, 1, "open", once="open")
+        await sim.run(until=DAY)
+        await offer.send(sim.store, 1, "take", once="take")
+        await sim.run(until=7 * DAY)
+        assert (await offer.state(sim.store, 1)).is_taken
+
+    return scenario, [offer]
+
+
+async def test_an_entity_has_to_judge_a_message_by_its_arrival():
+    await simulate(*offer_judged_by("arrived_at"))
+    assert "a message or signal to offer/1 waits" in await failure_of(*offer_judged_by("now"))
