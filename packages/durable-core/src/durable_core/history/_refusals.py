@@ -12,7 +12,7 @@ that of a plain retry. `durable_core._engine.failures.followers` has the rule.
 
 import os
 from dataclasses import dataclass
-from itertools import dropwhile
+from itertools import takewhile
 from typing import cast
 
 from durable_core import keys
@@ -108,13 +108,14 @@ def standing_refusal(records: History) -> Refusal | None:
 def refusal_to_run(records: History) -> Refusal | None:
     """Returns the refusal for which a workflow fails again without a pass, if it has to.
 
-    A cancellation that is later than the failure has to get to the cleanup.
+    A cancellation has to get to the cleanup, unless that had begun before the failure.
+    Test: `test_a_cancellation_that_has_met_the_bug_gets_to_its_cleanup_after_the_fix`.
     """
     refusal = standing_refusal(records)
     if refusal is None or not refusal.keeps_function_from_running:
         return None
-    since = dropwhile(last_refusal_key(records).__ne__, records)
-    return None if keys.CANCEL in since else refusal
+    before = takewhile(last_refusal_key(records).__ne__, records)
+    return None if keys.CANCEL in records and keys.CANCELLED not in before else refusal
 
 
 def force_request() -> tuple[str, None]:

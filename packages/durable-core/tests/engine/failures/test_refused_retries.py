@@ -21,6 +21,7 @@ from durable_core import (
     revive,
     start,
 )
+from durable_core.errors import Misconfigured
 from durable_flow import Saga, workflow
 
 ONCE = Retry(attempts=1)
@@ -161,6 +162,18 @@ async def test_a_refund_in_a_def_workflow_counts_also_when_it_is_replayed(shop):
     for _ in range(2):
         assert "'refund' has run since" in (await retry_unchecked(shop, order)).reason
     assert shop.done == ["refund"]
+
+
+@pytest.mark.parametrize("value", ["false", "", None])
+async def test_force_and_dismiss_take_only_a_bool(shop, value):
+    order = handling(shop, exhausted)
+    ended = await shop.run(order, ship=1)
+    records = await shop.records()
+    with pytest.raises(Misconfigured, match="force= for 'order/1' must be True or False"):
+        await revive(shop.store, ORDER, force=value)
+    with pytest.raises(Misconfigured, match="dismiss= for 'order/1' must be True or False"):
+        await cancel(shop.store, ORDER, dismiss=value)
+    assert (await shop.work(order), await shop.records()) == (ended, records)
 
 
 async def test_one_forced_retry_runs_all_failed_items(shop):
@@ -374,6 +387,34 @@ async def test_a_cancellation_still_runs_a_function_whose_bug_a_step_has_followe
     await cancel(shop.store, ORDER)
     assert (await shop.work(order)).cancelled
     assert shop.done == ["refund", "unlock"]
+
+
+@pytest.mark.parametrize("cancels", [1, 2])
+async def test_a_cancellation_that_has_met_the_bug_gets_to_its_cleanup_after_the_fix(cancels):
+    """RUN-RETRY-BUG, RUN-CANCEL-REFUSED"""
+    shop = Orders()  # a cached workflow would not see the deploy
+    addresses = {"action": "charge"}
+
+    async def order(run):
+        try:
+            await shop.step(run, addresses["action"])
+            await run.awaiting("shipped", bool)
+        except Cancelled:
+            await shop.step(run, "refund")
+            raise
+        finally:
+            await shop.step(run, "unlock")
+
+    await start(shop.store, ORDER)
+    await shop.work(order, hours=1)
+    addresses.clear()
+    for _ in range(cancels):
+        await cancel(shop.store, ORDER)
+        assert not (await shop.work(order)).cancelled
+    addresses["action"] = "charge"
+    await cancel(shop.store, ORDER)
+    assert (await shop.work(order)).cancelled
+    assert shop.done == ["charge", "unlock", "refund"]
 
 
 async def test_the_cleanup_of_a_task_that_a_bug_has_cancelled_counts(shop):
