@@ -228,7 +228,8 @@ async def test_an_account_pays_a_withdrawal_once(shop, is_rejected):
     async def book(*messages):
         async with shop.running([account, page["pay_out"]]) as (store, work):
             for customer, cents, once in messages:
-                await account.send(store, customer, cents, once=once)
+                message = page["Deposit"](cents) if cents > 0 else page["Withdraw"](-cents)
+                await account.send(store, customer, message, once=once)
                 await work()
             return (await account.state(store, 7)).balance
 

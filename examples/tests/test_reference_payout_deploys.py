@@ -10,7 +10,7 @@ from examples.tests.pages import GUIDE, blocks_of
 
 IMPORTS = "from durable_flow import CurrentRequest, current_job, entity\n"
 PARAMETER = ", payout: str) -> None:"
-ARGUMENT = "request.key, -cents, payout)"
+ARGUMENT = "request.key, cents, payout)"
 
 
 def account_after(deploys):
@@ -23,7 +23,7 @@ def account_after(deploys):
         head = ", payout: str | None = None) -> None:\n    payout = payout or current_job().id"
     source = source.replace(PARAMETER, head)
     if deploys < 2:
-        source = source.replace(ARGUMENT, "request.key, -cents)")
+        source = source.replace(ARGUMENT, "request.key, cents)")
     defined = {"__name__": "entities"}
     exec(compile(IMPORTS + source, "entities.md", "exec", dont_inherit=True), defined)
     return defined
@@ -63,8 +63,8 @@ async def test_a_payout_is_paid_or_refunded_once_whichever_worker_goes_on(
     durable, first, second, rejects, is_cancelled
 ):
     bank, before, after = Bank(rejects=rejects), account_after(first), account_after(second)
-    await before["account"].send(durable, 7, 500, once="deposit")
-    await before["account"].send(durable, 7, -200, once="click")
+    await before["account"].send(durable, 7, before["Deposit"](500), once="deposit")
+    await before["account"].send(durable, 7, before["Withdraw"](200), once="click")
     await Worker(durable).settle(bank.serve(before))
     (job,) = await workflows(durable, prefix="pay_out/")
     assert job.state != "finished"
