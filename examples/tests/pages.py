@@ -4,7 +4,7 @@ import re
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from pathlib import Path
-from typing import cast
+from typing import Self, cast
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -39,6 +39,12 @@ class Page(dict[str, object]):
             if not skipped:
                 exec(compile(block, f"{name}.md", "exec", dont_inherit=True), self)
 
+    def add_file(self, name: str) -> Self:
+        """Adds the programs of a file beside this one, so that a test can replace their steps."""
+        file = Path(__file__).with_name(name)
+        exec(compile(file.read_text(), file, "exec", dont_inherit=True), self)
+        return self
+
     def workflow(self, name: str) -> Body:
         return cast("Body", self[name])
 
@@ -53,8 +59,7 @@ class FormerRecipes(Page):
 
     def __init__(self) -> None:
         super().__init__("signals", "messages")
-        file = Path(__file__).with_name("former_recipes.py")
-        exec(compile(file.read_text(), file, "exec", dont_inherit=True), self)
+        self.add_file("former_recipes.py")
 
 
 class Flaky:

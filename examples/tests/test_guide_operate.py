@@ -29,7 +29,7 @@ def charged():
 @pytest.fixture
 async def versions(durable, clock, charged):
     """The page on versioning, with an order that sleeps in the first version."""
-    page = Page("versioning")
+    page = Page("versioning").add_file("former_versions.py")
 
     async def charge(customer: str, key: str) -> str:
         charged.called(customer)
@@ -57,8 +57,8 @@ async def test_the_next_version_resumes_where_the_old_one_was(versions, durable,
 
 
 async def test_a_patch_applies_only_to_new_orders(versions, durable, clock):
+    order = versions["order"] = versions["order_with_a_check"]
     await versions["test_an_order_in_flight_can_resume"](durable)
-    order = versions["order_with_a_check"]
     await order.start(durable, 43, "Mallory")
     await settled(durable, clock, order, hours=25)
     assert await order.result(durable, 43) == Finished("undone: suspected fraud")

@@ -154,7 +154,7 @@ async def test_a_cancel_does_not_hide_the_unknown_outcome_of_a_wire(durable, clo
 
 
 async def test_a_patched_check_refunds_a_charge_without_a_record(durable):
-    page, charged = Page("versioning"), set()
+    page, charged = Page("versioning").add_file("former_versions.py"), set()
 
     async def charge(customer: str, key: str) -> None:
         charged.add(key)
