@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from asking import ask
-from durable_core import Cancelled, GiveUp, result
+from durable_core import Cancelled, GiveUp, Retry, StepFailed, Worker, result
 
 ORDER = "order/1"
 
@@ -60,3 +60,77 @@ async def test_the_page_ends_it(refused):
     await ask(refused.site, "/cancel", fields, sec_fetch_site="same-origin")
     await refused.work()
     assert await has_ended_without_cleanup(refused)
+
+
+async def test_a_dismissal_says_that_it_ends_no_retry_or_wait(refused):
+    assert "retries and waits go on" in await refused.do(f"cancel {ORDER} --dismiss --yes")
+
+
+async def no_carrier() -> None:
+    raise ConnectionError("no carrier")
+
+
+@pytest.fixture
+async def followed(outage):
+    """A cancelled order whose failed step was followed by a mail. Its code has no bug."""
+
+    async def order(run):
+        try:
+            await run.step("charge", outage.call, "charge")
+            await run.step("ship", no_carrier, retry=Retry(attempts=1))
+        except StepFailed:
+            await run.step("mail", outage.call, "mail")
+            raise
+        except Cancelled:
+            await run.step("refund", outage.call, "refund")
+            raise
+
+    outage.functions["order"] = order
+    await outage.fail(ORDER)
+    await outage.do(f"cancel {ORDER} --yes")
+    assert await outage.state(ORDER) == "failed"
+    return outage
+
+
+async def has_refunded(outage):
+    is_cancelled = (await result(outage.store, ORDER)).cancelled
+    return is_cancelled and outage.done == ["charge", "mail", "refund"]
+
+
+async def test_the_reason_asks_for_no_fix_and_no_cancel_that_cannot_help(followed):
+    reason = (await result(followed.store, ORDER)).reason
+    assert "fix the code" not in reason.lower()
+    assert "cancel the workflow" not in reason
+    assert "'mail' has run since the failure of 'ship'" in reason
+    assert f"`durable show {ORDER}` says how to run its cleanup" in reason
+    assert f"durable cancel {ORDER} --give-up ship" in await followed.cli(f"show {ORDER}")
+
+
+async def test_a_second_cancel_names_the_command_that_runs_the_cleanup(followed):
+    command = f"cancel {ORDER} --give-up ship"
+    assert command in await followed.do(f"cancel {ORDER} --yes")
+    await followed.do(f"{command} --yes")
+    assert await has_refunded(followed)
+
+
+async def test_a_forced_retry_announces_the_cancellation(followed):
+    said = await followed.do(f"retry {ORDER} --force --yes")
+    assert "a step outside a shield raises Cancelled instead" in said
+    assert await has_refunded(followed)
+
+
+async def test_a_bug_in_the_handler_adds_no_row_for_the_cancellation(outage):
+    async def order(run):
+        try:
+            await run.step("charge", outage.call, "charge")
+            await run.awaiting("paid", bool)
+        except Cancelled:
+            raise KeyError("receipt") from None
+
+    outage.functions["order"] = order
+    await outage.fail(ORDER)
+    await outage.cli(f"cancel {ORDER} --yes")
+    await Worker(outage.store, retry=Retry.forever()).settle(outage.functions)
+    shown = await outage.cli(f"show {ORDER}")
+    assert "KeyError" in shown
+    assert "\ncancel: " not in shown

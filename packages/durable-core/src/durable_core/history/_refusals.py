@@ -69,8 +69,15 @@ class Refusal:
 
     def add_to(self, failure: str, most: int) -> str:
         """Returns the reason of a failure, which ends with this refusal, in `most` characters."""
-        addition = f". It is not retried without force, because {self.reason}. {self.remedy}"
-        return failure.removesuffix(addition)[: most - len(addition)] + addition
+        return self.remove_from(failure)[: most - len(self._addition)] + self._addition
+
+    def remove_from(self, failure: str) -> str:
+        """Returns the reason of a failure without what `add_to` has added."""
+        return failure.removesuffix(self._addition)
+
+    @property
+    def _addition(self) -> str:
+        return f". It is not retried without force, because {self.reason}. {self.remedy}"
 
     def as_record(self) -> dict[str, object]:
         """Returns the value to record under `next_refusal_key`."""

@@ -17,7 +17,10 @@ async def describe_repeats(families: Families, one: Listed) -> str:
     with suppress(Unreadable):  # a caution says so
         member = await families.read(one.workflow, one)
         if member is not None and (calls := await calls_to_run(families, member)):
-            return f"--force runs {', '.join(map(str, calls))} again."
+            said = f"--force runs {', '.join(map(str, calls))} again."
+            if member.hold_up is not None and member.hold_up.cause == "raised":
+                said += " But it is cancelled, so a step outside a shield raises Cancelled instead."
+            return said
     return f"--force resumes {one.workflow} in spite of that."
 
 
