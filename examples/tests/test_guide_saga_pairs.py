@@ -145,7 +145,7 @@ class Order:
 )
 def test_the_books_are_right_under_each_pair(name, refused, event, loss, pace, caplog):
     caplog.set_level(logging.CRITICAL)
-    page, endings = with_invoiced_order(Page("sagas")), []
+    page, endings = with_invoiced_order(Page("sagas").add_file("former_sagas.py")), []
 
     def check(moment=None, lost_at=None):
         order = Order(page, name, refused, pace, loss, lost_at)

@@ -3,6 +3,7 @@
 import re
 from datetime import timedelta
 from functools import partial
+from pathlib import Path
 
 import pytest
 from sqlalchemy import create_engine, text
@@ -14,7 +15,8 @@ from examples.tests.effects import strike_calls
 from examples.tests.pages import GUIDE, Page
 from examples.tests.test_reference_sagas import CONVERSION, with_conversion
 
-SOURCE = (GUIDE / "sagas.md").read_text() + (GUIDE / "undos.md").read_text() + CONVERSION
+FILES = GUIDE / "sagas.md", GUIDE / "undos.md", Path(__file__).with_name("former_sagas.py")
+SOURCE = "".join(file.read_text() for file in FILES) + CONVERSION
 HOUR = timedelta(hours=1)
 ACTIONS = ("reserve", "charge", "ship", "send_invoice", "print_label", "create_machine", "install")
 UNDOES = {
@@ -90,7 +92,7 @@ def workflows_of(page):
 
 def change_checkout(page, changes):
     """Defines another version of the checkout, and returns it."""
-    source = re.search(r"@workflow[^\n]*\nasync def checkout.*?(?=```)", SOURCE, re.DOTALL)[0]
+    source = re.search(r"@workflow[^\n]*\nasync def checkout.*?(?=\n\n\n)", SOURCE, re.DOTALL)[0]
     for old, new in changes.items():
         assert old in source
         source = source.replace(old, new)
@@ -117,7 +119,7 @@ async def all_or_nothing(page, name, refused, sim):
 
 @pytest.fixture
 def page():
-    return with_conversion(Page("sagas", "undos"))
+    return with_conversion(Page("sagas", "undos").add_file("former_sagas.py"))
 
 
 def test_each_saga_of_the_page_is_simulated():
@@ -220,14 +222,6 @@ async def test_a_checkout_that_breaks_a_rule_goes_wrong(page, mistake):
     checkout = change_checkout(page, MISTAKES[mistake])
     with pytest.raises(AssertionError):
         await simulate(partial(all_or_nothing, page, "checkout", ""), [checkout])
-
-
-@pytest.mark.slow
-async def test_the_test_of_the_page_passes_only_with_finish(page):
-    await page["test_checkout"]()
-    change_checkout(page, MISTAKES["no finish"])
-    with pytest.raises(AssertionError):
-        await page["test_checkout"]()
 
 
 # Long outages, deploys and operators

@@ -21,7 +21,6 @@ TESTED = {
         "messages.md": "add_item add_row document_changed",
         "cancellation.md": "cancel_order",
         "runs.md": "place_order",
-        "sagas.md": "place_order",
         "exactly-once.md": "place_order",
         "growing.md": "bill on_payment",
         "starting.md": "place_order import_orders approve_deploy",
