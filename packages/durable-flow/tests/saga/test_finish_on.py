@@ -318,6 +318,43 @@ async def test_twin_a_block_that_stops_waiting_before_the_signal_is_undone(dispa
     assert shop.books == shop.REFUNDED
 
 
+async def with_a_bug(shop, run):
+    raise KeyError("address")
+
+
+async def with_an_added_step(shop, run):
+    await shop.step(run, "audit")
+
+
+@each_sender
+@each_order
+@pytest.mark.parametrize("change", [with_a_bug, with_an_added_step])
+@in_virtual_time
+async def test_a_deploy_that_hides_its_signal_holds_the_undos(change, is_signal_first, collect):
+    """RUN-SAGA-SIGNAL. A signal after the cancellation holds nothing."""
+    shop = rental()
+    released = shop.dispatch
+
+    async def deployed(run, saga):
+        await change(shop, run)
+        await released(run, saga)
+
+    async with shop.worker():
+        await shop.start(5)
+    await collect_and_cancel(shop, collect, is_signal_first)
+    shop.dispatch = deployed
+    async with shop.worker():
+        ended = await shop.after(5)
+    if is_signal_first:
+        assert shop.books == ("charge",)
+        assert ended is None if change is with_a_bug else "would miss 'collected'" in ended.reason
+        shop.dispatch = released
+        await revive(shop.store, ORDER)
+        async with shop.worker():
+            assert await shop.after(600) == Finished(None)
+    assert shop.books == (COLLECTED if is_signal_first else shop.REFUNDED)
+
+
 @pytest.mark.parametrize("answers", [{"unlocked": True}, {}])
 async def test_it_survives_a_crash_at_each_store_call(answers):
     async def do() -> None:

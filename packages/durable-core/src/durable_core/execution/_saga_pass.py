@@ -202,6 +202,10 @@ class SagaPass:
         """Returns the next wait for a signal, as one that races a cancellation by arrival."""
         return DecidingWait(self._replay, self._waits, key, returns, timeout)
 
+    def missed_signals(self) -> list[str]:
+        """Returns such waits that the replay has not reached, although their signals count."""
+        return self._replay.missed.deciding_signals()
+
     async def before_write(self, call: Call) -> None:
         """Waits until such a call may change something."""
         await self._replay.before_write(call, is_protectable=True)
@@ -216,11 +220,11 @@ class SagaPass:
         replay = self._replay
         return not (self.is_run_by_tool or replay.failures.errors)
 
-    async def note_after_order(self, marker: str) -> None:
+    async def note_after_order(self, marker: str, value: object = None) -> None:
         """Writes a marker that depends on the winners of races."""
         if self._replay.order.is_unsaved:
             await self._replay.order.log.save()
-        await self.records.note(marker, None)
+        await self.records.note(marker, value)
 
     async def record_late(self) -> None:
         """Writes the records that wait for the workflow's next call."""

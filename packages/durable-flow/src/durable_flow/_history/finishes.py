@@ -5,6 +5,7 @@ the records of any step, which say how it has ended. Once one has succeeded, the
 and a further `finish` in it records nothing of its own.
 
 `Saga.finish_on` records the same call after its wait, once the signal is known to have come first.
+Before it waits, it leaves the marker `life:saga-awaits:<wait>`, which names its block.
 
 A fork copies the record only together with the end of its step.
 """
@@ -13,6 +14,7 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias, assert_never
 
 from durable_core import keys
+from durable_core._flow.history import AWAITS as AWAITS
 from durable_core._flow.history import BEGUN as BEGUN
 from durable_core._flow.history import Inspection, given_up, has_succeeded
 from durable_core.history import History
@@ -61,7 +63,7 @@ class Finish:
 
 
 def begun_record(place: str, first_undo: str, returns: str) -> dict[str, str]:
-    """Returns the value to record under `BEGUN`."""
+    """Returns the value to record under `BEGUN` or `AWAITS`."""
     return {"place": place, "undo": first_undo, "returns": returns}
 
 
@@ -76,11 +78,16 @@ def answer_of(records: History, step: str) -> Answer:
 
 def finishes_in(records: History) -> list[Finish]:
     """Returns the calls of `Saga.finish` that have begun, the oldest first."""
-    return [_read(records, key) for key in records if key.startswith(BEGUN)]
+    return [_read(records, key, BEGUN) for key in records if key.startswith(BEGUN)]
 
 
-def _read(records: History, key: str) -> Finish:
-    step = key.removeprefix(BEGUN)
+def awaited_finishes_in(records: History) -> list[Finish]:
+    """Returns the calls of `Saga.finish_on` that have waited, whether or not their signals came."""
+    return [_read(records, key, AWAITS) for key in records if key.startswith(AWAITS)]
+
+
+def _read(records: History, key: str, prefix: str) -> Finish:
+    step = key.removeprefix(prefix)
     answer = answer_of(records, step)
     is_cancelled = keys.CANCEL in records
     match records[key]:

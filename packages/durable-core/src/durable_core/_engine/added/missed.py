@@ -32,9 +32,11 @@ from durable_core._engine.order.order import Order
 from durable_core._engine.records.records import Records
 from durable_core._failure_report import list_names
 from durable_core._log import log
+from durable_core.codec import is_same_value
 from durable_core.contract import Wait
 from durable_core.errors import Misconfigured
-from durable_core.history._cancellation import dismiss_command, give_up_command, given_up
+from durable_core.history._cancellation import BEGUN, dismiss_command, give_up_command, given_up
+from durable_core.history._sagas import AWAITS, TIMED_OUT
 
 _MOST_UNSEEN = 100  # calls that the log and the history name
 # A saga looks for its own records, and holds its undos if the replay does not get to them.
@@ -79,7 +81,28 @@ class MissedCalls:
         cancellation = self._cancellation
         spared = cancellation.cleanups.protected.keys() | cancellation.shields.survey.awaited
         if not any(wait.key in spared for wait in waits):  # or the replay goes on behind that call
-            await self._refuse(await self._ahead.find_calls(self._called))
+            ahead = await self._ahead.find_calls(self._called)
+            await self._refuse([*dict.fromkeys(ahead + self.deciding_signals())])
+
+    def deciding_signals(self) -> list[str]:
+        """Returns the unreached waits of `finish_on` whose signals precede any request to cancel.
+
+            await run.step("audit", audit)  # added; `Cancelled` would undo the block
+            await saga.finish_on("collected", bool)  # has waited: the signal came, then `cancel`
+
+        Test: flow's `test_a_deploy_that_hides_its_signal_holds_the_undos`.
+        """
+        records = self._records
+        waits = (key.removeprefix(AWAITS) for key in records if key.startswith(AWAITS))
+        undecided = (wait for wait in waits if BEGUN + wait not in records)
+        return [wait for wait in undecided if wait not in self._called and self._has_come(wait)]
+
+    def _has_come(self, wait: str) -> bool:
+        records = self._records
+        if wait in records and is_same_value(records[wait], TIMED_OUT):
+            return False
+        arrivals = {wait, *(signal.entry for signal in records.signals.for_wait(records, wait))}
+        return not arrivals.isdisjoint(takewhile(keys.CANCEL.__ne__, records))
 
     # A deploy after the choice
 

@@ -18,7 +18,7 @@ from typing import Generic, cast
 from durable_core import keys
 from durable_core._engine.replay import NOTHING, Replay
 from durable_core._engine.suspension import Call
-from durable_core._engine.waits.waits import TIMED_OUT, Waits
+from durable_core._engine.waits.waits import Waits
 from durable_core._functions.timeouts import check_timeout
 from durable_core._operations.cancelled_above import cancelled_above
 from durable_core.codec import is_same_value
@@ -26,6 +26,7 @@ from durable_core.contract import Durable, Recorded, T, Wait, Written
 from durable_core.errors import NotParsed
 from durable_core.history._cancellation import BEGUN
 from durable_core.history._deadlines import current_deadline
+from durable_core.history._sagas import TIMED_OUT
 from durable_core.parsing import Parser, check_parser, parsed
 
 _LOOK_AT_PARENT = timedelta(minutes=1)  # a cancellation wakes the child, and a shield does not
