@@ -117,11 +117,11 @@ async def ignores_cancel(run: Run) -> None:
 
 
 @workflow
-async def drops_a_wait(run: Run) -> None:
+async def gathers_a_wait(run: Run) -> None:
     mail = run.step("mail", notify, "please approve", retry=Retry())
     outcomes = await asyncio.gather(mail, run.awaiting("approved", bool), return_exceptions=True)
     if isinstance(outcomes[0], StepFailed):
-        raise outcomes[0]  # wrong: the other branch has not ended
+        raise outcomes[0]
 
 
 @workflow

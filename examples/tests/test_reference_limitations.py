@@ -65,8 +65,10 @@ async def test_no_step_follows_a_cancellation_that_gather_has_returned(shop, nam
     assert await shop.outcome() == outcome
 
 
-async def test_a_gathered_failure_drops_a_wait(shop):
-    await shop.start("drops_a_wait", down={"please approve"})
+async def test_a_gathered_failure_waits_for_the_signal_beside_it(shop):
+    await shop.start("gathers_a_wait", down={"please approve"})
+    assert await shop.outcome() == ("waiting", [])
+    await shop.signal("approved", True)
     assert await shop.outcome() == ("failed", [])
 
 
