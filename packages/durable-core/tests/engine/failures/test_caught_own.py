@@ -60,7 +60,8 @@ async def test_cleanup_runs_in_the_first_attempt(shop, make_order):
     await start(shop.store, ORDER)
     assert isinstance(await shop.work(order, hours=1), Failed)
     assert shop.done == ["reserve", "release"]
-    assert list(await shop.records()) == ["input", "reserve", "release", "life:followed:1"]
+    cleanup = ["life:in-handler:release", "release"]
+    assert list(await shop.records()) == ["input", "reserve", *cleanup, "life:followed:1"]
 
 
 @pytest.mark.parametrize("reports", [False, True], ids=["finally", "except"])

@@ -227,6 +227,11 @@ def _(real, *_):
     return None
 
 
+@breaks("RUN-RETRY-HANDLER", "durable_core._engine.replay:Replay.before_effect", "a fix ships")
+async def _(real, *_):
+    return None
+
+
 @breaks("RUN-RETRY-FORCE", f"{REVIVAL}:is_forced", "force withdraws nothing")
 def _(real, records):
     return False

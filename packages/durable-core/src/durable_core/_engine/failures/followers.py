@@ -31,7 +31,7 @@ from durable_core import history, keys
 from durable_core._engine.branches import branch
 from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Calls
-from durable_core._failure_report import origins_of
+from durable_core._failure_report import may_be_bug, origins_of
 from durable_core._introspection.tasks import errors_in_task_groups, errors_of_group_body
 from durable_core._marks import followers_of, new_followers_of
 from durable_core.history._refusals import standing_refusal
@@ -54,13 +54,20 @@ def is_repeatable(records: Records, call: str) -> bool:
 
 
 class Followers:
-    """The failures that the workflow has got in one pass, and what it has made since."""
+    """The failures that the workflow has got in one pass, and what it has made since.
+
+    Attributes:
+        of_bugs: The calls in the handlers of exceptions that a deploy can take away.
+        left: Such a call of an earlier pass, if this pass has ended because it goes another way.
+    """
 
     def __init__(self, calls: Calls, records: Records) -> None:
         self._calls = calls
         self._records = records
         self._unfollowed: dict[str, None] = {}  # the failed calls, in order
         self._followed: dict[str, str] = {}  # the other failed calls, each with its first follower
+        self.of_bugs: set[str] = set()
+        self.left: str | None = None
         self._searched_at = -1  # the cause of the lane at which task groups were last searched
 
     # While the pass runs
@@ -83,9 +90,13 @@ class Followers:
             self.note_follower(key)
         if inherited is not None:
             inherited[key] = None
+        if place is not None and place.follows_bug:
+            self.of_bugs.add(key)
         for error in self._behind(handled):
             if (followers := new_followers_of(error)) is not None:
                 followers[key] = None
+            if may_be_bug(error):
+                self.of_bugs.add(key)
 
     def note_follower(self, key: str) -> None:
         """Notes a call that follows all failures so far. An `each` is one call, with all items."""
@@ -150,6 +161,8 @@ class Followers:
         "unlock" has not run for this bug, so a rollback may mend the workflow.
         Test: `test_a_replayed_cleanup_does_not_end_the_retries_of_a_bad_deploy`.
         """
+        if self.left is not None:  # [RUN-RETRY-HANDLER]
+            return self.left
         marked = (key for origin in origins_of(error, set()) for key in followers_of(origin))
         followers = [key for key in marked if key in reached]
         loaded = self._records.loaded

@@ -1,0 +1,270 @@
+"""Fixed code does not go on while a step in the handler of its bug is unfinished."""
+
+import asyncio
+from contextlib import suppress
+from itertools import count
+
+import pytest
+from killing import World
+from orders import HOUR, ORDER, Orders
+
+from durable_conformance.testing import crash_everywhere
+from durable_core import (
+    Cancelled,
+    Finished,
+    Retry,
+    RetryRefused,
+    StepFailed,
+    answer,
+    cancel,
+    result,
+    revive,
+    start,
+)
+from durable_flow import BlockingRun, workflow
+
+ONCE = Retry(attempts=1)
+SLOWLY = Retry(3 * HOUR, 3 * HOUR)
+
+
+class Shop(Orders):
+    """Its order refunds and releases because of a bug, until `is_fixed`."""
+
+    is_fixed = False
+
+    async def ship(self, run):
+        await self.step(run, "ship")
+
+    async def release(self, run):
+        await self.step(run, "release", retry=ONCE)
+
+    async def order(self, run):
+        if run.workflow != ORDER:
+            return await self.step(run, run.workflow.removeprefix("order/"), retry=ONCE)
+        await self.step(run, "charge")
+        try:
+            if not self.is_fixed:
+                raise KeyError("address")
+            return await self.ship(run)
+        except KeyError:
+            await self.step(run, "refund")
+            await self.release(run)
+            raise
+        except Cancelled:
+            await self.step(run, "unlock")
+            raise
+
+    async def fail_and_fix(self):
+        assert "release is away" in (await self.run(self.order, release=99)).reason
+        self.is_fixed = True
+
+    async def retry(self, **options):
+        await revive(self.store, ORDER, **options)
+        return await self.work(self.order)
+
+
+@pytest.fixture
+def shop():
+    return Shop()
+
+
+async def without_policy(shop, run, what):
+    await shop.step(run, what)
+
+
+async def exhausted(shop, run, what):
+    await shop.step(run, what, retry=ONCE)
+
+
+async def in_transaction(shop, run, what):
+    await run.transact(what, lambda _data: shop.apply(what), str)
+
+
+async def in_child(shop, run, what):
+    await run.child(what, f"order/{what}", returns=object)
+
+
+async def in_task(shop, run, what):
+    await asyncio.gather(exhausted(shop, run, what))
+
+
+async def in_each(shop, run, what):
+    await run.each(what, shop.do, [what], retry=ONCE)
+
+
+async def after_sleep(shop, run, what):
+    await run.sleep("until the pickup", HOUR)
+    await shop.step(run, what)
+
+
+def assert_refused(shop, ended):
+    assert "was about to begin 'ship', but 'release" in ended.reason
+    assert "durable retry --force" in ended.reason
+    assert shop.done == ["charge", "refund"]
+
+
+@pytest.mark.parametrize(
+    "form", [without_policy, exhausted, in_transaction, in_child, in_task, in_each]
+)
+async def test_a_fix_does_not_ship_after_a_step_of_the_handler_has_failed(shop, form):
+    """RUN-RETRY-HANDLER"""
+    shop.release = lambda run: form(shop, run, "release")
+    await shop.fail_and_fix()
+    assert_refused(shop, await shop.retry())
+    with pytest.raises(RetryRefused, match="has run since an exception"):
+        await revive(shop.store, ORDER)
+    assert await shop.retry(force=True) == Finished(None)
+    assert shop.done == ["charge", "refund", "ship"]
+
+
+@pytest.mark.parametrize("form", [in_transaction, in_child, after_sleep])
+async def test_no_kind_of_call_ships(shop, form):
+    """RUN-RETRY-HANDLER"""
+    shop.ship = lambda run: form(shop, run, "ship")
+    await shop.fail_and_fix()
+    assert_refused(shop, await shop.retry())
+
+
+async def test_an_answer_does_not_end_the_refusal(shop):
+    async def ship(run):
+        await run.awaiting("approved", bool)
+        await shop.step(run, "ship")
+
+    shop.ship = ship
+    await shop.fail_and_fix()
+    assert await shop.retry() is None
+    await answer(shop.store, ORDER, "approved", True)
+    assert_refused(shop, await shop.work(shop.order))
+
+
+async def test_a_fix_does_not_ship_while_the_handler_waits_for_a_retry(shop):
+    """RUN-RETRY-HANDLER"""
+    shop.release = lambda run: shop.step(run, "release", retry=SLOWLY)
+    shop.outages["release"] = 1
+    await start(shop.store, ORDER)
+    assert await shop.work(shop.order, hours=1) is None
+    shop.is_fixed = True
+    assert_refused(shop, await shop.work(shop.order, attempts=1000))
+
+
+async def test_a_fix_does_not_ship_after_a_crash_in_the_handler():
+    """RUN-RETRY-HANDLER"""
+    refusals = 0
+    for writes in count():
+        shop = Shop()
+        with pytest.MonkeyPatch.context() as patch:
+            world = World(patch)
+            await start(world.store, ORDER)
+            if not await world.run_worker({"order": shop.order}, writes):
+                break
+            records = await world.store.checkpointer.load(ORDER)
+            if shop.done[-1:] not in (["refund"], ["release"]) or shop.done[-1] in records:
+                continue
+            shop.is_fixed = True
+            await world.settle({"order": shop.order}, ORDER)
+            assert "about to begin 'ship'" in (await result(world.store, ORDER)).reason
+            assert "ship" not in shop.done
+            refusals += 1
+    assert refusals >= 2
+
+
+async def test_a_blocking_workflow_is_refused_too(shop):
+    @workflow(name="order")
+    def order(run: BlockingRun) -> None:
+        run.step("charge", shop.apply, "charge")
+        try:
+            if not shop.is_fixed:
+                raise KeyError("address")
+            run.step("ship", shop.apply, "ship")
+        except KeyError:
+            run.step("refund", shop.apply, "refund")
+            run.step("release", shop.apply, "release", retry=ONCE)
+            raise
+
+    shop.order = order
+    await shop.fail_and_fix()
+    assert_refused(shop, await shop.retry())
+
+
+async def test_a_cancellation_of_the_refused_order_repeats_no_cleanup(shop):
+    """RUN-RETRY-HANDLER"""
+    await shop.fail_and_fix()
+    await shop.retry()
+    await cancel(shop.store, ORDER)
+    assert "would miss 'refund', 'release'" in (await shop.work(shop.order)).reason
+    await cancel(shop.store, ORDER, dismiss=True)
+    assert (await shop.work(shop.order)).cancelled
+    assert shop.done == ["charge", "refund"]
+
+
+async def test_a_forced_retry_with_the_old_code_completes_the_handler(shop):
+    await shop.fail_and_fix()
+    await shop.retry()
+    shop.is_fixed = False
+    shop.outages.clear()
+    assert (await shop.retry(force=True)).reason.startswith("KeyError")
+    assert shop.done == ["charge", "refund", "release"]
+
+
+@pytest.mark.parametrize("name", ["release", "release properly"])
+async def test_twin_a_retry_completes_the_handler(shop, name):
+    await shop.run(shop.order, release=1)
+    shop.release = lambda run: shop.step(run, name)
+    assert (await shop.retry()).reason.startswith("KeyError")
+    assert shop.done == ["charge", "refund", name]
+
+
+@pytest.mark.parametrize(
+    ("raised", "failures", "goes_on"),
+    [(KeyError, 0, False), (KeyError, 1, True), (TimeoutError, 1, False)],
+    ids=["its step has ended", "another step has followed", "a timeout"],
+)
+async def test_twin_a_deploy_adds_a_step_before_a_handler(shop, raised, failures, goes_on):
+    async def order(run):
+        if shop.is_fixed:
+            await shop.step(run, "audit")
+        try:
+            raise raised
+        except raised:
+            with suppress(StepFailed):
+                await shop.step(run, "remind", retry=ONCE)
+        if goes_on:
+            await shop.step(run, "pack")
+        await run.awaiting("paid", bool)
+
+    assert await shop.run(order, remind=failures) is None
+    shop.is_fixed = True
+    await answer(shop.store, ORDER, "paid", True)
+    assert await shop.work(order) == Finished(None)
+
+
+@pytest.mark.parametrize("has_neighbour", [False, True])
+async def test_twin_unchanged_code_survives_each_crash(shop, has_neighbour):
+    async def charge(run):
+        try:
+            raise KeyError("coupon")
+        except KeyError:
+            await shop.step(run, "charge in full")
+
+    async def order(run):
+        if has_neighbour:
+            await asyncio.gather(shop.step(run, "pack"), charge(run))
+        else:
+            await charge(run)
+        await shop.step(run, "ship")
+
+    assert (await crash_everywhere(order)).keys[-1] == "ship"
+
+
+async def test_twin_a_step_that_has_timed_out_before_the_handler_does_not_begin_again(shop):
+    async def order(run):
+        try:
+            try:
+                async with asyncio.timeout(0):
+                    await run.step("quote", asyncio.Event().wait, returns=bool)
+            except TimeoutError:
+                raise LookupError("no quote") from None
+        except LookupError:
+            await shop.step(run, "use the list price", retry=SLOWLY)
+
+    assert await shop.run(order, **{"use the list price": 1}) == Finished(None)
