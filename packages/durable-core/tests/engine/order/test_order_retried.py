@@ -163,3 +163,26 @@ async def test_a_retry_policy_keeps_the_first_although_a_branch_looks_at_the_tas
 
     assert await shop.run(order, **{"quote north": 1}) == Finished(None)
     assert shop.done == ["quote south", "book south", "say waiting", "quote north"]
+
+
+async def test_a_retry_policy_books_once_after_a_look_at_the_task(shop):
+    async def order(run: Run):
+        quoted = []
+
+        async def ask(carrier):
+            await shop.step(run, f"quote {carrier}", retry=Retry(HOUR, HOUR))
+            quoted.append(carrier)
+            if len(quoted) == 1:
+                await shop.step(run, f"book {carrier}")
+
+        north = asyncio.create_task(ask("north"))
+        await shop.step(run, "pack")
+        await shop.step(run, "label")
+        if north.done():
+            await shop.step(run, "say done")
+        await ask("south")
+        await run.sleep("pickup", 2 * HOUR)
+        await north
+
+    assert await shop.run(order, **{"quote north": 1}) == Finished(None)
+    assert bookings(shop) == ["book south"]
