@@ -16,7 +16,7 @@ UNDONE = "durable:undone "
 """Followed by the number of a decision: its block has no undo left to run."""
 COMPLETED = "life:saga:"
 """Followed by the step of a block's first undo: the block is complete."""
-AWAITS = "life:saga-awaits:"
+AWAITS = "life:saga-signal:"
 """Followed by the wait of a `finish_on`: which block has waited there."""
 TIMED_OUT = {"timed out:": True}
 """The record of the wait of a `finish_on` that has timed out."""

@@ -5,7 +5,7 @@ the records of any step, which say how it has ended. Once one has succeeded, the
 and a further `finish` in it records nothing of its own.
 
 `Saga.finish_on` records the same call after its wait, once the signal is known to have come first.
-Before it waits, it leaves the marker `life:saga-awaits:<wait>`, which names its block.
+Before it waits, it leaves the marker `life:saga-signal:<wait>`, which names its block.
 
 A fork copies the record only together with the end of its step.
 """
