@@ -254,6 +254,29 @@ async def test_a_revived_workflow_joins_the_end_of_the_line(shop, order):
     assert shop.done == ["order/1 read", "other/1 in", "other/2 in", "order/1 write"]
 
 
+async def test_a_forced_retry_waits_for_the_slot_that_the_failure_has_freed(shop):
+    """RUN-HOLD"""
+
+    @shop.add
+    async def order(run: Run) -> None:
+        try:
+            async with run.hold("lock", LOCK):
+                await shop.step(run, "write", retry=Retry(attempts=1))
+        except StepFailed:
+            await shop.step(run, "mail")
+            raise
+
+    shop.broken = {"write"}
+    await shop.start("order/1", "other/1")
+    shop.broken.clear()
+    await revive(shop.store, "order/1", force=True)
+    await shop.settle()
+    assert (await shop.holders(), await shop.waiters()) == (["other/1"], ["order/1"])
+    assert shop.done == ["order/1 mail", "other/1 in"]
+    await shop.go("other/1")
+    assert shop.done == ["order/1 mail", "other/1 in", "order/1 write"]
+
+
 @pytest.mark.parametrize("call", ["sleep", "now", "child", "receive", "each", "tell"])
 async def test_no_kind_of_call_begins_without_the_slot(shop, call):
     """RUN-HOLD"""
