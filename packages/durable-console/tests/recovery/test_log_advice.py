@@ -8,12 +8,12 @@ import pytest
     [
         ("shipment/1", []),
         ("unknown/1", ["unknown/1"]),
-        ("order/1", ["shipment/1"]),
+        ("order/1", ["shipment/1", "order/1"]),
         ("refunding/1", ["refunding/1"]),
         ("refunding_order/1", ["shipment/1", "refunding_order/1"]),
     ],
 )
-async def test_the_line_ends_with_show_for_a_child_and_after_a_later_call(
+async def test_the_line_ends_with_show_in_a_family_and_after_a_later_call(
     outage, caplog, root, advised
 ):
     outage.down.add("pay")

@@ -42,8 +42,9 @@ def fails_with_lost_attempt(records: History, reason: str, failed: Collection[st
 
 
 def may_have_been_acted_on(records: History, failed: Collection[str]) -> bool:
-    """Returns whether the workflow or its parent may have gone on from these failed calls."""
-    return keys.PARENT in records or _has_call_after(records, failed)
+    """Returns whether the workflow or a relative may have gone on from these failed calls."""
+    has_failed_child = any(keys.CHILD + call in records for call in failed)
+    return keys.PARENT in records or has_failed_child or _has_call_after(records, failed)
 
 
 def _has_call_after(records: History, failed: Collection[str]) -> bool:
