@@ -110,6 +110,25 @@ def test_a_bug_after_the_undos_can_be_retried():
     assert [str(offer) for offer in printed_in(shop.shown)] == ["retry order/1"]
 
 
+def test_a_retry_of_an_undone_run_is_refused():
+    shop = Shop("ship")
+    reply = shop.desk.run("retry order/1")
+    assert not reply.is_accepted
+    assert "left out order/1, whose saga is undone: nothing was changed" in reply.text
+    assert "start a new run under a new id" in reply.text
+    assert "retried" not in reply.text
+    assert "order/1 failed" in shop.desk.run("show order/1").text
+
+
+def test_twin_a_forced_retry_gets_to_a_handler_that_a_deploy_has_added():
+    shop = Shop("ship")
+    shop.caught = (Undone,)
+    assert shop.desk.run("retry order/1 --force").is_accepted
+    shop.work()
+    assert "order/1 finished" in shop.shown
+    assert shop.done == ["charge", "refund", "unlock"]
+
+
 def test_cancel_of_an_undone_run_does_not_doubt_its_refund():
     assert "refund" not in Shop("ship").desk.run("cancel order/1").text
 
