@@ -6,8 +6,10 @@ import pytest
 
 from asking import ask
 from durable_core import Cancelled, GiveUp, Retry, StepFailed, Worker, result
+from durable_flow.saga import Saga
 
 ORDER = "order/1"
+ONCE = Retry(attempts=1)
 
 
 async def gives_up(run):
@@ -70,14 +72,13 @@ async def no_carrier() -> None:
     raise ConnectionError("no carrier")
 
 
-@pytest.fixture
-async def followed(outage):
-    """A cancelled order whose failed step was followed by a mail. Its code has no bug."""
+async def cancel_after_mail(outage, ship):
+    """Cancels an order whose failed call was followed by a mail. Its code has no bug."""
 
     async def order(run):
         try:
             await run.step("charge", outage.call, "charge")
-            await run.step("ship", no_carrier, retry=Retry(attempts=1))
+            await ship(run)
         except StepFailed:
             await run.step("mail", outage.call, "mail")
             raise
@@ -90,6 +91,19 @@ async def followed(outage):
     await outage.do(f"cancel {ORDER} --yes")
     assert await outage.state(ORDER) == "failed"
     return outage
+
+
+@pytest.fixture
+async def followed(outage):
+    return await cancel_after_mail(outage, lambda run: run.step("ship", no_carrier, retry=ONCE))
+
+
+@pytest.fixture
+async def shielded(outage):
+    def ship(run):
+        return asyncio.shield(run.step("ship", outage.call, "ship", retry=ONCE))
+
+    return await cancel_after_mail(outage, ship)
 
 
 async def has_refunded(outage):
@@ -115,8 +129,74 @@ async def test_a_second_cancel_names_the_command_that_runs_the_cleanup(followed)
 
 async def test_a_forced_retry_announces_the_cancellation(followed):
     said = await followed.do(f"retry {ORDER} --force --yes")
-    assert "a step outside a shield raises Cancelled instead" in said
+    assert "--force raises Cancelled at 'ship'" in said
+    assert "--force runs" not in said
     assert await has_refunded(followed)
+
+
+async def test_a_forced_retry_that_runs_the_cleanup_after_a_child_is_not_called_futile(outage):
+    await cancel_after_mail(outage, lambda run: run.child("ship", "shipment/1", returns=object))
+    assert f"cancel {ORDER} --give-up ship" in await outage.cli(f"show {ORDER}")
+    assert "left out" in await outage.cli(f"retry {ORDER}", 1)
+    said = await outage.do(f"retry {ORDER} --force --yes")
+    assert "--force raises Cancelled at 'ship'" in said
+    assert "cannot help" not in said
+    assert await has_refunded(outage)
+
+
+async def test_twin_only_giving_up_gets_past_such_a_child_in_a_shield(outage):
+    def ship(run):
+        return asyncio.shield(run.child("ship", "shipment/1", returns=object))
+
+    await cancel_after_mail(outage, ship)
+    said = await outage.do(f"retry {ORDER} --force --yes")
+    assert "cannot help" in said
+    assert "raises Cancelled" not in said
+    await outage.do(f"cancel {ORDER} --give-up ship --yes")
+    assert await has_refunded(outage)
+
+
+async def advice_of_log_and_show(outage, caplog):
+    caplog.clear()
+    await outage.do(f"cancel {ORDER} --yes")
+    (logged,) = (line for line in caplog.messages if "its cancellation is held up" in line)
+    return logged, await outage.cli(f"show {ORDER}")
+
+
+async def test_nothing_offers_to_force_a_step_that_would_raise_cancelled(followed, caplog):
+    for said in await advice_of_log_and_show(followed, caplog):
+        assert "--force" not in said
+        assert "may have taken effect" not in said
+
+
+async def test_a_shielded_step_is_given_up_with_a_caution_or_forced(shielded, caplog):
+    for said in await advice_of_log_and_show(shielded, caplog):
+        assert "'ship' may have taken effect" in said
+        assert "a plain retry cannot cure" in said
+        assert f"durable retry {ORDER} --force" in said
+    shielded.down.clear()
+    said = await shielded.do(f"retry {ORDER} --force --yes")
+    assert f"--force runs 'ship' of {ORDER} again" in said
+    assert shielded.done == ["charge", "mail", "ship"]
+
+
+async def test_a_step_past_the_point_of_no_return_is_forced_too(outage, caplog):
+    async def ship(run):
+        async with Saga(run) as saga:
+            await saga.finish("print", outage.call, "print")
+            await run.step("ship", outage.call, "ship", retry=ONCE)
+
+    await cancel_after_mail(outage, ship)
+    for said in await advice_of_log_and_show(outage, caplog):
+        assert "Giving up 'ship' undoes nothing" in said
+    outage.down.clear()
+    assert "--force runs 'ship'" in await outage.do(f"retry {ORDER} --force --yes")
+    assert outage.done == ["charge", "print", "mail", "ship"]
+
+
+async def test_giving_up_such_a_step_warns_and_runs_the_cleanup(shielded):
+    assert "may have taken effect" in await shielded.do(f"cancel {ORDER} --give-up ship --yes")
+    assert await has_refunded(shielded)
 
 
 async def test_a_bug_in_the_handler_adds_no_row_for_the_cancellation(outage):

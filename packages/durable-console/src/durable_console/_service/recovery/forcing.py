@@ -16,11 +16,11 @@ async def describe_repeats(families: Families, one: Listed) -> str:
     """Returns a sentence that names each call that a forced retry runs again."""
     with suppress(Unreadable):  # a caution says so
         member = await families.read(one.workflow, one)
-        if member is not None and (calls := await calls_to_run(families, member)):
-            said = f"--force runs {', '.join(map(str, calls))} again."
-            if member.hold_up is not None and member.hold_up.cause == "raised":
-                said += " But it is cancelled, so a step outside a shield raises Cancelled instead."
-            return said
+        if member is not None and (calls := member.cancelled_by_force):
+            names = ", ".join(map(repr, calls))
+            return f"{one.workflow} is cancelled, so --force raises Cancelled at {names}."
+        if member is not None and (repeats := await calls_to_run(families, member)):
+            return f"--force runs {', '.join(map(str, repeats))} again."
     return f"--force resumes {one.workflow} in spite of that."
 
 
