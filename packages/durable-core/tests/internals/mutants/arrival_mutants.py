@@ -8,6 +8,8 @@ breaks = MUTANTS.breaks
 ARRIVAL = "durable_core._engine.cancellation.arrival"
 CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
 CANCELLED_PARENT = "durable_core.worker._cancelled_parent"
+CHILDREN = "durable_core._engine.children.children"
+FINALIZATION = "durable_core.worker._finalization"
 SIGNAL = "durable_core.client._signal"
 
 
@@ -25,7 +27,9 @@ def _(real, *_):
 @breaks("RUN-CANCEL-ARRIVAL", f"{CANCELLATION}.hold_sleep", "a sleep beside a step returns")
 @breaks("RUN-CANCEL-ARRIVAL-CHILD", f"{CANCELLED_PARENT}:_awaited_ancestor", "the child runs first")
 @breaks("RUN-CANCEL-ARRIVAL-CHILD", f"{CANCELLED_PARENT}:_has_spared", "each waits for the other")
+@breaks("RUN-CANCEL-UNREACHED-CHILD", f"{FINALIZATION}:cancel_children", "the child ships")
+@breaks("RUN-CANCEL-UNREACHED-CHILD", f"{CHILDREN}:mark_child", "a shielded child is cancelled")
 @breaks("RUN-SIGNAL-DEFAULT", f"{SIGNAL}:_needs_answer", "a lone wait takes its default")
 @breaks("RUN-SIGNAL-DEFAULT", f"{SIGNAL}:_judge_against_default", "the loser is told it is first")
-async def _(real, *_):
+async def _(real, *_, **__):
     return None

@@ -1,4 +1,4 @@
-"""Records that a step in a shield begins, whether or not the workflow is cancelled.
+"""Records that a step or a child in a shield begins, whether or not the workflow is cancelled.
 
     await run.step("pack", pack)  # `cancel` comes meanwhile, and the pass does not notice it
     await asyncio.shield(run.step("ship", ship))  # the worker dies before the reply
@@ -10,14 +10,20 @@ Tests: `test_cancel_shield_marks.py`.
     marker. A shield with such a step has begun. Any other shield outside a cleanup does not begin
     after `cancel`, unless a step has failed since, or the last pass was cut off or is being
     retried: a worker of 0.15 writes no marker.
+[RUN-CANCEL-UNREACHED-CHILD] A cancelled workflow that fails before its cleanup cancels its
+    children, also if the failure is `CancellationRefused`. It spares a child whose call it has not
+    reached, if that child was started in a shield or past a saga's point of no return. While such a
+    child runs, the workflow stays failed.
 """
 
 from asyncio.tasks import sleep
+from collections.abc import Container
 
+from durable_core import keys
 from durable_core._engine.branches import Branch, branch
 from durable_core._engine.cancellation.strays import own_shielded_scopes
 from durable_core._engine.records.records import Records
-from durable_core._engine.suspension import Call
+from durable_core._engine.suspension import Call, Calls
 from durable_core._engine.suspension.state import PassState
 from durable_core._introspection.cleanup_blocks import is_only_framework, waiting_frames
 from durable_core._introspection.futures import has_shield
@@ -31,17 +37,49 @@ async def mark_shield(step: Call, records: Records, state: PassState) -> None:
     Each step comes here, so this does without `Strays`, which follows tasks only after a
     cancellation.
     """
-    place = branch.get(None)
-    if place is not None and place.is_starting:
-        await sleep(0)  # an eager task gets its shield only once it has paused
-        state.raise_if_over()
-    shielded = _shielded_place(place)
+    shielded = _shielded_place(await _own_place(state))
     is_due = own_shielded_scopes(step.task) if shielded is None else not shielded.is_marked
     if is_due and IN_SHIELD + step.key not in records:
         state.raise_if_over()
         await records.note(IN_SHIELD + step.key, None)
     if shielded is not None:
         shielded.is_marked = True
+
+
+async def mark_child(child: Call, records: Records, calls: Calls) -> None:
+    """Records the marker if the running task's child is about to start in a shield.
+
+        address = order["adress"]  # a deploy adds the bug, and `cancel` comes
+        await asyncio.shield(run.child("ship", ...))  # is running
+
+    That pass does not see the shield. Tests: `test_cancel_unreached_children.py`.
+    """
+    is_shielded = (
+        _shielded_place(await _own_place(calls.state)) is not None
+        or own_shielded_scopes(child.task)
+        or (calls.sagas is not None and calls.sagas.shields(child.task))
+    )
+    if is_shielded and IN_SHIELD + child.key not in records:
+        calls.state.raise_if_over()
+        await records.note(IN_SHIELD + child.key, None)
+
+
+def unreached_in_shield(records: Records, called: Container[str]) -> list[str]:
+    """Returns the calls of running children that have the marker, and that a pass has not made."""
+    return [
+        key
+        for key, child in records.children().items()
+        if IN_SHIELD + key in records and key not in called
+        if f"{keys.ENDED}{child}" not in records
+    ]
+
+
+async def _own_place(state: PassState) -> Branch | None:
+    place = branch.get(None)
+    if place is not None and place.is_starting:
+        await sleep(0)  # an eager task gets its shield only once it has paused
+        state.raise_if_over()
+    return place
 
 
 def _shielded_place(place: Branch | None) -> Branch | None:
