@@ -37,6 +37,8 @@ class Refusal:
         is_futile: Whether a plain retry is known to fail again. Otherwise the handler of the
             failure has raised another exception, and a plain retry gets past that after a fix.
         failure: The reason of the failure, if a retry does not run the function.
+        is_in_cleanup: Whether the cleanup of a cancellation had begun, so that another
+            cancellation changes nothing. The order of the records says so.
     """
 
     calls: tuple[str, ...]
@@ -44,6 +46,7 @@ class Refusal:
     may_force: bool = True
     is_futile: bool = True
     failure: str = ""
+    is_in_cleanup: bool = False
 
     @property
     def keeps_function_from_running(self) -> bool:
@@ -65,7 +68,12 @@ class Refusal:
         """What an operator can do, as a sentence."""
         if not self.may_force:
             return "Start a new run"
-        return "If it has, cancel the workflow. Otherwise use `durable retry --force`"
+        end = (
+            "end it with `durable cancel --dismiss`"
+            if self.is_in_cleanup
+            else "cancel the workflow"
+        )
+        return f"If it has, {end}. Otherwise use `durable retry --force`"
 
     def add_to(self, failure: str, most: int) -> str:
         """Returns the reason of a failure, which ends with this refusal, in `most` characters."""
@@ -107,7 +115,8 @@ def standing_refusal(records: History) -> Refusal | None:
             "failure": str(failure),
         }:
             calls = tuple(cast("list[str]", names))  # as the failing pass wrote it
-            return Refusal(calls, follower, may_force, is_futile, failure)
+            is_in_cleanup = may_force and keys.CANCELLED in takewhile(key.__ne__, records)
+            return Refusal(calls, follower, may_force, is_futile, failure, is_in_cleanup)
         case _:
             return None
 
@@ -121,8 +130,7 @@ def refusal_to_run(records: History) -> Refusal | None:
     refusal = standing_refusal(records)
     if refusal is None or not refusal.keeps_function_from_running:
         return None
-    before = takewhile(last_refusal_key(records).__ne__, records)
-    return None if keys.CANCEL in records and keys.CANCELLED not in before else refusal
+    return None if keys.CANCEL in records and not refusal.is_in_cleanup else refusal
 
 
 def force_request() -> tuple[str, None]:

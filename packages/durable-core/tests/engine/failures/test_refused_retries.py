@@ -19,6 +19,7 @@ from durable_core import (
     cancel,
     result,
     revive,
+    signal,
     start,
 )
 from durable_core.errors import Misconfigured
@@ -415,6 +416,44 @@ async def test_a_cancellation_that_has_met_the_bug_gets_to_its_cleanup_after_the
     await cancel(shop.store, ORDER)
     assert (await shop.work(order)).cancelled
     assert shop.done == ["charge", "unlock", "refund"]
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+async def test_each_advice_ends_a_cleanup_whose_bug_a_step_has_followed(is_forced):
+    """RUN-RETRY-BUG"""
+    shop = Orders()  # a cached workflow would not see the deploy
+    waits = {"parcel": "returned"}
+
+    async def order(run):
+        try:
+            await run.awaiting("shipped", bool)
+        except Cancelled:
+            await run.awaiting(waits["parcel"], bool)
+            await shop.step(run, "refund")
+            raise
+        finally:
+            await shop.step(run, "unlock")
+
+    await start(shop.store, ORDER)
+    await shop.work(order, hours=1)
+    await cancel(shop.store, ORDER)
+    await shop.work(order, hours=1)
+    waits.clear()
+    await signal(shop.store, ORDER, "returned", True)
+    reason = (await shop.work(order)).reason
+    with pytest.raises(RetryRefused) as refused:
+        await revive(shop.store, ORDER)
+    for advice in reason, refused.value.remedy:
+        assert "--dismiss`" in advice
+        assert "`durable retry --force`" in advice
+    waits["parcel"] = "returned"
+    await (
+        revive(shop.store, ORDER, force=True)
+        if is_forced
+        else cancel(shop.store, ORDER, dismiss=True)
+    )
+    assert (await shop.work(order)).cancelled
+    assert ("refund" in shop.done) == is_forced
 
 
 async def test_the_cleanup_of_a_task_that_a_bug_has_cancelled_counts(shop):

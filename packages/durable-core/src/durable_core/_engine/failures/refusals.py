@@ -1,7 +1,9 @@
 """Decides what a retry may repeat, as a workflow fails permanently. `followers` has the rules."""
 
 from collections.abc import Collection
+from functools import partial
 
+from durable_core import keys
 from durable_core._engine.failures.followers import Followers, is_repeatable
 from durable_core._engine.records.records import Records
 from durable_core._failure_report import failed_steps_in, leaves, origins_of
@@ -16,17 +18,18 @@ def find_refusal(
     """Returns why a retry must not repeat what has ended the workflow function, if it must not."""
     if any(map(why_retry_is_futile, origins_of(error, set()))):
         return Refusal((), "", may_force=False, is_futile=False)  # the saga has its own records
+    refusal = partial(Refusal, is_in_cleanup=keys.CANCELLED in records)
     failed = failed_steps_in(error)
     repeatable = [call for call in failed if is_repeatable(records, call)]
     first = {call: follower for call in repeatable if (follower := followers.of_call(call))}
     if not first:
         follower = followers.of_own_error(error, reached)
-        return None if follower is None else Refusal((), follower)
+        return None if follower is None else refusal((), follower)
     follower = next(iter(first.values()))
     # as the other items of an `each`, of which the workflow has got only one failure
     beside = [call for call in followers.followed_by(follower) if is_repeatable(records, call)]
     is_futile = len(first) == len(failed) and all(map(_is_deliberate, leaves(error)))
-    return Refusal(tuple(dict.fromkeys([*first, *beside])), follower, is_futile=is_futile)
+    return refusal(tuple(dict.fromkeys([*first, *beside])), follower, is_futile=is_futile)
 
 
 def _is_deliberate(error: BaseException) -> bool:
