@@ -355,6 +355,22 @@ async def test_a_deploy_that_hides_its_signal_holds_the_undos(change, is_signal_
     assert shop.books == (COLLECTED if is_signal_first else shop.REFUNDED)
 
 
+@each_sender
+@pytest.mark.parametrize("call", ["undo: (blocked)", "collected"])
+@in_virtual_time
+async def test_one_give_up_runs_the_undos_that_a_hidden_signal_holds(call, collect):
+    shop = rental()
+    async with shop.worker():
+        await shop.start(5)
+    await collect_and_cancel(shop, collect, is_signal_first=True)
+    shop.dispatch = lambda run, _: with_a_bug(shop, run)
+    async with shop.worker():
+        assert await shop.after(5) is None
+        await cancel(shop.store, ORDER, give_up=call)
+        assert (await shop.after(60)).cancelled
+    assert shop.books == shop.REFUNDED
+
+
 @pytest.mark.parametrize("answers", [{"unlocked": True}, {}])
 async def test_it_survives_a_crash_at_each_store_call(answers):
     async def do() -> None:

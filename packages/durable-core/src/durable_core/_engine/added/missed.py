@@ -39,9 +39,10 @@ from durable_core.history._cancellation import BEGUN, dismiss_command, give_up_c
 from durable_core.history._sagas import AWAITS, TIMED_OUT
 
 _MOST_UNSEEN = 100  # calls that the log and the history name
+_BLOCKED = "undo: (blocked)"
 # A saga looks for its own records, and holds its undos if the replay does not get to them.
 # Test: `test_a_deploy_that_hides_a_begun_finish_holds_the_undos`.
-_OF_SAGAS = ("durable:", "undo: (blocked)")
+_OF_SAGAS = ("durable:", _BLOCKED)
 
 
 class CancellationRefused(Misconfigured):
@@ -212,7 +213,7 @@ class MissedCalls:
         missed = missed and self._without_patched_attempts(missed)
         if not missed or keys.UNSEEN in records:
             return
-        if set(given_up(records)).isdisjoint(missed):
+        if not self._is_given_up(missed):
             raise CancellationRefused(
                 f"workflow {workflow!r} is cancelled, but its cleanup would miss "
                 f"{list_names(missed)}: its code no longer gets there. Put what a deploy has "
@@ -227,6 +228,17 @@ class MissedCalls:
             workflow,
             list_names(missed, _MOST_UNSEEN),
         )
+
+    def _is_given_up(self, missed: list[str]) -> bool:
+        """Returns whether an operator has chosen to run the cleanup without these calls.
+
+        The step that holds the undos of a saga stands for the signals that its error names.
+        Test: flow's `test_one_give_up_runs_the_undos_that_a_hidden_signal_holds`.
+        """
+        calls = set(given_up(self._records))
+        if _BLOCKED in calls and set(self.deciding_signals()).issuperset(missed):
+            return True
+        return not calls.isdisjoint(missed)
 
     def _without_patched_attempts(self, calls: list[str]) -> list[str]:
         """Leaves out the steps that have only failed, if a patch has been decided since.
