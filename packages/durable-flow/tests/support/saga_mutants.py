@@ -164,9 +164,15 @@ def _(*_):
     return []
 
 
+@breaks("RUN-SAGA-SIGNAL", f"{SAGAS}.note_awaited", "a wait leaves no marker")
 @breaks("RUN-SAGA-SIGNAL", f"{DECIDING}._spare_if_first", "a later cancel overtakes the signal")
 def _(*_):
     pass
+
+
+@breaks("RUN-SAGA-SIGNAL", f"{UNDOING}._objection_of_signal", "a bug above the wait refunds")
+def _(*_):
+    return ""
 
 
 @breaks("RUN-SAGA-SIGNAL", f"{DECIDING}._is_in_time", "a signal counts after the deadline")
