@@ -82,7 +82,7 @@ async def test_child_runs_again_when_its_parent_is_revived(revived: list[str]) -
     while isinstance(ended := await result(durable, "order/1", str), Failed):
         assert ended.reason.endswith(" away")
         for workflow in revived:
-            await revive(durable, workflow)
+            await revive(durable, workflow, force=workflow == "payment/1")
             await Worker(durable).settle({"order": order, "payment": payment})
     assert ended == Finished("receipt")
     assert not reasons
