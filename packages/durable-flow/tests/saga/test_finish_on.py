@@ -331,7 +331,7 @@ async def with_an_added_step(shop, run):
 @pytest.mark.parametrize("change", [with_a_bug, with_an_added_step])
 @in_virtual_time
 async def test_a_deploy_that_hides_its_signal_holds_the_undos(change, is_signal_first, collect):
-    """RUN-SAGA-SIGNAL. A signal after the cancellation holds nothing."""
+    """RUN-SAGA-SIGNAL: a signal after the cancellation holds nothing."""
     shop = rental()
     released = shop.dispatch
 
