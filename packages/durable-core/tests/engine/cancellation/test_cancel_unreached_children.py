@@ -124,6 +124,19 @@ async def test_a_shielded_child_goes_on(change, around):
     assert shop.done[-2:] == ["charge", "ship"]
 
 
+async def in_a_late_shield(shop, run, child):
+    shipping = asyncio.create_task(child())
+    await run.sleep("packing", HOUR / 2)
+    await asyncio.shield(shipping)
+
+
+@pytest.mark.parametrize(("change", "end"), [(with_an_added_step, "refund"), (None, "ship")])
+async def test_a_child_with_a_late_shield_goes_on_only_if_the_code_is_restored_first(change, end):
+    shop = Shop()
+    await shop.cancel_after_deploy(change, in_a_late_shield, sleeping)
+    assert shop.done == ["charge", end]
+
+
 async def test_a_dismissal_cancels_a_shielded_child():
     shop = Shop()
     shop.around, shop.pause = in_a_shield, awaiting
