@@ -1,7 +1,6 @@
 """`retry` retries what has no caution, each family once, and names the rest."""
 
 import json
-import re
 from collections import Counter
 from datetime import timedelta
 
@@ -259,7 +258,7 @@ async def test_each_member_of_a_large_family_is_read_twice(outage, monkeypatch):
     monkeypatch.setattr("durable_console._cli.recovery._PROGRESS_INTERVAL", 0)
     said = await outage.cli("retry --all --yes")
     assert set(reads.values()) == {2}  # before the question, and after it
-    assert re.search(r"checked (12\d) of \1", said)
+    assert "checked 133 of 133" in said  # with the parent, and the 12 groups of `run.children`
     assert "left out" not in said
 
 
