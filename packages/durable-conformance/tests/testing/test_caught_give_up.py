@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere, skip_time
-from durable_core import Finished
+from durable_core import Failed, Finished
 from durable_flow import Cancelled, GiveUp, Retry, Run, Saga, workflow
 
 
@@ -82,6 +82,19 @@ async def test_check_accepts_a_saga_that_follows(retry, tells):
 
     survived = await crash_everywhere(order, {"packed": True}, check=refunded_unless_shipped)
     assert not any("coupon" in key for key in survived.keys)
+
+
+async def test_a_cancellation_during_a_later_step_is_not_refused():
+    @workflow
+    async def order(run: Run) -> None:
+        await try_coupon(run)
+        await run.sleep("pack", timedelta(hours=1))
+
+    endings = []
+    await crash_everywhere(order, check=endings.append)
+    failed = [ended for ended in endings if isinstance(ended.result, Failed)]
+    assert all(ended.result.cancelled for ended in failed)
+    assert any("tell" in ended.steps for ended in failed)
 
 
 async def test_twin_check_finds_a_later_wait_whose_cancellation_refunds_nothing():
