@@ -256,6 +256,40 @@ async def test_twin_unchanged_code_survives_each_crash(shop, has_neighbour):
     assert (await crash_everywhere(order)).keys[-1] == "ship"
 
 
+async def test_twin_a_handler_inside_a_step_function_survives_a_crash(monkeypatch):
+    world = World(monkeypatch)
+
+    async def order(run):
+        async def pay() -> str:
+            try:
+                raise KeyError("coupon")
+            except KeyError:
+                return await run.step("charge in full", world.work)
+
+        return await run.step("pay", pay)
+
+    await start(world.store, "w/1")
+    assert await world.run_worker({"w": order})
+    world.kills = False
+    assert await world.settle({"w": order}) == Finished("work")
+
+
+async def test_twin_a_step_of_a_handler_may_get_over_a_failure_inside_it(shop):
+    async def order(run):
+        async def pay() -> None:
+            with suppress(ConnectionError):
+                await shop.step(run, "remind")
+
+        try:
+            raise KeyError("coupon")
+        except KeyError:
+            await run.step("pay", pay)
+        await run.sleep("until the pickup", HOUR)
+        await shop.step(run, "ship")
+
+    assert (await shop.run(order, remind=1), shop.done) == (Finished(None), ["ship"])
+
+
 async def test_twin_a_step_that_has_timed_out_before_the_handler_does_not_begin_again(shop):
     async def order(run):
         try:

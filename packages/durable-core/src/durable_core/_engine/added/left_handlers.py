@@ -26,13 +26,16 @@ from durable_core._engine.added.ahead import load_writers
 from durable_core._engine.failures.followers import Followers
 from durable_core._engine.order.order import Order
 from durable_core._engine.records.records import Records
-from durable_core._engine.suspension import Calls
+from durable_core._engine.suspension import Call, Calls
 from durable_core.errors import Nondeterministic
 from durable_core.history._refusals import FORCED
 from durable_core.history._revived_children import has_failed_child
 
 IN_HANDLER = "life:in-handler:"
-"""Followed by the name of a step or a child: it begins for an exception of the function."""
+"""Followed by the name of a step or a child: it begins for an exception of the function.
+
+The value is true if a step function has made the call.
+"""
 
 
 class HandlerLeft(Nondeterministic):
@@ -54,10 +57,11 @@ class LeftHandlers:
         self._followers = followers
         self._unfinished: list[str] | None = None
 
-    async def before_effect(self, key: str, called: Collection[str]) -> None:
+    async def before_effect(self, call: Call, called: Collection[str]) -> None:
         """Records the marker of a step or a child that is about to begin, or ends the pass."""
+        key = call.key
         if key in self._followers.of_bugs:
-            await self._mark(key)
+            await self._mark(key, is_nested=call.made_in is not self._calls.mark)
             return
         if self._unfinished is None:
             self._unfinished = await self._find_unfinished()
@@ -65,18 +69,22 @@ class LeftHandlers:
             return
         await self._wait_for_replay()
         reached = {*called, *self._calls.each_of}
-        self._unfinished = [call for call in self._unfinished if call not in reached]
+        self._unfinished = [one for one in self._unfinished if one not in reached]
         if self._unfinished and len(self._calls.lane.paths()) == 1:
             left = self._followers.left = self._unfinished[0]
             reason = f"{left!r} is unfinished in the handler of an exception"
             self._order.abort(HandlerLeft(self._records.workflow, key, reason))
             self._calls.state.raise_if_over()
 
-    async def _mark(self, key: str) -> None:
+    async def _mark(self, key: str, *, is_nested: bool) -> None:
+        """Marks a call. One inside a step is never unfinished, because no replay has to reach it.
+
+        Test: `test_twin_a_handler_inside_a_step_function_survives_a_crash`.
+        """
         if IN_HANDLER + key in self._records:
             return
         await self._wait_for_replay()
-        await self._records.note(IN_HANDLER + key, None)
+        await self._records.note(IN_HANDLER + key, is_nested)
         self._calls.state.raise_if_over()
 
     async def _wait_for_replay(self) -> None:
@@ -90,7 +98,8 @@ class LeftHandlers:
         records = self._records
         stored = records.loaded_without_backlog
         marked = {key.removeprefix(IN_HANDLER) for key in stored if key.startswith(IN_HANDLER)}
-        unfinished = {call for call in marked if not self._has_result(call)}
+        outermost = (call for call in marked if not records[IN_HANDLER + call])
+        unfinished = {call for call in outermost if not self._has_result(call)}
         if not unfinished:
             return []
         of_passes = await load_writers(records)
