@@ -10,7 +10,7 @@ from desk import Desk, text_of
 from outage import ONCE, Outage, commands_in
 
 from asking import ask
-from durable_core import Finished, result, start
+from durable_core import Finished, result, signal, start
 from durable_flow import Retry, Saga, StepFailed, workflow
 
 HOUR = timedelta(hours=1)
@@ -76,6 +76,28 @@ async def test_a_misspelt_step_to_give_up_is_refused(outage, which):
     refusal = await outage.cli(f"cancel {which} --give-up shipp --yes", exit_code=1)
     assert "its cancellation would wait for 'ship'" in refusal
     assert await outage.store.checkpointer.load("checkout/1") == before
+
+
+async def test_giving_up_what_a_hidden_signal_holds_has_a_caution(outage):
+    waits = {"pickup": "collected"}
+
+    @workflow
+    async def checkout(run) -> None:
+        async with Saga(run) as saga:
+            saga.undo("refund", outage.call, "refund")
+            await run.step("charge", outage.call, "charge")
+            await saga.finish_on(waits["pickup"], bool)
+
+    outage.functions["checkout"] = checkout
+    await outage.fail("checkout/1")
+    await signal(outage.store, "checkout/1", "collected", True)
+    waits.clear()
+    await outage.do("cancel checkout/1 --yes")
+    caution = "That runs the undos, although 'collected' may have come"
+    assert caution in await outage.cli("show checkout/1")
+    assert outage.done == ["charge"]
+    assert caution in await outage.do("cancel checkout/1 --give-up 'undo: (blocked)' --yes")
+    assert outage.done == ["charge", "refund"]
 
 
 async def test_twin_an_undo_can_be_given_up_before_it_is_owed(outage):
