@@ -456,6 +456,39 @@ async def test_each_advice_ends_a_cleanup_whose_bug_a_step_has_followed(is_force
     assert ("refund" in shop.done) == is_forced
 
 
+@pytest.mark.parametrize("is_fixed", [False, True])
+async def test_a_forced_retry_that_meets_a_second_bug_does_not_end_the_cleanup(is_fixed):
+    """RUN-ADDED-CLEANUP"""
+    shop = Orders()  # a cached workflow would not see the deploy
+    names = {"wait": "shipped"}
+
+    async def order(run):
+        try:
+            await run.awaiting(names["wait"], bool)
+        except Cancelled:
+            await shop.step(run, names["undo"])
+            raise
+        finally:
+            await shop.step(run, "unlock")
+
+    await start(shop.store, ORDER)
+    await shop.work(order, hours=1)
+    await cancel(shop.store, ORDER)
+    await shop.work(order)
+    names.clear()
+    await revive(shop.store, ORDER, force=True)
+    ended = await shop.work(order)
+    assert not ended.cancelled
+    assert "would miss 'shipped'" in ended.reason
+    if is_fixed:
+        names.update(wait="shipped", undo="refund")
+        await revive(shop.store, ORDER)
+    else:
+        await cancel(shop.store, ORDER, dismiss=True)
+    assert (await shop.work(order)).cancelled
+    assert shop.done == (["unlock", "refund"] if is_fixed else ["unlock"])
+
+
 async def test_the_cleanup_of_a_task_that_a_bug_has_cancelled_counts(shop):
     """RUN-RETRY-BUG"""
 

@@ -19,7 +19,8 @@ Test: `test_a_cancellation_that_would_miss_a_recorded_call_is_refused`.
 [RUN-ADDED-UNSEEN] Once one of the missed calls is given up, the cleanup runs without any of them.
     The log and the history name them.
 [RUN-ADDED-CLEANUP] If a deploy would end a cleanup whose signal or message has come, the call that
-    had raised `Cancelled` counts as missed.
+    had raised `Cancelled` counts as missed. So it does if a bug keeps the replay from that call,
+    and a step in the handler of the bug gets `Cancelled` instead.
 """
 
 from collections.abc import Collection
@@ -28,6 +29,7 @@ from itertools import takewhile
 from durable_core import history, keys
 from durable_core._engine.added.ahead import HistoryAhead, Reach, calls_in
 from durable_core._engine.cancellation.cancellation import Cancellation
+from durable_core._engine.failures.followers import Followers
 from durable_core._engine.order.order import Order
 from durable_core._engine.records.records import Records
 from durable_core._failure_report import list_names
@@ -62,14 +64,16 @@ class MissedCalls:
         cancellation: Cancellation,
         order: Order,
         ahead: HistoryAhead,
+        followers: Followers,
         called: Collection[str],
     ) -> None:
         self._records = records
         self._cancellation = cancellation
         self._order = order
         self._ahead = ahead
+        self._followers = followers
         self._called = called
-        self._has_met_new_call = False  # on the way to the chosen one
+        self._new_call: str | None = None  # the first on the way to the chosen one
         self._unchecked: Reach | None = None  # where the replay was when `Cancelled` came
         self._is_cleanup_begun = False
 
@@ -109,16 +113,16 @@ class MissedCalls:
 
     def note_call(self, key: str) -> None:
         """Notes whether a call may get `Cancelled` in place of the chosen one, or beside it."""
-        if self._has_met_new_call or self._cancellation.is_delivered:
+        if self._new_call is not None or self._cancellation.is_delivered:
             return
         point = history.cancellation_point(self._records)
         if point is not None and key != point.call and keys.UNSEEN not in self._records:
-            self._has_met_new_call = self._cancellation.must_wait(key)
+            self._new_call = key if self._cancellation.must_wait(key) else None
 
     def note_cancelled(self) -> None:
         """Notes that a call raises `Cancelled`."""
         is_first, self._is_cleanup_begun = not self._is_cleanup_begun, True
-        may_be_early = is_first and self._has_met_new_call
+        may_be_early = is_first and self._new_call is not None
         if may_be_early and self._before_choice(self._ahead.unreached(self._called)):
             self._unchecked = self._ahead.reach(self._called)
 
@@ -162,13 +166,29 @@ class MissedCalls:
 
         Test: `test_a_deploy_does_not_end_a_cleanup`.
         """
-        if not self._has_met_new_call:
+        if self._new_call is None:
             return
         ahead = await self._ahead.find_calls(self._called)
         of_cleanup = calls_in(dict.fromkeys(self._records.after(keys.CANCELLED)))
         begun = {call for key, call in of_cleanup.items() if self._is_of_branch(key)}
         missed = list(filter(begun.union(ahead).__contains__, self._ahead.unreached(self._called)))
-        await self._refuse(missed or self._find_left_wait())
+        await self._refuse(missed or self._find_left_wait() or self._find_call_behind_bug())
+
+    def _find_call_behind_bug(self) -> list[str]:
+        """Returns the call that had raised `Cancelled`, if the handler of a bug has got it instead.
+
+            try:
+                address = order["adress"]  # added during the cleanup
+                await wait_or_refund(run)  # has the chosen call
+            finally:
+                await run.step("unlock", unlock)  # raises `Cancelled`, which hides the bug
+
+        Test: `test_a_forced_retry_that_meets_a_second_bug_does_not_end_the_cleanup`.
+        """
+        point = history.cancellation_point(self._records)
+        if point is None or point.call in self._called:
+            return []
+        return [point.call] if self._new_call in self._followers.of_bugs else []
 
     def _find_left_wait(self) -> list[str]:
         """Returns the call that had raised `Cancelled`, if its cleanup seems to be left waiting.
