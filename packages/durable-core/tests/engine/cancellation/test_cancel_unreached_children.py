@@ -137,6 +137,27 @@ async def test_a_child_with_a_late_shield_goes_on_only_if_the_code_is_restored_f
     assert shop.done == ["charge", end]
 
 
+async def in_a_saga(shop, run, child):
+    async with Saga(run) as saga:
+        saga.undo("release", shop.do, "release")
+        await child()
+        await run.awaiting("delivered", bool)
+
+
+def without_pause(run):
+    return asyncio.sleep(0)
+
+
+@pytest.mark.parametrize(("pause", "last"), [(sleeping, "refund"), (without_pause, "ship")])
+async def test_a_saga_that_has_recorded_only_a_child_keeps_its_undo(pause, last):
+    """RUN-CANCEL-UNREACHED-CHILD"""
+    shop = Shop()
+    ended = await shop.cancel_after_deploy(with_a_bug, in_a_saga, pause)
+    assert "'ship', which may have to be undone" in ended.reason
+    assert (await shop.restore()).cancelled
+    assert shop.done == ["charge", last, "release"]
+
+
 async def test_a_dismissal_cancels_a_shielded_child():
     shop = Shop()
     shop.around, shop.pause = in_a_shield, awaiting

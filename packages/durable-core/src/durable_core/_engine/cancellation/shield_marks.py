@@ -12,8 +12,8 @@ Tests: `test_cancel_shield_marks.py`.
     retried: a worker of 0.15 writes no marker.
 [RUN-CANCEL-UNREACHED-CHILD] A cancelled workflow that fails before its cleanup cancels its
     children, also if the failure is `CancellationRefused`. It spares a child whose call it has not
-    reached, if that child was started in a shield or past a saga's point of no return. While such a
-    child runs, the workflow stays failed.
+    reached, if that child was started in a shield or past a saga's point of no return. A workflow
+    that has not reached the call of a child, shielded or not, stays failed.
 """
 
 from asyncio.tasks import sleep
