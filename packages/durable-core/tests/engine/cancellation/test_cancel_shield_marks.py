@@ -6,6 +6,7 @@ import anyio
 import pytest
 from orders import ORDER, Orders
 
+from durable_conformance.testing import crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Run, cancel, signal, start
 
 CANCELLED = Failed("enough", cancelled=True)
@@ -130,3 +131,23 @@ async def test_twin_only_the_first_step_of_a_shield_writes_a_marker(shop):
     await start(shop.store, ORDER)
     await shop.work(order, hours=1)
     assert [key for key in await shop.records() if "shield" in key] == ["life:in-shield:ship"]
+
+
+@pytest.mark.parametrize("shape", ["in a row", "gathered", "nested"])
+async def test_a_crash_test_does_not_compare_the_markers(shape):
+    async def act() -> None:
+        pass
+
+    async def maintenance(run):
+        async def restart():
+            if shape == "gathered":
+                await asyncio.gather(run.step("stop", act), run.step("drain", act))
+            elif shape == "nested":
+                await asyncio.shield(run.step("stop", act))
+            else:
+                await run.step("stop", act)
+            await run.step("start", act)
+
+        await asyncio.shield(restart())
+
+    assert "start" in (await crash_everywhere(maintenance)).keys

@@ -4,7 +4,7 @@ from collections.abc import Container
 from typing import Literal, NamedTuple, TypeAlias
 
 from durable_core import keys
-from durable_core.history._cancellation import cancellation_point, has_raised_cancelled
+from durable_core.history._cancellation import IN_SHIELD, cancellation_point, has_raised_cancelled
 from durable_core.history._reads import is_empty_read
 from durable_core.history._records import History
 from durable_core.history._retries import read_attempt
@@ -48,6 +48,7 @@ _BEFORE_RESULT = (keys.WAITS_FOR, keys.CHILD, keys.UNTIL)  # of calls that retur
 _BOOKKEEPING = (
     keys.INBOX,
     keys.ORDER,
+    IN_SHIELD,  # which step of a shield gets it depends on where a pass begins
     keys.ASKED,
     keys.CHECKPOINT,
     keys.STARTING,
