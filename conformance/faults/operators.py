@@ -74,7 +74,7 @@ class Operators:
     async def _revive(self, payout: Payout, workflow: str) -> None:
         async def request(store: Durable[object]) -> None:
             payout.revivals += 1  # first, because a call that raises may have taken effect
-            await revive(store, workflow)
+            await revive(store, workflow, force=True)
 
         await self._door.call(request)
 
@@ -200,4 +200,4 @@ async def _cancel(workflow: str, store: Durable[object]) -> None:
 
 
 async def _retry(workflow: str, store: Durable[object]) -> None:
-    await revive(store, workflow)
+    await revive(store, workflow, force=True)

@@ -158,7 +158,13 @@ async def test_no_deploy_undoes_a_completed_block(added):
     await signal(shop.store, ORDER, "closed", True)
     async with shop.worker():
         await shop.after(5)
-        assert (await shop.cancel()).cancelled
+        ended = await shop.cancel()
+        if added in (bug, give_up):  # it fails above a call that has a record
+            assert "before it has reached 'closed'" in ended.reason
+            await cancel(shop.store, ORDER, dismiss=True)
+            await shop.after(5)
+            ended = await result(shop.store, ORDER)
+        assert ended.cancelled
     assert shop.done == ["charge", "ship"]
 
 
