@@ -280,7 +280,7 @@ def test_a_parent_and_its_child_are_revived_in_one_transaction(settle):
     client.start(payroll, 1)
     settle(payroll, payout)
     with transaction.atomic():
-        assert client.revive(payout, 1)
+        assert client.revive(payout, 1, force=True)
         assert client.revive(payroll, 1)
     settle(payroll, payout)
     assert client.status(payroll, 1).state == "failed"
