@@ -364,19 +364,25 @@ async def test_parallel_steps_of_a_failed_pass_are_not_taken_for_an_old_history(
     probe, at_most_once
 ):
     """RUN-ORDER-OLD: the first branch would free its dock before the second one takes one."""
-    pay, load = Effect(ConnectionError(), 1), Held(1)
+    pay, loads = Effect(ConnectionError(), 1), {"a": Held(1), "b": Held(1)}
+
+    async def pay_during_loads() -> int:
+        for load in loads.values():  # one that began after the failure would record the order
+            await load.began.wait()
+        return await pay()
 
     async def paying(run):
         try:
-            await run.step("pay", pay, returns=int)
+            await run.step("pay", pay_during_loads)
         finally:
-            load.go.set()
+            for load in loads.values():
+                load.go.set()
 
     async def body(run):
         docks = [1, 2]
 
         async def loading(crate):
-            dock = docks.pop()
+            dock, load = docks.pop(), loads[crate]
             await run.step(f"{crate} at {dock}", load, returns=int, at_most_once=at_most_once)
             docks.append(dock)
 
@@ -388,7 +394,7 @@ async def test_parallel_steps_of_a_failed_pass_are_not_taken_for_an_old_history(
     with pytest.raises(ConnectionError):
         await probe.advance(body)
     assert await probe.advance(body) == Completed(None)
-    assert load.runs == 2
+    assert [load.runs for load in loads.values()] == [1, 1]
 
 
 async def test_a_timer_that_won_stays_the_winner_when_the_clock_goes_back(probe):
