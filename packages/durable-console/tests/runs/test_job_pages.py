@@ -125,7 +125,7 @@ async def test_jobs_are_called_jobs(desk, export):
     assert re.search("workflows? (is|are) due", await desk.cli("doctor", "--json"))
     assert "export/1" in await desk.cli("list", "--reason", "job 'export/1' took")
     assert "step 'run' of workflow" in await desk.cli("show", "export/1", "--json")
-    assert "retried 1 job" in await desk.cli("retry", "export/1")
+    assert "retried 1 job" in await desk.cli("retry", "export/1", "--force", "--yes")
 
 
 async def test_the_context_is_shown_as_text(desk):

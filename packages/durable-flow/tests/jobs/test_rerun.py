@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Finished, Retry, Run, Worker, checkpoint, last_checkpoint
+from durable_core import Finished, Retry, Run, Worker, cancel, checkpoint, last_checkpoint
 from durable_core.errors import Misconfigured
 from durable_flow import Limit, carrying, workflow
 from durable_flow.jobs import Snooze, _rerunning, current_job, eager
@@ -126,8 +126,8 @@ def test_a_job_whose_result_was_committed_does_not_run_twice(bench):
     handle = book.delay()
     # as `@atomic` has committed it, just before the worker died
     asyncio.run(bench.store().checkpointer.supply(handle.id, "run", {"value": None}))
-    rate = 0
-    handle.cancel()
+    rate = 0  # so the job fails before it reaches that result
+    bench.call(lambda store: cancel(store, handle.id, dismiss=True))
     bench.settle(book)
     with pytest.raises(Misconfigured, match="its work is done"):
         handle.rerun()
