@@ -27,6 +27,9 @@ def write(tmp_path, monkeypatch):
             path = tmp_path / f"{name.replace('_dot_', '/')}.py"
             path.parent.mkdir(exist_ok=True)
             path.write_text(text)
+            # Other tests import modules of their own with such names.
+            module = name.replace("_dot_", ".").removesuffix(".__init__")
+            monkeypatch.delitem(sys.modules, module, raising=False)
         importlib.invalidate_caches()
 
     return write

@@ -28,14 +28,8 @@ from durable_core._engine.order.order import Order
 from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Call, Calls
 from durable_core.errors import Nondeterministic
-from durable_core.history._refusals import FORCED
+from durable_core.history._refusals import FORCED, IN_HANDLER
 from durable_core.history._revived_children import has_failed_child
-
-IN_HANDLER = "life:in-handler:"
-"""Followed by the name of a step or a child: it begins for an exception of the function.
-
-The value is true if a step function has made the call.
-"""
 
 
 class HandlerLeft(Nondeterministic):
