@@ -32,7 +32,7 @@ def test_both_name_them(tmp_path):
         async with durable_core.open(url) as store:
             await start(store, "order/1")
             await Worker(store).settle({"order": order})
-            await cancel(store, "order/1")
+            await cancel(store, "order/1", give_up="<charge>")
             await Worker(store).settle({"order": order_with_a_check})
             return (await ask(console(store), "/workflow?id=order/1")).text
 
