@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_console._cli import main
-from durable_core import Retry, StepFailed, Worker, result, start
+from durable_core import Finished, Retry, StepFailed, Worker, result, revive, start
 from durable_split import SplitDurable
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
@@ -71,7 +71,7 @@ def test_show_follows_a_failed_child_with_count_lost(command):
 
 
 @pytest.mark.parametrize("refunds", [False, True])
-def test_show_advises_to_supply_a_lost_payment_unless_it_was_refunded(command, refunds):
+def test_show_advises_to_supply_a_lost_payment_only_if_nothing_has_compensated(command, refunds):
     is_paying = asyncio.Event()
 
     async def pay() -> None:
@@ -97,7 +97,21 @@ def test_show_advises_to_supply_a_lost_payment_unless_it_was_refunded(command, r
             assert await result(store, "payout/1", wait=timedelta(minutes=2)) is not None
 
     asyncio.run(lose_the_payment())
-    assert ("supply('payout/1', 'pay'" in command("show", "payout/1").output) is not refunds
+    shown = command("show", "payout/1").output
+    (advice,) = [line for line in shown.splitlines() if "supply('payout/1', 'pay'" in line]
+    condition = " and nothing has compensated" if refunds else ""
+    assert f"If it took effect{condition}, record the result of 'pay'" in advice
+    assert ("A retry does not undo 'refund'" in shown) is refunds
+    assert ("`revive` with `force=True`" in advice) is refunds
+
+    async def follow_the_advice():
+        store = sys.modules["split_shop"].store()
+        await store.checkpointer.supply("payout/1", "pay", None)
+        assert await revive(store, "payout/1", force=refunds)
+        async with Worker(store).running([payout]):
+            return await result(store, "payout/1", wait=timedelta(minutes=2))
+
+    assert asyncio.run(follow_the_advice()) == Finished(None)
 
 
 def test_other_commands_name_the_protocol(command):
