@@ -1,4 +1,4 @@
-"""Special case: the workflow function fails for good while a branch is inside a `try`.
+"""Special case: the workflow function fails permanently while a branch is inside a `try`.
 
     async def rent():
         try:
