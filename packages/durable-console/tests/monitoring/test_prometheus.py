@@ -6,10 +6,11 @@ import re
 import shutil
 import socket
 import subprocess
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from datetime import timedelta
 from itertools import count
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
@@ -42,8 +43,14 @@ def prometheus(folder, target_port):
         address = f"127.0.0.1:{free.getsockname()[1]}"
 
     def ask(path):
-        with suppress(OSError), urlopen(f"http://{address}/api/v1/{path}", timeout=30) as reply:
-            return json.load(reply)["data"]
+        """Returns None while the server is starting."""
+        try:
+            with urlopen(f"http://{address}/api/v1/{path}", timeout=30) as reply:
+                return json.load(reply)["data"]
+        except HTTPError as not_ready:
+            not_ready.close()  # it holds the connection, and would warn when it is collected
+        except OSError:
+            pass
         return None
 
     command = [PROMETHEUS, "--config.file=prometheus.yml", f"--web.listen-address={address}"]
