@@ -13,8 +13,8 @@ from examples.tests.pages import GUIDE
 @pytest.fixture
 def page():
     blocks = re.findall(r"```python\n(.*?)```", (GUIDE / "jobs.md").read_text(), re.DOTALL)
-    job = BlockingClient("memory://").job
-    page = {"__name__": "jobs", "job": job, "Retry": Retry, "timedelta": timedelta}
+    client = BlockingClient("memory://")
+    page = {"__name__": "jobs", "client": client, "Retry": Retry, "timedelta": timedelta}
     exec(next(block for block in blocks if "def publish_when_ready" in block), page)
     return page
 
