@@ -8,6 +8,7 @@ from conformance.scenarios.stories.library.shared import (
     arrange_failure,
     order,
 )
+from conformance.scenarios.stories.limitations import deletion_misses
 from conformance.scenarios.stories.stage import (
     CANCELLED,
     FAILED,
@@ -108,7 +109,7 @@ async def revive_order_that_waits(stage: Stage) -> None:
     await beat()
 
 
-@recovery(EVERY_SETUP)
+@recovery(EVERY_SETUP, excuses=(deletion_misses("shipment/1", "supply"),))
 async def delete_revived_child(stage: Stage):
     await revive_order_that_waits(stage)
     await delete(stage.store, "shipment/1")

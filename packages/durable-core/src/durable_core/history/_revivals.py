@@ -88,9 +88,8 @@ def revival_request(records: History, at: datetime | None) -> tuple[str, str | N
     Load the `records` before you ask whether the workflow has failed. The request then proves that
     the store has had the last failure in them.
     """
-    return _prefix_for_failure(records) + os.urandom(
-        8
-    ).hex(), None if at is None else at.isoformat()
+    key = _prefix_for_failure(records) + os.urandom(8).hex()
+    return key, None if at is None else at.isoformat()
 
 
 def is_failure_revived(records: History) -> bool:

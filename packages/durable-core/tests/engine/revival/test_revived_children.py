@@ -164,6 +164,35 @@ async def test_deleting_a_revived_child_fails_its_parent(shop):
     assert "'shipment/1' was deleted" in (await shop.settle()).reason
 
 
+async def test_a_revival_that_crosses_the_deletion_of_its_child_fails_the_parent(shop):
+    """RUN-REVIVED-GONE"""
+    checkpointer, queue = shop.store.checkpointer, MemoryDurable(clock=shop.clock)
+    shop.store = SplitDurable(
+        checkpointer, queue.scheduler, monotonic=lambda: shop.clock.now().timestamp()
+    )
+
+    @shop.define
+    async def order(run):
+        return await run.child("deliver", SHIPMENT, "tea", returns=object)
+
+    @shop.define
+    async def shipment(run):
+        await run.input(str)
+        await shop.ship(run)
+
+    await shop.fail()
+    supply = type(checkpointer).supply
+
+    async def supply_after_deletion(self, workflow, *arguments, **options):
+        if workflow == SHIPMENT:
+            shop.patch.undo()
+            await asyncio.Task(delete(shop.store, SHIPMENT), context=Context())
+        return await supply(self, workflow, *arguments, **options)
+
+    shop.patch.setattr(type(checkpointer), "supply", supply_after_deletion)
+    assert "'shipment/1' was deleted" in (await shop.revive(ORDER)).reason
+
+
 async def test_a_revival_is_not_kept_for_a_later_payment(shop):
     """RUN-REVIVED-ONCE"""
     shop.functions["shipment"] = shop.ship_wait_and_pay
