@@ -157,6 +157,15 @@ async def test_twin_an_answered_node_stays_limited_although_there_is_an_entry():
     assert await shop.run(1, "lamp") is None
 
 
+async def test_twin_a_retried_node_stays_limited_although_there_is_an_entry():
+    shop = Shop(limit=HOURLY, retry=Retry())
+    shop.troubles = [fail]
+    await shop.run(1, "lamp")
+    await shop.graph.ainvoke({"items": ["lamp"]})
+    shop.clock.advance(HOUR / 2)
+    assert await shop.run(1, "lamp") is None
+
+
 async def test_twin_a_cancel_ends_the_wait_for_the_limit_although_there_is_an_entry():
     shop = Shop(limit=HOURLY)
     await shop.run(1, "desk")
@@ -170,7 +179,7 @@ async def test_twin_a_cancel_ends_the_wait_for_the_limit_although_there_is_an_en
     ("is_new", "noticer"),
     [
         (False, test_a_hit_leaves_the_limit_to_a_miss),
-        (True, test_twin_an_answered_node_stays_limited_although_there_is_an_entry),
+        (True, test_twin_a_retried_node_stays_limited_although_there_is_an_entry),
     ],
 )
 async def test_a_mutant_is_noticed(monkeypatch, is_new, noticer):
