@@ -158,9 +158,7 @@ async def test_an_answer_wins_over_the_entry_of_another_answer(shop):
         assert await shop.accept(number) == number
 
 
-@pytest.mark.parametrize("is_cancelled", [False, True])
-@pytest.mark.parametrize("shop", [node, subgraph, task_of_function, function], indirect=True)
-async def test_a_history_without_a_record_of_its_hit_keeps_its_price(shop, is_cancelled):
+async def load_unrecorded_hit(shop):
     history = {"input": None}
     if shop.shape in (node, subgraph):
         history["quote/input"] = [["item", "lamp"], ["branch:to:look_up", None]]
@@ -170,9 +168,37 @@ async def test_a_history_without_a_record_of_its_hit_keeps_its_price(shop, is_ca
     await shop.store.checkpointer.release(holder)
     await shop.outside()
     shop.price = 500
-    if is_cancelled:
-        await cancel(shop.store, "order/1")
-        await shop.settle()
-        assert shop.done == [("withdraw", 5)]
-    else:
-        assert await shop.accept(1) == 5
+
+
+with_unrecorded_hits = pytest.mark.parametrize(
+    "shop", [node, subgraph, task_of_function, function], indirect=True
+)
+
+
+@with_unrecorded_hits
+async def test_a_history_without_a_record_of_its_hit_keeps_its_price(shop):
+    await load_unrecorded_hit(shop)
+    assert await shop.accept(1) == 5
+
+
+@with_unrecorded_hits
+async def test_such_a_history_is_cancelled_at_its_price_once_it_has_run(shop):
+    await load_unrecorded_hit(shop)
+    await shop.store.scheduler.make_due("order/1")
+    await shop.settle()
+    await cancel(shop.store, "order/1")
+    await shop.settle()
+    assert shop.done == [("withdraw", 5)]
+
+
+@with_unrecorded_hits
+async def test_an_earlier_cancel_is_refused_until_the_missed_step_is_given_up(shop):
+    await load_unrecorded_hit(shop)
+    await cancel(shop.store, "order/1")
+    await shop.settle()
+    refused = await result(shop.store, "order/1")
+    assert not refused.cancelled
+    assert "order/1 --give-up offer" in refused.reason
+    await cancel(shop.store, "order/1", give_up="offer")
+    await shop.settle()
+    assert (await result(shop.store, "order/1")).cancelled

@@ -152,42 +152,77 @@ async def test_the_fallback_of_a_recorded_failure_is_released(options):
     await Shop(node, "error", **options).assert_fallback_is_released()
 
 
-async def test_twin_an_unmarked_revival_has_got_past_a_failure_through_a_hit():
-    shop = Shop(node, failures=(ConnectionError,))
-    await shop.load(UNMARKED_FAILURE | {"automatic": None})
-    await shop.fill_cache_and_cancel()
-    assert shop.done == ["release automatic"]
-
-
-async def test_an_older_fallback_is_released_once_the_entry_is_cleared():
+async def test_the_fallback_of_an_unmarked_history_is_released():
     shop = Shop(node, failures=(ConnectionError,))
     await shop.load(UNMARKED_FAILURE | {"by hand": None})
-    await shop.graph.ainvoke({"shop": "a"})
-    shop.graph.cache.clear()
-    await cancel(shop.store, "order/1")
-    await shop.settle()
+    await shop.fill_cache_and_cancel()
     assert shop.done == ["release by hand"]
 
 
-async def test_a_fallback_beside_an_unread_result_is_released_once_the_entry_is_cleared():
-    shop = Shop(task_of_function, "error")
+@pytest.mark.parametrize("trouble", ["error", "slow node", "cache error", "slow cache"])
+@pytest.mark.parametrize("shape", SHAPES)
+async def test_a_fallback_beside_an_unread_result_is_released(shape, trouble):
+    shop = Shop(shape, trouble)
     await start(shop.store, "order/1")
     await shop.store.checkpointer.supply("order/1", "rated", 5)
     await shop.settle()
-    shop.trouble = None
-    await shop.graph.ainvoke({"shop": "a"})
-    shop.graph.cache.clear()
-    await cancel(shop.store, "order/1")
-    await shop.settle()
+    await shop.fill_cache_and_cancel()
     assert shop.done == ["by hand", "release by hand"]
 
 
-async def test_twin_an_unmarked_hit_counts_after_a_replay_that_could_not_record_it():
-    shop = Shop(task_of_function, "cache error")
-    await shop.load({"input": None, "automatic": None})
-    await Worker(shop.store).settle({"order": lambda run: run_graph(shop.graph, {"shop": "a"})})
+@pytest.mark.parametrize("shape", SHAPES)
+async def test_an_entry_does_not_take_a_cancel_past_a_graph_that_has_not_begun(shape):
+    shop = Shop(shape)
+
+    async def order(run):
+        await run.step("charge", shop.note, "charge")
+        try:
+            await run.awaiting("packed", bool)
+            await run_graph(shop.graph, {"shop": "a"})
+        except Cancelled:
+            await run.step("refund", shop.note, "refund")
+            raise
+        await run.awaiting("delivered", bool)
+
+    shop.order = order
+    await start(shop.store, "order/1")
+    await shop.settle()
+    for key in "delivered", "packed":
+        await shop.store.checkpointer.supply("order/1", key, True)
+    await shop.fill_cache_and_cancel()
+    assert shop.done == ["charge", "refund"]
+
+
+async def test_an_unmarked_history_that_got_past_a_failure_through_a_hit_is_refused():
+    shop = Shop(node, failures=(ConnectionError,))
+    await shop.load(UNMARKED_FAILURE | {"automatic": None})
+    await shop.graph.ainvoke({"shop": "a"})
+    await cancel(shop.store, "order/1")
+    await shop.settle()
+    assert "would miss 'automatic'" in (await result(shop.store, "order/1")).reason
+    assert shop.done == []
+
+
+@pytest.mark.parametrize("options", [{}, {"at_most_once": True}])
+async def test_twin_an_unmarked_hit_is_recorded_although_later_steps_are(options, caplog):
+    shop = Shop(node, **options)
+    await shop.graph.ainvoke({"shop": "a"})
+    shop.trouble = "error"
+    await shop.load(
+        {"input": None, "quote/input": UNMARKED_FAILURE["quote/input"], "automatic": None}
+    )
+    await shop.settle()
     await shop.fill_cache_and_cancel()
     assert shop.done == ["release automatic"]
+    assert not caplog.messages
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+async def test_a_history_is_marked_for_older_workers(shape):
+    shop = Shop(shape, "error")
+    await start(shop.store, "order/1")
+    await shop.settle()
+    assert "'hits', 'recorded'" in str(await shop.store.checkpointer.load("order/1"))
 
 
 @pytest.mark.parametrize("shape", SHAPES)

@@ -1,8 +1,9 @@
 """Marks the histories in which each hit of LangGraph's cache has a record.
 
-A stored history may have no record of its hits. There, a node that failed and then got a hit looks
-like a node that failed and was replaced by a fallback. Only a mark tells them apart. Neither kind
-of mark is a call. Tests: `test_cancel_after_a_cached_failure.py`.
+A stored history may have no record of its hits, and gets no step for an early read then. In an
+unmarked history that is cancelled, a worker before 0.16 also takes any entry for such a hit, and
+may skip a cleanup. So the marks are written for as long as those workers can share the store.
+Neither kind of mark is a call. Tests: `test_cancel_after_a_cached_failure.py`.
 """
 
 from typing import Never
