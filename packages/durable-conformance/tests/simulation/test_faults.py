@@ -210,7 +210,9 @@ async def test_an_inbox_and_a_deploy():
             sim.functions = [version("new")]
             await auction.send(sim.store, 1, 7)
             await sim.run(until=auction.id(1))
-            assert ledger == ["old opens", "new sells for 7"]
+            assert ledger == ["old opens", "new sells for 7"] or (
+                sim.cancelled and ledger == ["old opens"]
+            )
 
     await simulate(scenario, [version("old")])
 

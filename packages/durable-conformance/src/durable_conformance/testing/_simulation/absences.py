@@ -4,6 +4,9 @@ The workers stay away until just after the next timer, so that no timer is late.
 the message is, which must not upset the scenario's own timetable. So every trial notes where the
 workers could stay away, and the search tries those places at which, in that trial, the scenario
 had time to spare, and did not go on to a timer that the answer had set.
+
+With `no worker + cancel`, a cancellation follows the message instead. That needs no timer, and
+takes none of the scenario's time.
 """
 
 from collections.abc import AsyncGenerator, Collection, Sequence
@@ -21,6 +24,7 @@ from durable_core.history import parent_of
 from durable_core.history.starts import start_note
 
 _JUST_AFTER = timedelta(seconds=1)
+_MOMENT = timedelta(milliseconds=1)  # a child and its parent compare arrivals by their times
 _SLACK = timedelta(hours=1)  # which the manual tells a scenario to allow for a fault
 _TURN = timedelta(minutes=1)  # the budget of a turn that is held back
 
@@ -50,6 +54,7 @@ class Absences:
         for absence in self._trial.absences:
             absence.has_time &= not absence.moves_the_end
         await self.note_arrivals()
+        await self._cancel_while_unread()
 
     async def note_rest(self) -> None:
         """Follows the work that was due."""
@@ -109,6 +114,18 @@ class Absences:
         yield
         for store, turn in held:
             await store.put_back(turn)
+
+    async def _cancel_while_unread(self) -> None:
+        """Notes a place for each workflow that has got a message, and lets a cancel follow it."""
+        trial, point = self._trial, Point.UNREAD
+        for one in filter(self._has_got_news, await trial.list_all()):
+            if keys.CANCEL in records_of(trial.store, one.workflow):
+                continue
+            if trial.reach(one.workflow, "(unread)", point.value, point=point):
+                trial.note(f"no worker reads what was sent to {one.workflow}", is_fault=True)
+                trial.clock.advance(_MOMENT)
+                await trial.cancel_family_of(one.workflow)
+                self._overtaken = [one.workflow]  # so that its parent passes the cancel on first
 
     def _has_got_news(self, one: Listed) -> bool:
         before = self._rest.listed.get(one.workflow)
