@@ -26,7 +26,7 @@ class Ended(Generic[T_co]):
     Attributes:
         steps: The names of the steps that took effect, in order: those whose function returned,
             before or after the crash. A child counts once it has finished, and a `run.ask` once it
-            has a reply.
+            has a reply. A step inside another step is not listed.
         result: How the workflow ended, as `result` returns it: `Finished(value)`, or `Failed`,
             whose `cancelled` is true for a cancelled workflow.
         arrived_during: With `during_steps`, the step that was running when an answer arrived, by
