@@ -222,6 +222,22 @@ async def test_a_collected_item_stays_paid_although_no_worker_runs(shop, skip, e
     await simulate(scenario, [pickup], skip=skip, fail_on_io=True)
 
 
+@pytest.mark.slow
+async def test_no_cancellation_refunds_a_collected_item(shop):
+    pickup = shop.pickups.pickup
+
+    async def scenario(sim):
+        effects = effects_of(sim, shop, shop.pickups)
+        await pickup.start(sim.store, 1, shop.orders.Order("ada", "jam", 400))
+        await sim.run(until=HOUR)
+        if not sim.cancelled:
+            await pickup.signal(sim.store, 1, "collected", True)
+            await sim.run(until=pickup.id(1))
+            assert list(effects) == ["charge ada 400"]
+
+    await simulate(scenario, [pickup], fail_on_io=True)
+
+
 @with_and_without_faults
 @may_not_ship
 @pytest.mark.parametrize("paid_after", [HOUR, 3 * DAY])
@@ -257,7 +273,22 @@ async def test_a_repeated_click_adds_one_item(shop):
             await sim.run(until=3 * DAY)
         assert await basket.state(sim.store, "ada") == ["tea", "jam"]
 
-    await simulate(scenario, [basket], skip=NO_FAULTS, fail_on_io=True)
+    await simulate(scenario, [basket], fail_on_io=True)
+
+
+async def test_a_full_basket_refuses_an_item_and_keeps_the_order_of_the_others(shop):
+    add, basket = shop.baskets.add, shop.baskets.basket
+    items = [f"tea {number}" for number in range(50)]
+
+    async def scenario(sim):
+        for item in items:
+            await basket.send(sim.store, "ada", item, once=item)
+        sim.clock.advance(DAY)
+        assert await add(sim.store, "ada", "jam", "click-1") == "full"
+        assert await add(sim.store, "bob", "jam", "click-1") == "1 in the basket"
+        assert await basket.state(sim.store, "ada") == items
+
+    await simulate(scenario, [basket], fail_on_io=True)
 
 
 @with_and_without_faults
