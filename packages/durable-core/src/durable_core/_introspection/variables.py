@@ -5,8 +5,9 @@ found, and only those are lost.
 """
 
 import dis
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 from itertools import pairwise
 from types import CodeType, FunctionType
 
@@ -21,6 +22,7 @@ def mentions(site: Site, name: str) -> bool:
     return name in code.co_names
 
 
+@lru_cache(maxsize=1_000)
 def calls_on_target(site: Site, method: str) -> bool:
     """Returns whether a function calls a method on the `as` target of its `with` at `site`."""
     code, offset = site
@@ -48,7 +50,7 @@ def _names_in(instruction: dis.Instruction) -> list[str]:
     return instruction.argrepr.split(", ")
 
 
-def captured_by(function: object, ignored: Collection[str]) -> Iterator[object]:
+def captured_by(function: object, ignored: tuple[str, ...]) -> Iterator[object]:
     """Returns the values of the outer variables that a nested function uses.
 
     To read one of the `ignored` attributes of a variable is no use of it.
@@ -56,18 +58,21 @@ def captured_by(function: object, ignored: Collection[str]) -> Iterator[object]:
     # an autospec mock passes `inspect.isfunction`, and has no code
     if type(function) is not FunctionType or function.__closure__ is None:
         return
-    used = set(_variables_used_by(function.__code__, ignored))
+    used = _variables_used_by(function.__code__, ignored)
     for name, cell in zip(function.__code__.co_freevars, function.__closure__, strict=True):
         if name in used:
             with suppress(ValueError):  # it is not assigned yet
                 yield cell.cell_contents
 
 
-def _variables_used_by(code: CodeType, ignored: Collection[str]) -> Iterator[str]:
+@lru_cache(maxsize=1_000)
+def _variables_used_by(code: CodeType, ignored: tuple[str, ...]) -> frozenset[str]:
+    used: set[str] = set()
     instructions = (one for one in dis.get_instructions(code) if one.opname != "EXTENDED_ARG")
     for load, following in pairwise(instructions):
         if load.opname == "LOAD_DEREF" and following.argval not in ignored:
-            yield load.argval
+            used.add(load.argval)
     for constant in code.co_consts:
         if isinstance(constant, CodeType):  # such as a comprehension
-            yield from _variables_used_by(constant, ignored)
+            used |= _variables_used_by(constant, ignored)
+    return frozenset(used)
