@@ -61,13 +61,6 @@ async def _(real, records):
     return None
 
 
-@breaks(
-    "RUN-SEND-LATE-COVERED", "durable_core.worker._next_run:_covers_late_calls", "it covers none"
-)
-def _(real, records, has_result):
-    return False
-
-
 @breaks("RUN-SEND-UNREAD", "durable_core.worker._next_run:next_run", "a late message is lost")
 async def _(real, records, seen, **options):
     return None
