@@ -1,15 +1,19 @@
 """Messages that land while a workflow finishes."""
 
+from datetime import timedelta
+
 import pytest
 
 from durable_core import (
     Again,
     Cancelled,
     Finished,
+    NotAsked,
     Run,
     Worker,
     cancel,
     result,
+    revive,
     send,
     start,
     status,
@@ -119,3 +123,49 @@ async def test_a_workflow_that_outlives_its_cancellations_gets_them_once(durable
         await cancel(durable, "stubborn")
     await Worker(durable).settle(stubborn)
     assert await result(durable, "stubborn") == Finished([1, ["a", "b"]])
+
+
+async def test_the_run_after_a_cancelled_one_has_the_delay_of_its_message(durable):
+    """RUN-SEND-OPTIONS"""
+    await send(durable, "reader", "first", start=None)
+    await cancel(durable, "reader")
+    begins = await durable.scheduler.now() + timedelta(hours=1)
+    await send(durable, "reader", "second", start=None, delay=timedelta(hours=1))
+    await Worker(durable).settle(reader)
+    [wait] = (await status(durable, "reader")).waiting
+    assert begins <= wait.due < begins + timedelta(minutes=1)
+
+
+@pytest.mark.parametrize("has_paused", [False, True])
+async def test_a_cancelled_workflow_refuses_a_message_for_another_queue(durable, has_paused):
+    """RUN-SEND-QUEUE"""
+    await start(durable, "reader")
+    if has_paused:
+        await Worker(durable).settle(reader)
+    await cancel(durable, "reader")
+    with pytest.raises(NotAsked, match="'gpu'"):
+        await send(durable, "reader", "second", start=None, queue="gpu")
+    await send(durable, "reader", "third", start=None, queue=durable.scheduler.queue)
+    await Worker(durable).settle(reader)
+    assert await result(durable, "reader") == Finished(["third"])
+
+
+@pytest.mark.parametrize("crashes_at", ["restart", "fail"])
+async def test_only_a_retry_begins_a_run_in_another_queue_than_its_message_names(
+    durable, monkeypatch, crashes_at
+):
+    """RUN-SEND-QUEUE-LATE: also if the store did not get the end of a turn."""
+    real = getattr(durable, crashes_at)
+
+    async def requeue_once(turn, *_, **__):
+        monkeypatch.setattr(durable, crashes_at, real)
+        await durable.hand_back(turn, timedelta(0))
+
+    monkeypatch.setattr(durable, crashes_at, requeue_once)
+    await start(durable, "actor", 1)
+    await send(durable, "actor", "for the gpu", start=2, queue="gpu")
+    await Worker(durable).settle(actor)
+    assert "queue='gpu'" in (await result(durable, "actor")).reason
+    await revive(durable, "actor")
+    await Worker(durable).settle(actor)
+    assert await result(durable, "actor") == Finished(["for the gpu"])

@@ -161,7 +161,7 @@ async def relay(run: Run) -> Again[None]:
 
 
 async def post(store: Store, user: str, text: str) -> None:
-    await relay.send(store, user, text, start=None, tags={"user": user})  # always the same tags
+    await relay.send(store, user, text, start=None, tags={"user": user})
 
 
 async def screen() -> None: ...

@@ -1,6 +1,5 @@
 """What a run that a message begins gets from a cancelled run, and from one that has finished."""
 
-import re
 from datetime import timedelta
 
 import pytest
@@ -12,11 +11,13 @@ from durable_core import (
     Cancelled,
     Failed,
     Finished,
+    NotAsked,
     Run,
     Worker,
     cancel,
     last_told,
     result,
+    revive,
     send,
     signal,
     start,
@@ -204,24 +205,114 @@ async def test_the_last_run_gets_each_of_its_payments_once(store, clock, policy,
     assert await result(store, ID) == Finished(payments)
 
 
-@pytest.mark.parametrize(
-    ("options", "ignored"),
-    [
-        ({}, ""),
-        ({"queue": "default", "tags": {"shop": 1}, "ahead": HOUR, "delay": None}, ""),
-        ({"queue": "gpu"}, "queue="),
-        ({"tags": {"shop": 2}}, ""),
-        ({"delay": HOUR, "ahead": timedelta(0)}, "delay="),
-    ],
-)
-async def test_the_worker_warns_of_other_options_in_the_message(store, options, ignored, caplog):
+async def greet(run: Run) -> object:
+    """Returns its input. A "loop" continues as new once, and leaves the inbox unread."""
+    given = await run.input(str)
+    if given == "loop":
+        return Again("looped")
+    await run.receive("message", str, after=None, limit=1)
+    return given
+
+
+async def greeted(store, policy=None):
+    await Worker(store, cache=policy).settle({"release": greet})
+    return await result(store, ID)
+
+
+@pytest.mark.parametrize("is_moment", [False, True])
+@pytest.mark.parametrize("old", [None, HOUR, 9 * HOUR])
+async def test_the_next_run_has_the_delay_of_its_message(store, clock, policy, old, is_moment):
+    """RUN-SEND-OPTIONS: it counts from the message, however late the last run ends."""
+    await start(store, ID, "old", delay=old)
+    await greeted(store, policy)
+    await cancel(store, ID)
+    moment = await store.scheduler.now() + 3 * HOUR
+    await send(store, ID, "go", start="new", delay=moment if is_moment else 3 * HOUR)
+    for _ in range(2):
+        clock.advance(HOUR)
+        assert await greeted(store, policy) is None
+        await send(store, ID, "wake up")
+    clock.advance(HOUR)
+    assert await greeted(store, policy) == Finished("new")
+
+
+@pytest.mark.parametrize(("given", "end"), [("new", "new"), ("loop", "looped")])
+async def test_the_next_run_does_not_wait_for_the_delay_of_a_cancelled_one(store, given, end):
     """RUN-SEND-OPTIONS"""
-    await send(store, ID, "go", start="old", tags={"shop": 1, "by": "ada"}, ahead=HOUR)
-    await settle(store)
+    await start(store, ID, "old", delay=HOUR)
+    await cancel(store, ID)
+    await send(store, ID, "go", start=given)
+    assert await greeted(store) == Finished(end)
+
+
+async def test_a_cancel_ends_the_delay_of_the_next_run(store):
+    await start(store, ID, "old")
+    await cancel(store, ID)
+    await send(store, ID, "go", start="delayed", delay=HOUR)
+    assert await greeted(store) is None
+    await cancel(store, ID)
+    await send(store, ID, "go", start="third")
+    assert await greeted(store) == Finished("third")
+
+
+async def test_the_run_for_an_unread_message_has_its_delay(store, clock):
+    await send(store, ID, "go", start="old")
+    await send(store, ID, "go", start="new", delay=HOUR)
+    assert await greeted(store) is None
+    clock.advance(HOUR)
+    assert await greeted(store) == Finished("new")
+
+
+async def test_twin_a_message_that_the_run_reads_neither_delays_nor_moves_it(store):
+    await start(store, ID, "old")
+    await send(store, ID, "go", start="new", delay=HOUR, queue="gpu")
+    assert await greeted(store) == Finished("old")
+
+
+@pytest.mark.parametrize("options", [{}, {"queue": "gpu"}])
+async def test_twin_the_next_run_begins_in_the_same_queue(store, options, caplog):
+    await start(store, ID, "old", queue="gpu")
     await cancel(store, ID)
     await send(store, ID, "go", start="new", **options)
-    assert await finish(store) == Finished(["new", False])
-    assert "".join(re.findall("ignores (.*) of its message", caplog.text)) == ignored
+    assert await greeted(store.in_queue("gpu")) == Finished("new")
+    assert not caplog.messages
+
+
+async def test_a_message_for_another_queue_is_refused_until_the_cancelled_run_has_ended(store):
+    """RUN-SEND-QUEUE"""
+    await start(store, ID, "old")
+    await cancel(store, ID)
+    with pytest.raises(NotAsked, match=f"'{ID}'.*cancelled.*'default'.*'gpu'.*Wait for its result"):
+        await send(store, ID, "go", start="new", queue="gpu", once="1")
+    assert (await greeted(store)).cancelled
+    await send(store, ID, "go", start="new", queue="gpu", once="1")
+    assert await greeted(store.in_queue("gpu")) == Finished("new")
+
+
+async def send_for_another_queue(store, given):
+    """The sender cannot know that the run will leave the second message unread."""
+    await send(store, ID, "go", start="old")
+    await send(store, ID, "go", start=given, queue="gpu")
+    return await greeted(store)
+
+
+@pytest.mark.parametrize(("given", "end"), [("new", "new"), ("loop", "looped")])
+async def test_a_run_for_another_queue_fails_until_it_is_retried(store, given, end):
+    """RUN-SEND-QUEUE-LATE"""
+    failed = await send_for_another_queue(store, given)
+    assert not failed.cancelled
+    assert "queue='gpu'" in failed.reason
+    assert f"durable retry {ID}" in failed.reason
+    await revive(store, ID)
+    assert await greeted(store) == Finished(end)
+
+
+async def test_a_run_for_another_queue_is_cancelled_and_sent_there(store):
+    await send_for_another_queue(store, "new")
+    await cancel(store, ID)
+    assert (await greeted(store)).cancelled
+    await send(store, ID, "go", start="new", queue="gpu")
+    assert await greeted(store.in_queue("gpu")) == Finished("new")
 
 
 @pytest.mark.parametrize("tags", [{"plan": "paid"}, {}])

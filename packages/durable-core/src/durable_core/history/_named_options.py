@@ -5,6 +5,7 @@ in the other case. Without options nothing is added. [RUN-SEND-OPTIONS]
 """
 
 from collections.abc import Mapping
+from datetime import datetime, timedelta
 from typing import cast
 
 from durable_core import keys
@@ -19,7 +20,7 @@ def with_options(
     message: dict[str, object], start: Start, given: StartOptions
 ) -> dict[str, object]:
     """Returns a wrapped message with those options of its start that were given."""
-    options = options_of_note(start_note({keys.STARTED: start.note}))
+    options = _options_of_note(start_note({keys.STARTED: start.note}))
     options |= {"queue": start.queue, "tags": dict(start.tags)}
     named = {name: value for name, value in options.items() if given.get(name) is not None}
     return {**message, _OPTIONS: named} if named else message
@@ -31,7 +32,15 @@ def options_at(records: History, call: str) -> Mapping[str, object]:
     return message.get(_OPTIONS, {})
 
 
-def options_of_note(note: StartNote) -> dict[str, object]:
+def end_of_delay(named: Mapping[str, object], sent: datetime) -> datetime:
+    """Returns when a run begins for a message with these options, which was stored at `sent`."""
+    delay = named.get("delay", 0)
+    if isinstance(delay, str):
+        return datetime.fromisoformat(delay)
+    return sent + timedelta(seconds=cast("float", delay))  # from `with_options`
+
+
+def _options_of_note(note: StartNote) -> dict[str, object]:
     """Returns the delay and the priority of a start, in the form that a message has."""
     delay = note.delay.total_seconds() if note.begins is None else note.begins.isoformat()
     return {"delay": delay, "ahead": note.ahead.total_seconds()}

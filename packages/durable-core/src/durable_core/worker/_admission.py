@@ -7,6 +7,7 @@ from durable_core.contract import Delivery, Durable
 from durable_core.worker._cancelled_parent import await_cancelled_parent
 from durable_core.worker._decisions import Decision
 from durable_core.worker._features import Feature
+from durable_core.worker._other_queue import refuse_other_queue
 from durable_core.worker._throttling import postpone_wakeup
 from durable_core.worker._timing import apply_start_options
 
@@ -26,6 +27,7 @@ async def admit(
     refusal = None
     for feature in features:
         refusal = refusal or await feature.admit()
+    refusal = refusal or await refuse_other_queue(records)
     refusal = refusal or await apply_start_options(records)
     refusal = refusal or await await_cancelled_parent(records, durable)
     for feature in features:

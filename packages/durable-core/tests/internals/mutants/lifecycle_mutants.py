@@ -330,10 +330,17 @@ def _(real, records, key):
     return real(records, key)[0], []
 
 
+@breaks("RUN-SEND-OPTIONS", "durable_core.worker._next_run:_beginning_of", "the old delay stays")
+@breaks("RUN-SEND-QUEUE", "durable_core.client._message:_check_queue", "the message is accepted")
+@breaks(
+    "RUN-SEND-QUEUE-LATE",
+    "durable_core.worker._other_queue:refuse_other_queue",
+    "the run begins in the old queue",
+)
 @breaks(
     "RUN-SEND-OPTIONS",
     "durable_core.worker._next_run:apply_options",
-    "options are ignored in silence",
+    "tags and priority are ignored",
 )
 async def _(_real, *_):
     return None
