@@ -8,7 +8,8 @@ from unittest.mock import MagicMock
 import pytest
 from limitation_bench import shop as shop
 
-from durable_core import GiveUp, Run
+from durable_core import Finished, GiveUp, Run, result, start
+from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
@@ -21,25 +22,29 @@ async def order(run): ...
 
 
 @pytest.fixture
-def warnings_with(shop, monkeypatch, caplog):
-    async def warnings_with(names):
+def work_beside(shop, monkeypatch):
+    async def work_beside(names):
         await shop.settle([order])  # an earlier worker of the process must not hide the module
         module = ModuleType("shipping")
         vars(module).update(names)
         monkeypatch.setitem(sys.modules, "shipping", module)
-        for _ in range(2):
-            await shop.settle([order])
-        return caplog.messages
+        await start(shop.store, "order/1")
+        await shop.settle([order])
+        return await result(shop.store, "order/1")
 
-    return warnings_with
+    return work_beside
 
 
 @pytest.mark.parametrize("compiled", [CYTHON, NUITKA], ids=["Cython", "Nuitka"])
 @pytest.mark.parametrize("kind", [Run, BlockingRun])
-async def test_a_compiled_module_that_imports_a_run_is_named_once(warnings_with, compiled, kind):
+async def test_a_compiled_module_that_imports_a_run_is_refused(shop, work_beside, compiled, kind):
     """RUN-COMPILED-HELPER"""
-    [warning] = await warnings_with({**compiled, kind.__name__: kind})
-    assert warning.startswith("shipping: this module is compiled")
+    refusal = "the module shipping is compiled"
+    with pytest.raises(Misconfigured, match=refusal):
+        await work_beside({**compiled, kind.__name__: kind})
+    with pytest.raises(Misconfigured, match=refusal):
+        await shop.settle([order])
+    assert await result(shop.store, "order/1") is None
 
 
 @pytest.mark.parametrize(
@@ -47,8 +52,8 @@ async def test_a_compiled_module_that_imports_a_run_is_named_once(warnings_with,
     [{**CYTHON, "GiveUp": GiveUp}, {**CYTHON, "Run": dict}, {"__file__": "a.py", "Run": Run}],
     ids=["steps", "another Run", "not compiled"],
 )
-async def test_twin_other_modules_are_not_named(warnings_with, names):
-    assert await warnings_with(names) == []
+async def test_twin_other_modules_are_not_refused(work_beside, names):
+    assert await work_beside(names) == Finished(None)
 
 
 async def test_later_workers_do_not_read_the_same_modules_again(shop, monkeypatch):

@@ -36,7 +36,7 @@ def _(real, retries, refusal, reason):
 )
 @breaks(
     "RUN-COMPILED-HELPER",
-    f"{FLOW}._compiled:warn_of_compiled_helpers",
+    f"{FLOW}._compiled:refuse_compiled_helpers",
     "only workflow functions are checked",
 )
 def _(*_):

@@ -1,7 +1,5 @@
-"""What a worker says of compiled functions, beartype's import hook and an old store."""
+"""What a worker says of beartype's import hook and an old store."""
 
-import functools
-import inspect
 import subprocess
 import sys
 
@@ -16,78 +14,18 @@ from durable_flow.limit import Limit
 ONE, TWO = Limit("one", at_once=1), Limit("two", at_once=1)
 
 
-def compiled(function):
-    """Returns what Cython makes of a function: an object that has all its attributes."""
-
-    class CythonFunction:
-        __call__ = staticmethod(functools.partial(function))
-
-        def __get__(self, instance, owner):
-            return self
-
-    made = CythonFunction()
-    for name in ("name", "qualname", "module", "code", "globals", "annotations"):
-        setattr(made, f"__{name}__", getattr(function, f"__{name}__"))
-    made.__defaults__ = made.__kwdefaults__ = None
-    made.__signature__ = inspect.signature(function)
-    return made
-
-
-def traced(function):
-    @functools.wraps(function)
-    async def wrapper(run):
-        return await function(run)
-
-    return wrapper
-
-
 async def count() -> int:
     return 1
 
 
 async def order(run):
-    return await run.step("count", compiled(count))
-
-
-def plain_order(run):
-    return run.step("count", compiled(count))
+    return await run.step("count", count)
 
 
 @pytest.fixture
 def job():
     with BlockingClient("sqlite:///:memory:") as client:
         yield client.job
-
-
-@pytest.mark.parametrize(
-    "function",
-    [
-        compiled(order),
-        traced(compiled(order)),
-        functools.partial(compiled(order)),
-        workflow(compiled(order)),
-        workflow(compiled(plain_order), name="order"),
-    ],
-    ids=["bare", "decorated", "partial", "workflow", "plain"],
-)
-async def test_a_compiled_workflow_runs_with_one_warning(function, caplog):
-    store = MemoryDurable()
-    for key in "12":
-        await start(store, f"order/{key}")
-        await Worker(store).settle({"order": function})
-        assert await result(store, f"order/{key}") == Finished(1)
-    [warning] = caplog.messages
-    assert "order is compiled" in warning
-    assert "a cancellation may skip their cleanup steps" in warning
-
-
-async def test_compiled_steps_and_jobs_get_no_warning(job, caplog):
-    store = MemoryDurable()
-    await start(store, "order/1")
-    await start(store, "compiled_count/1", {})
-    await Worker(store).settle([workflow(order), job(name="compiled_count")(compiled(count))])
-    assert await result(store, "order/1") == await result(store, "compiled_count/1") == Finished(1)
-    assert not caplog.messages
 
 
 class OldStore(MemoryDurable):

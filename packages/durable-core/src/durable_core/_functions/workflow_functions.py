@@ -2,14 +2,12 @@
 
 import inspect
 from collections.abc import Awaitable, Callable
-from functools import partial
 from types import FunctionType
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast, get_args, get_origin
 
 from durable_core._again import Again
 from durable_core._functions.unawaited import NotAwaited
 from durable_core._introspection.compiled import compiled_function_in
-from durable_core._log import is_first, log
 from durable_core._values.classes import SCALARS
 from durable_core._values.hints import members_of, return_annotation, written_annotations
 from durable_core._values.step_functions import is_async_def
@@ -113,8 +111,8 @@ def result_as_declared(function: object, value: T) -> T:
 
 
 def check_workflow_function(function: object) -> None:
-    """Refuses a function whose signature shows a need for the decorator."""
-    _warn_if_compiled(function)
+    """Refuses a function whose signature shows a need for the decorator, or that is compiled."""
+    _refuse_compiled(function)
     if not isinstance(function, FunctionType):
         return
     code = function.__code__
@@ -129,22 +127,24 @@ def check_workflow_function(function: object) -> None:
         )
 
 
-def _warn_if_compiled(function: object) -> None:
-    if isinstance(function, partial) and hasattr(function, "workflow_name"):  # pyright: ignore[reportUnknownArgumentType]
-        return  # a job, whose function is a step
-    compiled = compiled_function_in(function)  # pyright: ignore[reportUnknownArgumentType]
+def _takes_no_run(function: object) -> bool:
+    """Returns whether it is a job or an entity without steps, whose function makes no calls."""
+    return getattr(function, "_takes_no_run", False) is True
+
+
+def _refuse_compiled(function: object) -> None:
+    """Clauses: [RUN-COMPILED]"""
+    compiled = compiled_function_in(function)
     module = getattr(compiled, "__module__", None) or ""
     if compiled is None or module.startswith(("durable_core.", "durable_flow.")):
         return
-    name = f"{module}.{getattr(compiled, '__qualname__', '')}"
-    if is_first("compiled", name):
-        log.warning(
-            "the workflow function %s is compiled, so its `finally`, `except` and `with` blocks "
-            "cannot be seen: a cancellation may skip their cleanup steps, and a step that fails "
-            "once inside `try` or `with` may fail the workflow without a retry. Leave the modules "
-            "of workflow functions uncompiled; steps and jobs may be compiled",
-            name,
-        )
+    if callable(function) and _takes_no_run(inspect.unwrap(function, stop=_takes_no_run)):
+        return
+    raise Misconfigured(
+        f"the workflow function {module}.{getattr(compiled, '__name__', '')} is compiled, so a "
+        "worker cannot find its `finally`, `except` and `with`, and a cancellation would skip "
+        "cleanup steps. Deploy its module uncompiled: only steps and jobs may be compiled"
+    )
 
 
 def call_workflow_function(
@@ -163,7 +163,7 @@ def call_workflow_function(
     if not is_async_def(function):
         check_workflow_function(function)
     elif hasattr(function, "__wrapped__"):
-        _warn_if_compiled(function)
+        _refuse_compiled(function)
     try:
         returned = function(run)
     except Exception as error:

@@ -30,6 +30,11 @@ def _(_real, _executor):
 
 
 @breaks(
+    "RUN-COMPILED",
+    "durable_core._functions.workflow_functions:_refuse_compiled",
+    "a compiled function runs",
+)
+@breaks(
     "RUN-BODY",
     "durable_core._functions.workflow_functions:check_workflow_function",
     "no signature is refused",
