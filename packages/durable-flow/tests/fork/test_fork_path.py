@@ -156,6 +156,7 @@ def test_the_mark_of_format_1_follows_the_old_records(before, copied):
     [
         "life:bad end:1",
         "life:bad end:1, revived",
+        "life:saga-entered:1",
         "life:saga-open:1",
         "life:saga-closed:undo: refund",
         "life:saga-look:woken parcel/1",

@@ -25,11 +25,12 @@ from durable_flow.saga import Saga, Undone
 
 
 @in_virtual_time
-async def test_a_block_that_completes_undoes_and_records_nothing():
+async def test_a_block_that_completes_undoes_nothing_and_writes_one_marker():
     shop = Shop()
     assert await shop.run_order() == Finished(None)
     assert list(await shop.store.checkpointer.load(ORDER)) == [
         "input",
+        "life:saga-entered:1",
         "charge",
         "ship",
         "outcome:",

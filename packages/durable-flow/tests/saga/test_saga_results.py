@@ -116,26 +116,6 @@ async def test_a_result_tells_an_undone_saga_from_an_abandoned_one(body, request
 
 
 @in_virtual_time
-async def test_a_failure_above_a_healthy_block_cannot_tell_that_it_is_open():
-    """A known limitation. The run stays failed, and restored code still refunds."""
-    shop, body = Shop(), waiting
-
-    @shop.define
-    async def order(run):
-        await body(shop, run)
-
-    async with shop.worker():
-        await shop.start()
-        body = without_saga
-        await shop.cancel()
-        ended = await shop.after(0)
-        assert (ended.saga, ended.cancelled, shop.done) == (None, False, ["charge"])
-        body = waiting
-        await shop.cancel()
-        assert ((await shop.after(0)).saga, shop.done) == ("undone", ["charge", "refund"])
-
-
-@in_virtual_time
 async def test_the_result_keeps_its_details():
     ended = await result_of(Shop(), refused)
     assert (ended.saga, ended.details_as(int)) == ("undone", 51)

@@ -12,6 +12,7 @@ CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
 DECIDING = "durable_core._engine.waits.deciding:DecidingWait"
 ENDINGS = "durable_core.history._sagas"
+ENTRIES = "durable_flow._saga.entries:Entries"
 FINISHING = "durable_flow._saga.finishing:Finishing"
 LOG_UNDO = "durable_flow._saga.undo_policy:_log_error"
 PASS = "durable_core.execution._saga_pass:SagaPass"
@@ -208,6 +209,17 @@ def _(*_):
 @breaks("RUN-SAGA-RESULT", "durable_flow._saga.sagas:note_abandoned", "a caught bug is forgotten")
 async def _(*_):
     pass
+
+
+@breaks("RUN-SAGA-ENTERED", f"{SAGAS}.before_effect", "a step precedes the marker")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-ENTERED", f"{ENTRIES}.note", "a completed block stays open")
+def _(real, entries, block, *, is_open):
+    if is_open:
+        real(entries, block, is_open=True)
 
 
 @breaks("RUN-SAGA-SLEEP", f"{PASS}.is_cancelled_in_sleep", "the charge stays")

@@ -20,14 +20,16 @@ AWAITS = "life:saga-signal:"
 """Followed by the wait of a `finish_on`: which block has waited there."""
 TIMED_OUT = {"timed out:": True}
 """The record of the wait of a `finish_on` that has timed out."""
+ENTERED = "life:saga-entered:"
+"""Followed by a number: the first undos of blocks that have opened. It is read like `LEFT_OPEN`."""
 LEFT_OPEN = "life:saga-open:"
 """Followed by a number: which undos a failed pass has left owed, or no longer owes."""
 CLOSED = "life:saga-closed:"
-"""Followed by an undo in `LEFT_OPEN`: its block has ended with another first undo."""
+"""Followed by an undo in one of those two: its block has ended with another first undo."""
 ABANDONED = "life:saga-abandoned:"
 """Followed by a number: the first undos of blocks whose bugs the workflow has caught."""
 
-SIGNS = (f"{UNDOING}1", f"{LEFT_OPEN}1", f"{ABANDONED}1")
+SIGNS = (f"{ENTERED}1", f"{UNDOING}1", f"{LEFT_OPEN}1", f"{ABANDONED}1")
 """Without any of these keys, `Failed.saga` is `None`."""
 
 
@@ -35,7 +37,8 @@ def ending_of_sagas(records: History) -> Literal["undone", "abandoned"] | None:
     """Returns `Failed.saga` for a workflow that has failed or was cancelled. [RUN-SAGA-RESULT]"""
     if not any(sign in records for sign in SIGNS):
         return None
-    if _has_unrun_undo(records) or left_open(records) or abandoned_in(records):
+    is_open = left_open(records) or left_open(records, ENTERED)
+    if is_open or _has_unrun_undo(records) or abandoned_in(records):
         return "abandoned"
     return "undone" if ends_with_decision(records) and not _past_no_return(records) else None
 
@@ -82,13 +85,13 @@ def _past_no_return(records: History) -> set[object]:
     return {_field(records[BEGUN + step], "undo") for step in steps if has_succeeded(records, step)}
 
 
-def left_open(records: History) -> dict[str, list[str]]:
-    """Returns the undos that failed passes have left owed, unless their blocks have ended since.
+def left_open(records: History, series: str = LEFT_OPEN) -> dict[str, list[str]]:
+    """Returns the undos that a series of markers lists, unless their blocks have ended since.
 
     Each comes with the fields that identify its block, beginning with the block's first undo.
     """
     noted: dict[str, list[str]] = {}
-    for changes in _series(records, LEFT_OPEN):
+    for changes in _series(records, series):
         for undo, *block in map(_as_names, _as_names(changes)):
             if block:
                 noted[undo] = block

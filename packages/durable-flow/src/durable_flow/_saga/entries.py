@@ -1,0 +1,75 @@
+"""`Entries`: records that a block is open, for a failure that does not get to the block.
+
+    settings = load_settings()  # added, and raises
+    async with Saga(run) as saga: ...  # has charged
+
+That pass knows nothing of the block, and nor does a worker that gives up a run after its crashes.
+Tests: `test_saga_entered.py`.
+"""
+
+import asyncio
+from collections.abc import Collection
+from typing import cast
+
+from durable_core._flow.history import count_numbered
+from durable_core._flow.sagas import SagaPass
+from durable_flow._history.sagas import COMPLETED, ENTERED, OpenBlock, noted_open
+from durable_flow._saga.block import Block
+
+
+class Entries:
+    """Keeps the markers in step with the blocks of one pass.
+
+    Attributes:
+        earlier: The blocks that earlier passes have left open.
+    """
+
+    def __init__(self, active: SagaPass) -> None:
+        self._active = active
+        self._records = active.records
+        noted = noted_open(active.records, ENTERED)
+        self.earlier: Collection[OpenBlock] = noted.values()
+        self._listed = set(noted)  # the first undos of the blocks that the markers call open
+        self._count = count_numbered(active.records, ENTERED)
+        self._unchecked: dict[Block, bool] = {}  # whether each is open
+        self._writing = asyncio.Lock()  # parallel blocks share a marker, and leave no number out
+
+    def note(self, block: Block, *, is_open: bool) -> None:
+        """Notes that a block has an undo, or that nothing undoes it any more."""
+        if block.undos and not self._active.is_run_by_tool:
+            self._unchecked[block] = is_open
+
+    async def save(self, *, only_ends: bool = False) -> None:
+        """Records what has changed since the last marker."""
+        if not self._unchecked:
+            return
+        async with self._writing:
+            while changes := self._find_changes(only_ends=only_ends):
+                await self._write(changes)
+
+    def _find_changes(self, *, only_ends: bool) -> list[list[str]]:
+        changes: list[list[str]] = []
+        for block, is_open in list(self._unchecked.items()):
+            if is_open and (only_ends or block.is_doomed):  # it may be held back only for now
+                continue
+            first = block.undos[0]
+            is_completed = any(COMPLETED + undo in self._records for undo in block.undos)
+            if is_completed or block.decision is not None or is_open == (first in self._listed):
+                del self._unchecked[block]
+            elif is_open:
+                entry = OpenBlock(first, block.place, next(iter(block.calls), ""))
+                changes.append([first, *entry.as_fields()])
+            else:
+                changes.append([first])
+        return changes
+
+    async def _write(self, changes: list[list[str]]) -> None:
+        key = f"{ENTERED}{self._count + 1}"
+        await self._records.note(key, changes)
+        self._count += 1
+        # A task that was cancelled in this write may have left another value under the key.
+        for first, *fields in cast("list[list[str]]", self._records[key]):
+            if fields:
+                self._listed.add(first)
+            else:
+                self._listed.discard(first)
