@@ -254,6 +254,10 @@ class SagaPass:
         """Makes the calling task's next steps a cleanup at that line, or else ordinary steps."""
         self._replay.cancellation.cleanups.declare(self._calls.current_task(), line)
 
+    def note_finishing(self) -> None:
+        """Has the history show which children are running in a block that calls `finish`."""
+        self._replay.late_shields.look_soon()
+
     def request_poll(self) -> None:
         """Has the next call look for a cancellation in the store, before it writes."""
         self._replay.cancellation.request_poll()

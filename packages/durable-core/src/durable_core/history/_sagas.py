@@ -1,14 +1,14 @@
 """What has become of a workflow's sagas, which every client reports as `Failed.saga`.
 
-Flow writes these records, and its `_history/sagas.py` describes them.
+Flow writes these records, except `AT_FINISH`, and its `_history/sagas.py` describes them.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Literal, cast
 
 from durable_core import keys
 from durable_core.errors import TooLarge
-from durable_core.history._cancellation import BEGUN, UNDOING
+from durable_core.history._cancellation import BEGUN, UNDOING, given_up
 from durable_core.history._records import History, count_numbered
 from durable_core.history._retries import read_failure
 
@@ -18,6 +18,8 @@ COMPLETED = "life:saga:"
 """Followed by the step of a block's first undo: the block is complete."""
 AWAITS = "life:saga-signal:"
 """Followed by the wait of a `finish_on`: which block has waited there."""
+AT_FINISH = "life:saga-child:"
+"""Followed by the call of a child: the place of its block, which has called `finish` meanwhile."""
 TIMED_OUT = {"timed out:": True}
 """The record of the wait of a `finish_on` that has timed out."""
 ENTERED = "life:saga-entered:"
@@ -83,6 +85,21 @@ def _past_no_return(records: History) -> set[object]:
     """Returns the first undo of each block whose `finish` has succeeded, or `""` for none."""
     steps = (key.removeprefix(BEGUN) for key in records if key.startswith(BEGUN))
     return {_field(records[BEGUN + step], "undo") for step in steps if has_succeeded(records, step)}
+
+
+def places_at_no_return(records: History, signals: Collection[str]) -> list[object]:
+    """Returns the places of the blocks whose `finish` has succeeded, or still may.
+
+    `signals` are the waits of `finish_on` that count, although no pass has recorded that.
+    """
+    waived = given_up(records)
+    steps = (key.removeprefix(BEGUN) for key in records if key.startswith(BEGUN))
+    markers = [AWAITS + wait for wait in signals]
+    for step in steps:
+        is_pending = keys.FAILED + step not in records and step not in waived
+        if is_pending or has_succeeded(records, step):
+            markers.append(BEGUN + step)
+    return [_field(records[marker], "place") for marker in markers]
 
 
 def left_open(records: History, series: str = LEFT_OPEN) -> dict[str, list[str]]:

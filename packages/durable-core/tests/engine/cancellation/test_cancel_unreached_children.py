@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 from orders import HOUR, ORDER, Orders
 
-from durable_core import Cancelled, Finished, cancel, result, signal, start
+from durable_core import Cancelled, Finished, GiveUp, StepFailed, cancel, result, signal, start
 from durable_core.errors import NotAsked
 from durable_flow import Saga
 
@@ -17,6 +17,10 @@ class Shop(Orders):
     """Has no cache, since a cached workflow would not see the deploy."""
 
     deployed = None
+    has_undo = True
+
+    async def before_cancel(self):
+        pass
 
     async def order(self, run):
         if run.workflow == SHIPMENT:
@@ -34,12 +38,13 @@ class Shop(Orders):
             raise
         await self.step(run, "ship")
 
-    async def cancel_after_deploy(self, change, around, pause):
+    async def cancel_after_deploy(self, change, around, pause, hours=2):
         """Returns how the parent has ended, once its child has had what it waits for."""
         self.around, self.pause = around, pause
         await start(self.store, ORDER)
-        await self.work(self.order, hours=1)
+        await self.work(self.order, hours=hours)
         self.deployed = change
+        await self.before_cancel()
         await cancel(self.store, ORDER)
         ended = await self.work(self.order)
         with suppress(NotAsked):
@@ -130,11 +135,117 @@ async def in_a_late_shield(shop, run, child):
     await asyncio.shield(shipping)
 
 
-@pytest.mark.parametrize(("change", "end"), [(with_an_added_step, "refund"), (None, "ship")])
-async def test_a_child_with_a_late_shield_goes_on_only_if_the_code_is_restored_first(change, end):
+async def in_a_late_shield_of_its_group(shop, run, child):
+    async def dispatch():
+        await asyncio.gather(child())
+
+    shipping = asyncio.gather(dispatch())
+    await shop.step(run, "label")
+    await run.sleep("packing", HOUR / 2)
+    await asyncio.shield(shipping)
+
+
+async def beside_a_finish(shop, run, child):
+    async with Saga(run) as saga:
+        saga.undo("release", shop.do, "release")
+        shipping = asyncio.create_task(child())
+        await run.sleep("packing", HOUR / 2)
+        await saga.finish("commit", shop.do, "commit")
+        await shipping
+
+
+@each_change
+@pytest.mark.parametrize(
+    "around", [in_a_late_shield, in_a_late_shield_of_its_group, beside_a_finish]
+)
+async def test_a_child_that_was_shielded_later_goes_on(change, around):
+    """RUN-CANCEL-LATE-SHIELD"""
     shop = Shop()
-    await shop.cancel_after_deploy(change, in_a_late_shield, sleeping)
-    assert shop.done == ["charge", end]
+    ended = await shop.cancel_after_deploy(change, around, sleeping)
+    assert not ended.cancelled
+    assert await result(shop.store, SHIPMENT) == Finished(None)
+    assert await shop.restore() == Finished(None)
+    assert "refund" not in shop.done
+
+
+async def test_a_shield_that_no_worker_has_come_to_is_as_if_the_cancellation_had_come_earlier():
+    shop = Shop()
+    await shop.cancel_after_deploy(with_a_bug, in_a_late_shield, sleeping, hours=1)
+    assert (await shop.restore()).cancelled
+    assert shop.done == ["charge", "refund"]
+
+
+async def before_its_shield(shop, run, child):
+    shipping = asyncio.create_task(child())
+    await run.awaiting("packed", bool)
+    await asyncio.shield(shipping)
+
+
+async def beside_another_shield(shop, run, child):
+    shipping = asyncio.create_task(child())
+    await run.sleep("packing", HOUR / 2)
+    await asyncio.shield(shop.step(run, "label"))
+    await asyncio.wait([shipping])
+
+
+async def outside_the_finished_block(shop, run, child):
+    shipping = asyncio.create_task(child())
+    async with Saga(run) as saga:
+        await run.sleep("packing", HOUR / 2)
+        await saga.finish("commit", shop.do, "commit")
+        await shipping
+
+
+async def beside_a_refused_finish(shop, run, child):
+    async def refuse() -> None:
+        raise GiveUp("no carrier")
+
+    async with Saga(run) as saga:
+        shipping = asyncio.create_task(child())
+        await run.sleep("packing", HOUR / 2)
+        with suppress(StepFailed):
+            await saga.finish("commit", refuse)
+        await shipping
+
+
+async def beside_a_finish_on(shop, run, child):
+    async with Saga(run) as saga:
+        if shop.has_undo:
+            saga.undo("release", shop.do, "release")
+        shipping = asyncio.create_task(child())
+        await saga.finish_on("collected", bool)
+        await shipping
+
+
+@each_change
+@pytest.mark.parametrize(
+    "around",
+    [
+        before_its_shield,
+        beside_another_shield,
+        outside_the_finished_block,
+        beside_a_refused_finish,
+        beside_a_finish_on,
+    ],
+)
+async def test_twin_a_child_that_nothing_has_shielded_is_cancelled(change, around):
+    """RUN-CANCEL-LATE-SHIELD"""
+    shop = Shop()
+    await shop.cancel_after_deploy(change, around, sleeping)
+    assert shop.done[-1] == "refund"
+
+
+@each_change
+@pytest.mark.parametrize("has_undo", [True, False])
+async def test_a_child_goes_on_if_no_worker_has_seen_the_signal_of_its_saga(change, has_undo):
+    """RUN-CANCEL-LATE-SHIELD"""
+    shop = Shop()
+    shop.has_undo = has_undo
+    shop.before_cancel = lambda: signal(shop.store, ORDER, "collected", True)
+    ended = await shop.cancel_after_deploy(change, beside_a_finish_on, sleeping)
+    assert not ended.cancelled
+    assert await shop.restore() == Finished(None)
+    assert shop.done == ["charge", "ship"]
 
 
 async def in_a_saga(shop, run, child):

@@ -10,6 +10,7 @@ CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
 CANCELLED_PARENT = "durable_core.worker._cancelled_parent"
 CHILDREN = "durable_core._engine.children.children"
 FINALIZATION = "durable_core.worker._finalization"
+LATE_SHIELDS = "durable_core._engine.cancellation.late_shields"
 SIGNAL = "durable_core.client._signal"
 
 
@@ -21,6 +22,16 @@ def _(real, *_):
 
 @breaks("RUN-CANCEL-ARRIVAL", f"{CANCELLATION}._may_interrupt_sleep", "a cleanup is cut short")
 def _(real, *_):
+    return True
+
+
+@breaks("RUN-CANCEL-LATE-SHIELD", f"{LATE_SHIELDS}:LateShields.look_soon", "the child is cancelled")
+def _(*_):
+    pass
+
+
+@breaks("RUN-CANCEL-LATE-SHIELD", f"{LATE_SHIELDS}:is_in_shield", "each child is spared")
+def _(*_):
     return True
 
 

@@ -4,6 +4,7 @@ import asyncio
 
 from cached_workflows import W, caching
 
+from durable_core._engine.cancellation import late_shields
 from durable_core._engine.lane.lane import Lane
 
 
@@ -35,3 +36,24 @@ async def test_a_wakeup_does_not_look_at_the_other_waits(monkeypatch):
         monkeypatch.setattr(world.store.checkpointer, "load", counted)
         await world.answer("go", workflow="w/c1")
         assert 0 < max(found) < 15
+
+
+async def test_twin_the_end_of_a_child_causes_no_look_at_the_others(monkeypatch):
+    """RUN-CACHE-COST"""
+
+    async def item(run, number):
+        await run.child(f"c{number}", f"w/c{number}", returns=int)
+        await run.step(f"s{number}", int, returns=int)
+
+    async def body(run):
+        if run.workflow != W:
+            return await run.awaiting("go", int)
+        await asyncio.gather(*(item(run, number) for number in range(20)))
+
+    looks = []
+    async with caching(body, lean=True) as world:
+        await world.answer("go", workflow="w/c0")
+        monkeypatch.setattr(late_shields, "is_in_shield", lambda *args: looks.append(args))
+        await world.answer("go", workflow="w/c1")
+        assert "s1" in await world.store.checkpointer.load(W)
+        assert not looks

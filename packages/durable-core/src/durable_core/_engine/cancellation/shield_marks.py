@@ -17,9 +17,7 @@ Tests: `test_cancel_shield_marks.py`.
 """
 
 from asyncio.tasks import sleep
-from collections.abc import Container
 
-from durable_core import keys
 from durable_core._engine.branches import Branch, branch
 from durable_core._engine.cancellation.strays import own_shielded_scopes
 from durable_core._engine.records.records import Records
@@ -54,24 +52,17 @@ async def mark_child(child: Call, records: Records, calls: Calls) -> None:
 
     That pass does not see the shield. Tests: `test_cancel_unreached_children.py`.
     """
-    is_shielded = (
-        _shielded_place(await _own_place(calls.state)) is not None
-        or own_shielded_scopes(child.task)
-        or (calls.sagas is not None and calls.sagas.shields(child.task))
-    )
+    is_shielded = is_in_shield(child.task, await _own_place(calls.state), calls)
     if is_shielded and IN_SHIELD + child.key not in records:
         calls.state.raise_if_over()
         await records.note(IN_SHIELD + child.key, None)
 
 
-def unreached_in_shield(records: Records, called: Container[str]) -> list[str]:
-    """Returns the calls of running children that have the marker, and that a pass has not made."""
-    return [
-        key
-        for key, child in records.children().items()
-        if IN_SHIELD + key in records and key not in called
-        if f"{keys.ENDED}{child}" not in records
-    ]
+def is_in_shield(task: Task, place: Branch | None, calls: Calls) -> bool:
+    """Returns whether a task is in a shield of the application, or past a point of no return."""
+    if _shielded_place(place) is not None or own_shielded_scopes(task):
+        return True
+    return calls.sagas is not None and calls.sagas.shields(task)
 
 
 async def _own_place(state: PassState) -> Branch | None:

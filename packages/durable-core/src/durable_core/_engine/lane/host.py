@@ -1,4 +1,4 @@
-"""Wraps six methods of the application's event loop while a pass runs on the loop.
+"""Wraps seven methods of the application's event loop while a pass runs on the loop.
 
 [RUN-LOOP] A workflow function runs on the application's event loop, and the workflow's tasks come
     from the loop's task factory. Only a task that is nothing but a `run.awaiting` or `run.receive`
@@ -27,6 +27,7 @@ class LoopGuest(Protocol):
     """The part of `Lane` that a host needs. `Lane` has the details."""
 
     host: LoopHost | None
+    when_future_is_made: Callable[[], None] | None
 
     @property
     def ahead(self) -> float: ...
@@ -58,6 +59,7 @@ class LoopHost:
             "call_soon": self._call_soon,
             "call_at": self._call_at,
             "call_later": self._call_later,
+            "create_future": self._create_future,
             "create_task": self._create_task,
             "run_in_executor": self._run_in_executor,
             "time": self._time,
@@ -165,6 +167,12 @@ class LoopHost:
         if guest.get() is None or self._lane_of_branch() is None:
             return self._own.call_later(self._loop, delay, callback, *args, context=context)
         return self._call_at(self._time() + delay, callback, *args, context=context)
+
+    def _create_future(self) -> object:
+        lane = guest.get()
+        if lane is not None and lane.when_future_is_made is not None and self._lane_of_branch():
+            lane.when_future_is_made()
+        return self._own.create_future(self._loop)
 
     def _create_task(self, coro: Coroutine[object, object, object], **options: object) -> object:
         create = cast("Function", self._own.create_task)  # its options depend on the version

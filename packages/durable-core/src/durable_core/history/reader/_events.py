@@ -8,7 +8,7 @@ from durable_core.history._cancellation import IN_SHIELD, cancellation_point, ha
 from durable_core.history._reads import is_empty_read
 from durable_core.history._records import History
 from durable_core.history._retries import read_attempt
-from durable_core.history._sagas import ENTERED
+from durable_core.history._sagas import AT_FINISH, ENTERED
 from durable_core.history._times import moment_at
 
 Kind: TypeAlias = Literal["step", "wait", "sleep", "clock", "read", "child", "result_of", "unknown"]
@@ -51,6 +51,7 @@ _BOOKKEEPING = (
     keys.ORDER,
     IN_SHIELD,  # which step of a shield gets it depends on where a pass begins
     ENTERED,  # and so does which blocks share one
+    AT_FINISH,
     keys.ASKED,
     keys.CHECKPOINT,
     keys.STARTING,
