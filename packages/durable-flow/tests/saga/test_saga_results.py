@@ -8,7 +8,7 @@ from saga_shop import Shop
 from timed_world import in_virtual_time, seconds
 
 from durable_core import GiveUp
-from durable_flow import workflow
+from durable_flow import Saga, workflow
 from durable_flow._history.sagas import describe_kept
 
 
@@ -36,6 +36,14 @@ async def caught_bug(shop, run):
 async def caught_bug_and_failure(shop, run):
     with suppress(KeyError):
         await bug(shop, run)
+    raise GiveUp("no address")
+
+
+async def caught_bug_above_its_steps(shop, run):
+    with suppress(KeyError):
+        async with Saga(run) as saga:
+            shop.undo(saga, "refund")
+            raise KeyError("address")
     raise GiveUp("no address")
 
 
@@ -98,6 +106,7 @@ async def result_of(shop, body, request_=None):
         (waiting, {}, "undone"),
         (caught_bug, {}, "abandoned"),
         (caught_bug_and_failure, None, "abandoned"),
+        (caught_bug_above_its_steps, None, "abandoned"),
         (completed, {}, None),
         (shipped, {"give_up": "never"}, None),
         (shipped_beside_a_refusal, None, None),

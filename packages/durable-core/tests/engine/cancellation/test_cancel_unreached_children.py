@@ -129,6 +129,16 @@ async def test_a_shielded_child_goes_on(change, around):
     assert shop.done[-2:] == ["charge", "ship"]
 
 
+async def test_the_shield_is_recorded_before_the_child_starts():
+    """RUN-CANCEL-UNREACHED-CHILD: the worker may die at any write."""
+    shop = Shop()
+    shop.around, shop.pause = in_a_shield, awaiting
+    await start(shop.store, ORDER)
+    await shop.work(shop.order, hours=1)
+    first = next(key for key in await shop.records() if "ship" in key)
+    assert "shield" in first
+
+
 async def in_a_late_shield(shop, run, child):
     shipping = asyncio.create_task(child())
     await run.sleep("packing", HOUR / 2)
