@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Literal, cast
 
 from durable_core import keys
+from durable_core._values.plain_form import is_dict
 from durable_core.errors import TooLarge
 from durable_core.history._cancellation import BEGUN, UNDOING, given_up
 from durable_core.history._records import History, count_numbered
@@ -31,7 +32,8 @@ CLOSED = "life:saga-closed:"
 ABANDONED = "life:saga-abandoned:"
 """Followed by a number: the first undos of blocks whose bugs the workflow has caught."""
 
-SIGNS = (f"{ENTERED}1", f"{UNDOING}1", f"{LEFT_OPEN}1", f"{ABANDONED}1")
+FIRST_DECISION = f"{UNDOING}1"
+SIGNS = (f"{ENTERED}1", FIRST_DECISION, f"{LEFT_OPEN}1", f"{ABANDONED}1")
 """Without any of these keys, `Failed.saga` is `None`."""
 
 
@@ -52,6 +54,13 @@ def _has_unrun_undo(records: History) -> bool:
 def _decided_undos(records: History) -> set[str]:
     decisions = (records[key] for key in records if key.startswith(UNDOING))
     return {undo for decision in decisions for undo in _as_names(_field(decision, "undos"))}
+
+
+def undone_calls(records: History) -> list[str]:
+    """Returns the calls by which the decisions know their blocks."""
+    named = (_field(records[key], "calls") for key in records if key.startswith(UNDOING))
+    # a step of data format 1 may have the name of a decision
+    return [str(call) for calls in named if is_dict(calls) for call in calls]
 
 
 def _field(record: object, name: str) -> object:

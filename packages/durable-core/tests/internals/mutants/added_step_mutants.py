@@ -45,6 +45,11 @@ def _(real, ahead, key):
 MISSED = "durable_core._engine.added.missed:MissedCalls"
 
 
+@breaks("RUN-ADDED-LOST-SAGA", "durable_core._engine.added.lost_sagas:undone_calls", "it ships")
+def _(*_):
+    return []
+
+
 @breaks("RUN-ADDED-REFUSED", f"{MISSED}.check_before_choice", "Cancelled comes at the added step")
 async def _(real, missed, waits):
     return None
