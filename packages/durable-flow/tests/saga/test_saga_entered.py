@@ -4,11 +4,12 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from killing import World
 from saga_shop import Shop, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Again, GiveUp, result, signal
+from durable_core import Again, GiveUp, result, signal, start
 from durable_core.execution.replay_check import replay
 from durable_flow import Saga, workflow
 from durable_flow.fork import fork
@@ -94,6 +95,23 @@ async def test_a_block_is_known_before_its_first_step_has_an_effect():
         records = await shop.records()
         assert entries(records)
         assert "charge" not in records
+
+
+@pytest.mark.parametrize(("is_inside", "ending"), [(True, "abandoned"), (False, None)])
+async def test_a_run_that_keeps_killing_its_worker(monkeypatch, is_inside, ending):
+    world = World(monkeypatch)
+
+    async def order(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", world.work)
+            await run.step("charge", world.work if is_inside else str, returns=str)
+        await run.step("mail", world.work)
+
+    await start(world.store, "w/1")
+    await world.settle({"w": order})
+    ended = await world.settle({"w": order})
+    assert "kills its process" in ended.reason
+    assert ended.saga == ending
 
 
 @in_virtual_time
