@@ -159,7 +159,7 @@ async def test_the_unused_retry_of_a_parent_serves_the_next_failure_of_its_child
         await start(store, "order/1")
         assert "cannot pack" in (await result(store, "order/1", wait=MINUTE)).reason
         for workflow in "parcel/1", "order/1":
-            await revive(store, workflow)
+            await revive(store, workflow, force=workflow == "parcel/1")
             await until(partial(is_suspended, store, workflow))
         records = await store.checkpointer.load("order/1")
     assert any(key.startswith("life:revives:") for key in records)
