@@ -23,7 +23,7 @@ REFUSED = "life:followed:"
 FIRST_REFUSAL = f"{REFUSED}1"
 FORCED = f"{REVIVED}force/"
 IN_HANDLER = "life:in-handler:"
-"""Followed by the name of a step or a child: it begins for an exception of the function.
+"""Followed by the name of a step or a child: it may begin for an exception of the function.
 
 The value is true if a step function has made the call.
 """

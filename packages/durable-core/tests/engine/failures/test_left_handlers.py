@@ -1,15 +1,18 @@
-"""Fixed code does not go on while a step in the handler of its bug is unfinished."""
+"""Fixed code does not go on past a step in the handler of its bug."""
 
 import asyncio
+import time
 from contextlib import suppress
 from itertools import count
 
 import pytest
 from killing import World
 from orders import HOUR, ORDER, Orders
+from timed_world import in_virtual_time
 
 from durable_conformance.testing import crash_everywhere
 from durable_core import (
+    Again,
     Cancelled,
     Finished,
     Retry,
@@ -21,7 +24,7 @@ from durable_core import (
     revive,
     start,
 )
-from durable_flow import BlockingRun, workflow
+from durable_flow import BlockingRun, Saga, workflow
 
 ONCE = Retry(attempts=1)
 SLOWLY = Retry(3 * HOUR, 3 * HOUR)
@@ -97,8 +100,24 @@ async def after_sleep(shop, run, what):
     await shop.step(run, what)
 
 
+async def in_saga(shop, run, what):
+    async with Saga(run) as saga:
+        saga.undo("take back", shop.do, "take back")
+        await saga.finish(what, shop.do, what)
+
+
+async def beside_a_wait(shop, run, what):
+    await asyncio.gather(run.awaiting("delivered", bool), shop.step(run, what))
+
+
+async def beside_a_task(shop, run, what):
+    reminding = asyncio.create_task(run.sleep("remind", 24 * HOUR))
+    await shop.step(run, what)
+    reminding.cancel()
+
+
 def assert_refused(shop, ended):
-    assert "was about to begin 'ship', but 'release" in ended.reason
+    assert "was about to begin 'ship' without having reached 'refund'" in ended.reason
     assert "durable retry --force" in ended.reason
     assert shop.done == ["charge", "refund"]
 
@@ -117,7 +136,9 @@ async def test_a_fix_does_not_ship_after_a_step_of_the_handler_has_failed(shop, 
     assert shop.done == ["charge", "refund", "ship"]
 
 
-@pytest.mark.parametrize("form", [in_transaction, in_child, after_sleep])
+@pytest.mark.parametrize(
+    "form", [in_transaction, in_child, after_sleep, in_task, in_saga, beside_a_wait, beside_a_task]
+)
 async def test_no_kind_of_call_ships(shop, form):
     """RUN-RETRY-HANDLER"""
     shop.ship = lambda run: form(shop, run, "ship")
@@ -157,15 +178,14 @@ async def test_a_fix_does_not_ship_after_a_crash_in_the_handler():
             await start(world.store, ORDER)
             if not await world.run_worker({"order": shop.order}, writes):
                 break
-            records = await world.store.checkpointer.load(ORDER)
-            if shop.done[-1:] not in (["refund"], ["release"]) or shop.done[-1] in records:
+            if "refund" not in shop.done or await result(world.store, ORDER) is not None:
                 continue
             shop.is_fixed = True
             await world.settle({"order": shop.order}, ORDER)
-            assert "about to begin 'ship'" in (await result(world.store, ORDER)).reason
+            assert "durable retry --force" in (await result(world.store, ORDER)).reason
             assert "ship" not in shop.done
             refusals += 1
-    assert refusals >= 2
+    assert refusals >= 4
 
 
 async def test_a_blocking_workflow_is_refused_too(shop):
@@ -214,28 +234,227 @@ async def test_twin_a_retry_completes_the_handler(shop, name):
     assert shop.done == ["charge", "refund", name]
 
 
-@pytest.mark.parametrize(
-    ("raised", "failures", "goes_on"),
-    [(KeyError, 0, False), (KeyError, 1, True), (TimeoutError, 1, False)],
-    ids=["its step has ended", "another step has followed", "a timeout"],
-)
-async def test_twin_a_deploy_adds_a_step_before_a_handler(shop, raised, failures, goes_on):
+def refunding(shop, ship=without_policy, *, is_handler_left=False):
+    """Returns an order that waits after its refund, inside the handler or after it."""
+
     async def order(run):
-        if shop.is_fixed:
-            await shop.step(run, "audit")
+        await shop.step(run, "charge")
+        try:
+            if not shop.is_fixed:
+                raise KeyError("address")
+            return await ship(shop, run, "ship")
+        except KeyError:
+            await shop.step(run, "refund")
+            if not is_handler_left:
+                await run.sleep("cool off", 3 * HOUR)
+                raise
+        await run.sleep("cool off", 3 * HOUR)
+
+    return order
+
+
+async def wait_and_fix(shop, order):
+    await start(shop.store, ORDER)
+    assert await shop.work(order, hours=1) is None
+    shop.is_fixed = True
+    return await shop.work(order)
+
+
+@pytest.mark.parametrize("is_handler_left", [False, True])
+@pytest.mark.parametrize("form", [without_policy, in_task, in_each, beside_a_wait])
+async def test_a_fix_does_not_ship_after_the_steps_of_the_handler_have_ended(
+    shop, form, is_handler_left
+):
+    """RUN-RETRY-HANDLER"""
+    ended = await wait_and_fix(shop, refunding(shop, form, is_handler_left=is_handler_left))
+    assert "without having reached 'refund'" in ended.reason
+    assert shop.done == ["charge", "refund"]
+
+
+@pytest.mark.parametrize("value", ["shipped", Again(None)])
+async def test_a_fix_does_not_return_as_if_nothing_was_refunded(shop, value):
+    """RUN-RETRY-HANDLER"""
+
+    async def leave_to_the_caller(shop, run, what):
+        return value
+
+    ended = await wait_and_fix(shop, refunding(shop, leave_to_the_caller))
+    assert "was about to return without having reached 'refund'" in ended.reason
+
+
+async def test_a_fix_does_not_ship_after_a_refund_that_follows_a_saga(shop):
+    """RUN-RETRY-HANDLER"""
+
+    async def order(run):
+        await in_saga(shop, run, "reserve")
+        await refunding(shop)(run)
+
+    assert "without having reached 'refund'" in (await wait_and_fix(shop, order)).reason
+    assert shop.done == ["reserve", "charge", "refund"]
+
+
+def gathering(shop, refund=without_policy):
+    """Returns an order that gets its bug as a value, and refunds outside any handler."""
+
+    async def ship(run):
+        if not shop.is_fixed:
+            raise KeyError("address")
+        await shop.step(run, "ship")
+
+    async def pack(run):
+        await shop.step(run, "pack")
+        await shop.step(run, "label")
+
+    async def order(run):
+        if run.workflow != ORDER:
+            return shop.apply("refund")
+        outcome, _ = await asyncio.gather(ship(run), pack(run), return_exceptions=True)
+        if isinstance(outcome, KeyError):
+            await refund(shop, run, "refund")
+            await run.sleep("cool off", 3 * HOUR)
+            raise outcome
+
+    return order
+
+
+@pytest.mark.parametrize("form", [without_policy, in_task, in_each, in_child])
+async def test_a_fix_does_not_ship_after_a_refund_for_a_gathered_bug(shop, form):
+    """RUN-RETRY-GATHERED"""
+    ended = await wait_and_fix(shop, gathering(shop, form))
+    assert "was about to begin 'ship' without having reached 'refund" in ended.reason
+    assert shop.done == ["pack", "label", "refund"]
+
+
+async def test_a_retry_does_not_ship_after_a_gathered_bug_has_failed_the_workflow(shop):
+    """RUN-RETRY-GATHERED"""
+    shop.order = gathering(shop)
+    assert (await shop.run(shop.order)).reason.startswith("KeyError")
+    shop.is_fixed = True
+    assert "without having reached 'refund'" in (await shop.retry()).reason
+    assert await shop.retry(force=True) == Finished(None)
+
+
+async def test_twin_a_retry_gets_past_a_gathered_bug_that_no_step_has_followed(shop):
+    shop.order = gathering(shop, lambda *_: asyncio.sleep(0))
+    assert (await shop.run(shop.order)).reason.startswith("KeyError")
+    shop.is_fixed = True
+    assert (await shop.retry(), shop.done) == (Finished(None), ["pack", "label", "ship"])
+
+
+async def test_twin_a_workflow_that_tolerates_a_gathered_exception_survives_each_crash(shop):
+    async def check():
+        raise ValueError("no coupon")
+
+    async def order(run):
+        await asyncio.gather(check(), return_exceptions=True)
+        await asyncio.gather(shop.step(run, "mail"), shop.step(run, "label"))
+        await shop.step(run, "ship")
+
+    assert (await crash_everywhere(order)).keys[-1] == "ship"
+
+
+async def test_a_fix_does_not_ship_after_another_branch_has_gone_on(shop):
+    """RUN-RETRY-HANDLER"""
+
+    async def invoice(run):
+        for what in ("draft", "check", "print", "post"):
+            await shop.step(run, what)
+
+    async def order(run):
+        await asyncio.gather(refunding(shop)(run), invoice(run))
+
+    ended = await wait_and_fix(shop, order)
+    assert "was about to begin 'ship' without having reached 'refund'" in ended.reason
+    assert "ship" not in shop.done
+
+
+@in_virtual_time
+async def test_a_branch_that_polls_does_not_put_off_the_refusal():
+    async def beside_polling(shop, run, what):
+        shipping = asyncio.create_task(shop.step(run, what))
+        while not shipping.done():  # noqa: ASYNC110
+            await asyncio.sleep(1)
+
+    shop = Shop()
+    assert_refused(shop, await wait_and_fix(shop, refunding(shop, beside_polling)))
+
+
+async def test_a_fix_behind_a_patch_leaves_a_begun_handler_alone(shop):
+    """RUN-PATCHED: the step of the handler has nothing but its marker."""
+
+    async def order(run):
+        try:
+            if not (shop.is_fixed and await run.patched("address")):
+                raise KeyError("address")
+            await shop.step(run, "ship")
+        except KeyError:
+            await shop.step(run, "refund")
+
+    await shop.run(order, attempts=1, refund=1)
+    shop.is_fixed = True
+    await revive(shop.store, ORDER)
+    assert (await shop.work(order), shop.done) == (Finished(None), ["refund"])
+
+
+async def with_a_patch(shop, run):
+    if await run.patched("audit"):
+        await shop.step(run, "audit")
+
+
+async def with_a_report(shop, run):
+    await run.tell("audit", "done")
+
+
+async def without_a_patch(shop, run):
+    await shop.step(run, "audit")
+
+
+@pytest.mark.parametrize(
+    ("raised", "above", "below"),
+    [
+        (KeyError, with_a_patch, None),
+        (KeyError, with_a_report, None),
+        (KeyError, None, without_a_patch),
+        (TimeoutError, without_a_patch, None),
+    ],
+)
+@pytest.mark.parametrize("failures", [0, 1])
+async def test_twin_a_deploy_adds_a_step_beside_a_handler(shop, raised, above, below, failures):
+    async def order(run):
+        if shop.is_fixed and above:
+            await above(shop, run)
         try:
             raise raised
         except raised:
             with suppress(StepFailed):
                 await shop.step(run, "remind", retry=ONCE)
-        if goes_on:
-            await shop.step(run, "pack")
+        if shop.is_fixed and below:
+            await below(shop, run)
+        await shop.step(run, "pack")
         await run.awaiting("paid", bool)
 
     assert await shop.run(order, remind=failures) is None
     shop.is_fixed = True
     await answer(shop.store, ORDER, "paid", True)
     assert await shop.work(order) == Finished(None)
+
+
+async def test_twin_a_step_waits_for_a_branch_that_is_slow_to_reach_its_handler(shop):
+    async def charge(run):
+        await asyncio.to_thread(time.sleep, 0.05 if shop.tried["charge in full"] else 0)
+        try:
+            raise KeyError("coupon")
+        except KeyError:
+            await shop.step(run, "charge in full")
+
+    async def pack(run):
+        await asyncio.to_thread(time.sleep, 0 if shop.tried["charge in full"] else 0.05)
+        await shop.step(run, "pack")
+
+    async def order(run):
+        await asyncio.gather(charge(run), pack(run))
+
+    assert await shop.run(order, **{"charge in full": 1}) == Finished(None)
 
 
 @pytest.mark.parametrize("has_neighbour", [False, True])

@@ -103,3 +103,26 @@ def _(real, overtaking):
 @breaks("RUN-ORDER-RETRIED", f"{OVERTAKING}.note_failed", "a replay leaves its recorded calls")
 def _(real, overtaking, key, find_unreached):
     return real(overtaking, key, tuple)
+
+
+@breaks(
+    "RUN-ORDER-RETRIED",
+    "durable_core._engine.order.order:Order.note_failure",
+    "a step that has failed alone is retried first",
+)
+def _(real, order, ticket):
+    return None
+
+
+REQUIRED = "durable_core._engine.added.required:RequiredCalls"
+
+
+@breaks("RUN-ORDER-KEPT", f"{REQUIRED}._succeeded", "a retried task books twice")
+def _(real, required):
+    return []
+
+
+@breaks("RUN-ORDER-KEPT", f"{REQUIRED}.check_return", "the result hides a booking")
+@breaks("RUN-RETRY-HANDLER", f"{REQUIRED}.check_return", "the result hides a refund")
+def _(real, required):
+    return None

@@ -232,6 +232,11 @@ async def _(real, *_):
     return None
 
 
+@breaks("RUN-RETRY-GATHERED", "durable_core._engine.branches:Branch.take_bug", "a fix ships")
+def _(real, place):
+    return False
+
+
 @breaks("RUN-RETRY-FORCE", f"{REVIVAL}:is_forced", "force withdraws nothing")
 def _(real, records):
     return False

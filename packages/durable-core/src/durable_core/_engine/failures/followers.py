@@ -48,6 +48,11 @@ def undoes_nothing(function: F) -> F:
     return function
 
 
+def only_reports(function: object) -> bool:
+    """Returns whether a step function has the mark of `undoes_nothing`."""
+    return getattr(function, _UNDOES_NOTHING, False) is True
+
+
 def is_repeatable(records: Records, call: str) -> bool:
     """Returns whether a new round would withdraw a call's failure. A declared one is a result."""
     return history.exhausted_key(records, call) is not None or has_failed_child(records, call)
@@ -58,7 +63,8 @@ class Followers:
 
     Attributes:
         of_bugs: The calls in the handlers of exceptions that a deploy can take away.
-        left: Such a call of an earlier pass, if this pass has ended because it goes another way.
+        after_tasks: The first calls after tasks that such exceptions have ended.
+        left: A call of an earlier pass, if this pass has ended because it goes on without it.
     """
 
     def __init__(self, calls: Calls, records: Records) -> None:
@@ -67,6 +73,7 @@ class Followers:
         self._unfollowed: dict[str, None] = {}  # the failed calls, in order
         self._followed: dict[str, str] = {}  # the other failed calls, each with its first follower
         self.of_bugs: set[str] = set()
+        self.after_tasks: set[str] = set()
         self.left: str | None = None
         self._searched_at = -1  # the cause of the lane at which task groups were last searched
 
@@ -82,10 +89,13 @@ class Followers:
         handled = sys.exception() or in_thread
         place = branch.get(None)
         inherited = None if place is None else place.followers
-        if not self._unfollowed and handled is None and inherited is None:
+        may_follow = self._unfollowed or self._calls.lane.has_met_bug
+        if not may_follow and handled is None and inherited is None:
             return
-        if self._calls.state.is_over or getattr(function, _UNDOES_NOTHING, False) is True:
+        if self._calls.state.is_over or only_reports(function):
             return
+        if place is not None and place.take_bug():
+            self.after_tasks.add(key)
         if key not in self._calls.each_of:
             self.note_follower(key)
         if inherited is not None:
@@ -161,7 +171,7 @@ class Followers:
         "unlock" has not run for this bug, so a rollback may mend the workflow.
         Test: `test_a_replayed_cleanup_does_not_end_the_retries_of_a_bad_deploy`.
         """
-        if self.left is not None:  # [RUN-RETRY-HANDLER]
+        if self.left is not None:  # [RUN-RETRY-HANDLER] [RUN-ORDER-KEPT]
             return self.left
         marked = (key for origin in origins_of(error, set()) for key in followers_of(origin))
         followers = [key for key in marked if key in reached]

@@ -22,8 +22,8 @@ Test: `test_twin_a_step_keeps_its_position_if_a_recorded_call_has_needed_its_end
 
 [RUN-ORDER-RETRIED] A step that has failed without a record runs again only after the calls that
     were recorded since have returned, and gets a new position. If the replay cannot reach all
-    recorded calls without the step, the retries of that run keep the positions of their failures.
-    So they do once a call is chosen to raise `Cancelled`.
+    those calls without the step, its retries keep the position of its failure: see
+    [RUN-ORDER-KEPT]. So they do once a call is chosen to raise `Cancelled`.
 """
 
 from collections.abc import Callable, Collection
@@ -36,7 +36,7 @@ from durable_core.history._order import Event
 
 
 class PositionNeeded(DurableError):
-    """Ends a pass whose replay needs a retried step where it has failed. Another pass follows."""
+    """Ends a pass whose replay may need a step where it has failed. Another pass follows."""
 
 
 class Overtaking:
@@ -44,6 +44,7 @@ class Overtaking:
 
     Attributes:
         overtaken: The steps that the replay has gone past, and that have yet to begin.
+        unreached: If recorded calls are the only reason for `PositionNeeded`, those calls.
     """
 
     def __init__(self, order: OrderLog, parking: Parking) -> None:
@@ -52,6 +53,7 @@ class Overtaking:
         self._failed: set[str] = set()
         self._find_unreached: Callable[[], Collection[str]] = tuple
         self.overtaken: list[Ticket] = []
+        self.unreached: Collection[str] = ()
 
     def note_failed(self, key: str, find_unreached: Callable[[], Collection[str]]) -> None:
         """Notes a step that has a position, but no record. The function finds recorded calls."""
@@ -69,13 +71,15 @@ class Overtaking:
                 following = event
                 break
             tickets.append(ticket)
-        if not self.overtaken and not self._may_be_independent(following):
+        if not tickets:
+            return False
+        if not (self.overtaken or self._may_be_independent(following) or self._find_unreached()):
             return False
         for ticket in tickets:
             self._log.advance()
             self._failed.discard(ticket.key)
         self.overtaken += tickets
-        return bool(tickets)
+        return True
 
     def _retry_at(self, event: Event) -> Ticket | None:
         """Returns the step whose failure an event is, if it waits to run again."""
@@ -104,12 +108,19 @@ class Overtaking:
             return parking.begin([ticket])
         if parking.release_first(parking.unexpected, parking.added):  # these ran alone at first
             return True
-        if self._find_unreached() or any(ticket.is_interrupted for ticket in self.overtaken):
+        if any(ticket.is_interrupted for ticket in self.overtaken):
             raise self._position_needed()
+        self.unreached = self._find_unreached()
+        if self.unreached:
+            raise self._position_needed()
+        self.give_up_positions()
+        return True
+
+    def give_up_positions(self) -> None:
+        """Takes the overtaken steps out of the order, so that each gets a new position."""
         for ticket in reversed(self.overtaken):
             self._log.retract(Event("returned", ticket.key))
         self.overtaken.clear()
-        return True
 
     def _position_needed(self) -> PositionNeeded:
         return PositionNeeded(
