@@ -4,6 +4,7 @@ import asyncio
 import contextvars
 import inspect
 import logging
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -39,6 +40,7 @@ from durable_core import (
 _RETRY = Retry(first=timedelta(seconds=10), attempts=4)
 _CACHE = WorkflowCache(min_records=0, max_idle=1000 * DAY)
 _LOOK = 0.7  # seconds between two looks at whether all workflows wait
+_REFUSAL = re.compile("CancellationRefused|HandlerLeft")  # of a step without a patch
 _MOST_LOOKS = 2_000
 
 
@@ -139,18 +141,19 @@ class Trial(logging.Handler):
             for queue in self._memory._queues.values()
             for workflow, wakeup in queue.wakeups.items()
         }
-        refused = {one for one, reason in reasons.items() if "CancellationRefused" in reason}
+        refused = {one for one, reason in reasons.items() if _REFUSAL.search(reason)}
         refused -= self.world.patched_out
         self.world.patched_out |= refused
         for workflow in sorted(refused):
-            await revive(self._client, workflow, force=workflow != self._id)  # a child needs that
+            needs_force = workflow != self._id or "HandlerLeft" in reasons[workflow]
+            await revive(self._client, workflow, force=needs_force)
         return bool(refused)
 
     async def _operate(self, failure: Failed) -> bool:
         """Does what an operator would about a failure, and returns whether that is anything."""
         if self._is_brief(failure):
             self._revivals += 1
-            await revive(self._client, self._id)
+            await revive(self._client, self._id, force=True)  # a harmless step may have followed
         elif failure.cancelled:
             return False
         elif self._setting.is_mended and self.world.down:
