@@ -1,5 +1,6 @@
 """The fault `no worker + cancel`: a cancellation arrives while a signal is still unread."""
 
+import asyncio
 from datetime import timedelta
 
 import pytest
@@ -68,6 +69,24 @@ async def test_the_cancellation_of_a_parent_overtakes_it_too():
 @pytest.mark.parametrize("as_child", [False, True])
 async def test_twin_finish_on_keeps_the_signal_that_came_first(as_child):
     await simulate(*collecting(pickup, as_child=as_child))
+
+
+async def test_twin_a_cancellation_during_one_child_follows_the_signal_of_its_sibling():
+    @workflow(retry=Retry())
+    async def order(run: Run) -> None:
+        await asyncio.gather(run.child("first", pickup, 1), run.child("second", pickup, 2))
+
+    async def scenario(sim):
+        ledger.clear()
+        await order.start(sim.store, 1)
+        await sim.run(until=HOUR)
+        if not sim.cancelled:
+            for key in 1, 2:
+                await pickup.signal(sim.store, key, "collected", True)
+            await sim.run(until=HOUR)
+            assert "refunded" not in ledger
+
+    await simulate(scenario, [pickup, order], skip=OF_STEPS)
 
 
 @pytest.mark.parametrize("skipped", ["no worker", "outage", "cancel"])

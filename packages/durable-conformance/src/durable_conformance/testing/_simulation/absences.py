@@ -24,7 +24,6 @@ from durable_core.history import parent_of
 from durable_core.history.starts import start_note
 
 _JUST_AFTER = timedelta(seconds=1)
-_MOMENT = timedelta(milliseconds=1)  # a child and its parent compare arrivals by their times
 _SLACK = timedelta(hours=1)  # which the manual tells a scenario to allow for a fault
 _TURN = timedelta(minutes=1)  # the budget of a turn that is held back
 
@@ -123,7 +122,6 @@ class Absences:
                 continue
             if trial.reach(one.workflow, "(unread)", point.value, point=point):
                 trial.note(f"no worker reads what was sent to {one.workflow}", is_fault=True)
-                trial.clock.advance(_MOMENT)
                 await trial.cancel_family_of(one.workflow)
                 self._overtaken = [one.workflow]  # so that its parent passes the cancel on first
 
