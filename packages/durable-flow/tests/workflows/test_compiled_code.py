@@ -119,6 +119,15 @@ async def test_twin_a_plain_workflow_uses_compiled_code_that_makes_no_call(compi
     assert await result_of(function) == Finished([6, 12])
 
 
+async def test_twin_a_partial_of_a_compiled_job_runs(compiled):
+    store = MemoryDurable()
+    await start(store, "double/1", {"number": 2})
+    with BlockingClient("sqlite:///:memory:") as client:
+        job = functools.partial(client.job(name="double")(compiled.double))
+        await Worker(store).settle({"double": job})
+    assert await result(store, "double/1") == Finished(4)
+
+
 async def test_twin_jobs_and_entities_without_steps_may_be_compiled(compiled, caplog):
     store = MemoryDurable()
     counter = entity(steps=False)(compiled.count)

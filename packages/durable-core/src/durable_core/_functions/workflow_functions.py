@@ -1,6 +1,7 @@
 """Checks and calls a workflow function, and resolves that of a child."""
 
 import inspect
+import sys
 from collections.abc import Awaitable, Callable
 from types import FunctionType
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast, get_args, get_origin
@@ -127,6 +128,9 @@ def check_workflow_function(function: object) -> None:
         )
 
 
+_OWN_MODULES = "durable_core.", "durable_flow."
+
+
 def _takes_no_run(function: object) -> bool:
     """Returns whether it is a job or an entity without steps, whose function makes no calls."""
     return getattr(function, "_takes_no_run", False) is True
@@ -134,11 +138,10 @@ def _takes_no_run(function: object) -> bool:
 
 def _refuse_compiled(function: object) -> None:
     """Clauses: [RUN-COMPILED]"""
-    compiled = compiled_function_in(function)
-    module = getattr(compiled, "__module__", None) or ""
-    if compiled is None or module.startswith(("durable_core.", "durable_flow.")):
-        return
-    if callable(function) and _takes_no_run(inspect.unwrap(function, stop=_takes_no_run)):
+    compiled = compiled_function_in(function, is_exempt=_takes_no_run)
+    module = getattr(compiled, "__module__", None) or "builtins"  # a method of Python's has none
+    only_forwards = module in sys.stdlib_module_names or module.startswith(_OWN_MODULES)
+    if compiled is None or only_forwards:
         return
     raise Misconfigured(
         f"the workflow function {module}.{getattr(compiled, '__name__', '')} is compiled, so a "

@@ -1,5 +1,9 @@
 """Stand-ins for compiled code. The tests of `durable-flow` have code that Cython has compiled."""
 
+import operator
+from contextvars import Context
+from functools import partial
+
 import pytest
 
 from durable_conformance.memory import MemoryDurable
@@ -49,3 +53,19 @@ async def test_a_worker_refuses_a_compiled_workflow_function():
 
 async def test_twin_a_decorator_that_forwards_the_code_is_not_compiled():
     assert await ending_of(Decorated(count)) == Finished(1)
+
+
+class Traced:
+    """Its `__call__` has a decorator that is written in C, as those of wrapt are."""
+
+    __call__ = CompiledFunction(count)
+    __call__.__wrapped__ = count
+
+
+@pytest.mark.parametrize(
+    "function",
+    [partial(operator.call, count), partial(Context().run, count), Traced()],
+    ids=["function of Python", "method of Python", "decorated __call__"],
+)
+async def test_twin_compiled_code_may_forward_to_the_workflow_function(function):
+    assert await ending_of(function) == Finished(1)
