@@ -307,6 +307,49 @@ async def test_a_run_for_another_queue_fails_until_it_is_retried(store, given, e
     assert await greeted(store) == Finished(end)
 
 
+@pytest.mark.parametrize("options", [{"delay": 2 * HOUR}, {"queue": "gpu"}], ids=["delay", "queue"])
+async def test_the_last_deadline_does_not_cancel_a_run_that_is_held_back(store, clock, options):
+    """RUN-SEND-OPTIONS"""
+
+    async def greeter(run):
+        if await run.input(str) == "old":
+            return await run.awaiting("built", bool)
+        return await run.pending("greetings", str, after=None) and "greeted"
+
+    await start(store, ID, "old", deadline=HOUR)
+    await Worker(store).settle(greeter)
+    await send(store, ID, "hello", start="new", **options)
+    await signal(store, ID, "built", True)
+    await Worker(store).settle(greeter)
+    clock.advance(2 * HOUR)
+    await revive(store, ID)
+    await Worker(store).settle(greeter)
+    assert await result(store, ID) == Finished("greeted")
+
+
+async def test_a_childs_run_for_another_queue_is_moved_and_not_retried(store):
+    async def parent(run):
+        return await run.child("build", ID, "old", returns=object)
+
+    async def child(run):
+        if await run.input(str) == "old":
+            return await run.awaiting("built", bool)
+        return await run.pending("greetings", str, after=None) and "greeted"
+
+    functions = {"parent": parent, "release": child}
+    await start(store, "parent/1")
+    await Worker(store).settle(functions)
+    await send(store, ID, "hello", start="new", queue="gpu")
+    await signal(store, ID, "built", True)
+    await Worker(store).settle(functions)
+    assert "durable retry" not in (await result(store, ID)).reason
+    await cancel(store, ID)
+    await Worker(store).settle(functions)
+    await send(store, ID, "hello", start="new", queue="gpu")
+    await Worker(store.in_queue("gpu")).settle(functions)
+    assert await result(store, ID) == Finished("greeted")
+
+
 async def test_a_run_for_another_queue_is_cancelled_and_sent_there(store):
     await send_for_another_queue(store, "new")
     await cancel(store, ID)

@@ -30,8 +30,9 @@ async def refuse_other_queue(records: Records) -> Fail | None:
     workflow = records.workflow
     reason = (
         f"workflow {workflow!r} has not begun its next run: the message has queue={queue!r}, but "
-        "came before the last run had ended in another queue. To run it where it is: "
-        f"`{command_line('retry', workflow)}`. To move it, cancel it, wait for its result, and "
-        "send its unread messages again, each with a new once="
+        "came before the last run had ended in another queue. To move it, cancel it, wait for its "
+        "result, and send its unread messages again, each with a new once="
     )
+    if keys.PARENT not in records:  # a child is not retried once its parent has its result
+        reason += f". To run it where it is: `{command_line('retry', workflow)}`"
     return Fail(reason, None)
