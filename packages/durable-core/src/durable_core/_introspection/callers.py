@@ -31,6 +31,12 @@ def is_called_by_asyncio() -> bool:
     return caller is not None and is_of_asyncio(caller)
 
 
+def is_called_by_shield() -> bool:
+    """Returns whether `asyncio.shield` has called the function that asks; `True` if unknown."""
+    caller = frame_above(2)
+    return caller is None or (caller.f_code.co_name == "shield" and is_of_asyncio(caller))
+
+
 def owner_of_caller() -> Owner:
     """Returns whose code has called the function that asks; the application's if unknown."""
     caller = frame_above(2)

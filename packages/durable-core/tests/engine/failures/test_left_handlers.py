@@ -521,3 +521,23 @@ async def test_twin_a_step_that_has_timed_out_before_the_handler_does_not_begin_
             await shop.step(run, "use the list price", retry=SLOWLY)
 
     assert await shop.run(order, **{"use the list price": 1}) == Finished(None)
+
+
+def test_twin_a_worker_may_run_inside_an_except_block(shop):
+    async def order(run):
+        if not shop.is_fixed:
+            await shop.step(run, "audit")
+            await asyncio.create_task(shop.step(run, "second audit"))
+        await run.awaiting("paid", bool)
+        await shop.step(run, "ship")
+
+    async def remove_the_audits():
+        await shop.run(order)
+        shop.is_fixed = True
+        await answer(shop.store, ORDER, "paid", True)
+        return await shop.work(order)
+
+    try:
+        raise ImportError("uvloop")
+    except ImportError:
+        assert asyncio.run(remove_the_audits()) == Finished(None)

@@ -57,3 +57,21 @@ async def test_twin_the_end_of_a_child_causes_no_look_at_the_others(monkeypatch)
         await world.answer("go", workflow="w/c1")
         assert "s1" in await world.store.checkpointer.load(W)
         assert not looks
+
+
+async def test_twin_another_future_than_a_shields_causes_no_look_at_the_children(monkeypatch):
+    async def body(run):
+        if run.workflow != W:
+            return await run.awaiting("go", int)
+        child = asyncio.create_task(run.child("c", "w/c", returns=int))
+        await run.awaiting("go", int)
+        asyncio.get_running_loop().create_future()  # as a queue or a lock does
+        await run.step("next", int, returns=int)
+        await child
+
+    looks = []
+    async with caching(body, lean=True) as world:
+        monkeypatch.setattr(late_shields, "is_in_shield", lambda *args: looks.append(args))
+        await world.answer("go")
+        assert "next" in await world.store.checkpointer.load(W)
+        assert not looks

@@ -32,8 +32,8 @@ from durable_core.history._sagas import AT_FINISH, places_at_no_return
 class LateShields:
     """Watches the running children of one pass that have no marker of a shield.
 
-    To look at each child whenever the workflow moves would take quadratic time. `asyncio.shield`
-    has to create a future, so only that, or a saga, makes a look due.
+    To look at each child whenever the workflow moves would take quadratic time. So only a call of
+    `asyncio.shield`, which the loop's host sees by its future, or a saga, makes a look due.
     Test: `test_twin_the_end_of_a_child_causes_no_look_at_the_others`.
     """
 
@@ -51,7 +51,7 @@ class LateShields:
         if IN_SHIELD + child.key in self._records:
             return
         self._watched[child] = branch.get(None)
-        self._calls.lane.when_future_is_made = self.look_soon
+        self._calls.lane.when_shielding = self.look_soon
         self._calls.when_suspending = self._look
         self._look_at(child)  # a shield may have come during the start, or earlier in a replay
         self._save_soon()

@@ -23,7 +23,6 @@ later step or child counts, in whichever branch. Tests: `test_refused_retries.py
 """
 
 import asyncio
-import sys
 from collections.abc import Collection, Iterable
 from typing import TypeVar
 
@@ -86,7 +85,7 @@ class Followers:
 
     def note_call(self, key: str, function: object, in_thread: BaseException | None) -> None:
         """Notes a step or a child. `in_thread` is the exception that a `def` workflow handles."""
-        handled = sys.exception() or in_thread
+        handled = self._calls.lane.handled_exception() or in_thread
         place = branch.get(None)
         inherited = None if place is None else place.followers
         may_follow = self._unfollowed or self._calls.lane.has_met_bug

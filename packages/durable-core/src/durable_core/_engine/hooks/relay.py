@@ -35,7 +35,7 @@ class ThreadRelay(ReadAhead[Never]):
 
     def new_wakeup(self) -> asyncio.Future[None]:
         # Not a queue or an event of asyncio: the engine takes a task that waits at one for idle.
-        wakeup = asyncio.Future[None](loop=self.loop)  # the loop's method would suggest a shield
+        wakeup: asyncio.Future[None] = self.loop.create_future()
         share_with_thread(wakeup)
         return wakeup
 

@@ -15,6 +15,7 @@ from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from typing import Protocol, TypeAlias, cast
 
+from durable_core._introspection.callers import is_called_by_shield
 from durable_core.errors import Misconfigured
 
 Function: TypeAlias = Callable[..., object]
@@ -27,7 +28,7 @@ class LoopGuest(Protocol):
     """The part of `Lane` that a host needs. `Lane` has the details."""
 
     host: LoopHost | None
-    when_future_is_made: Callable[[], None] | None
+    when_shielding: Callable[[], None] | None
 
     @property
     def ahead(self) -> float: ...
@@ -170,8 +171,8 @@ class LoopHost:
 
     def _create_future(self) -> object:
         lane = guest.get()
-        if lane is not None and lane.when_future_is_made is not None and self._lane_of_branch():
-            lane.when_future_is_made()
+        if lane is not None and lane.when_shielding is not None and is_called_by_shield():
+            lane.when_shielding()
         return self._own.create_future(self._loop)
 
     def _create_task(self, coro: Coroutine[object, object, object], **options: object) -> object:
