@@ -57,10 +57,10 @@ def _decided_undos(records: History) -> set[str]:
 
 
 def undone_calls(records: History) -> list[str]:
-    """Returns the calls by which the decisions know their blocks."""
+    """Returns the calls by which the decisions know their blocks. The input is read anywhere."""
     named = (_field(records[key], "calls") for key in records if key.startswith(UNDOING))
     # a step of data format 1 may have the name of a decision
-    return [str(call) for calls in named if is_dict(calls) for call in calls]
+    return [str(call) for calls in named if is_dict(calls) for call in calls if call != keys.INPUT]
 
 
 def _field(record: object, name: str) -> object:

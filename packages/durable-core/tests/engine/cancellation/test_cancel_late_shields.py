@@ -1,12 +1,14 @@
 """A child's late shield is remembered, however the pass that has seen it ends."""
 
 import asyncio
+from contextlib import suppress
+from itertools import takewhile
 
 import pytest
 from timed_family import ORDER, Family, send
 from timed_world import CACHES, in_virtual_time, seconds
 
-from durable_core import GiveUp, Retry, start
+from durable_core import GiveUp, Retry, SizeLimits, set_limits, start
 from durable_flow import Saga, workflow
 
 PARCEL = "parcel/a"
@@ -110,3 +112,27 @@ async def test_twin_a_child_without_a_shield_is_cancelled_and_has_no_marker(cach
     body = shielding(lambda shop, run, shipping: asyncio.wait([shipping]))
     assert await parcel_after_deploy(shop, lambda run: body(shop, run), cache) == "finished"
     assert not [key for key in await shop.store.checkpointer.load(ORDER) if "shield" in key]
+
+
+@pytest.mark.parametrize("body", [shielding(waiting), finishing("commit")])
+@in_virtual_time
+async def test_twin_the_markers_do_not_count_towards_a_limit_on_records(body):
+    async def records_of(limit):
+        async def order(run):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(body(shop, run), 10)
+            await shop.step(run, "invoice")
+
+        shop = Family()
+        shop.down = set()
+        shop.functions["order"] = order
+        set_limits(shop.store, SizeLimits(records=limit))
+        async with shop.worker():
+            await start(shop.store, ORDER)
+            await asyncio.sleep(30)
+        return list(await shop.store.checkpointer.load(ORDER))
+
+    before_invoice = takewhile("invoice".__ne__, await records_of(None))
+    markers = "life:in-shield:", "life:saga-child:", "life:saga-entered:"
+    counted = [key for key in before_invoice if not key.startswith(markers)]
+    assert "invoice" in await records_of(len(counted))  # the last of them follows the check

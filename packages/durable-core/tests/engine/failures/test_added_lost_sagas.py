@@ -45,6 +45,26 @@ async def test_code_from_before_the_saga_neither_ships_nor_refunds(is_decorated,
     assert shop.done == ["charge", "refund"]
 
 
+async def test_twin_the_input_may_be_read_above_an_undone_block_too():
+    shop = Shop()
+    shop.outages["refund"] = 1
+
+    async def order(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", shop.do, "refund")
+            await shop.step(run, await run.input(str))
+            raise GiveUp("too heavy")
+
+    async def audited_order(run):
+        await run.input(str)
+        await shop.step(run, "audit")
+        await order(run)
+
+    await start(shop.store, ORDER, "charge")
+    assert await shop.work(order, hours=1) is None
+    assert (await shop.work(audited_order)).saga == "undone"
+
+
 async def test_twin_a_step_that_is_added_above_an_undone_block_runs():
     """RUN-ADDED-LOST-SAGA"""
     shop = Shop()
