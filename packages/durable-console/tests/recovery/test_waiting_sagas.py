@@ -1,4 +1,4 @@
-"""A saga that retries before its `finish` is shown as one, and a deletion mentions its undos."""
+"""An open saga is shown as one, and a deletion mentions its undos."""
 
 from contextlib import suppress
 from datetime import timedelta
@@ -6,7 +6,17 @@ from datetime import timedelta
 import pytest
 from desk import text_of
 
-from durable_core import Finished, GiveUp, Retry, SizeLimits, StepFailed, Worker, set_limits, start
+from durable_core import (
+    Finished,
+    GiveUp,
+    Retry,
+    SizeLimits,
+    StepFailed,
+    Worker,
+    set_limits,
+    signal,
+    start,
+)
 from durable_flow import Saga, Undone
 
 HOUR = timedelta(hours=1)
@@ -45,7 +55,7 @@ async def test_each_view_names_the_saga(desk, options):
 
 
 @pytest.mark.parametrize("end", ["complete", "finish", "undone"])
-async def test_twin_a_block_that_has_ended_is_not_named_and_has_one_marker(desk, end):
+async def test_twin_a_block_that_has_ended_is_not_named(desk, end):
     async def order(run):
         await fail_once(run)
         with suppress(Undone):
@@ -65,7 +75,6 @@ async def test_twin_a_block_that_has_ended_is_not_named_and_has_one_marker(desk,
         await worker.settle([order])
         desk.clock.advance(HOUR)
     assert not any("has begun a saga" in said for said in await views(desk))
-    assert sum("saga-waits" in key for key in await desk.store.checkpointer.load("order/1")) == 1
 
 
 async def test_twin_a_saga_that_just_fits_a_limit_on_records_finishes(desk):
@@ -82,15 +91,29 @@ async def test_twin_a_saga_that_just_fits_a_limit_on_records_finishes(desk):
     assert await desk.result("order/1") == Finished(None)
 
 
-async def test_the_deletion_of_a_healthy_saga_mentions_undos_too(desk):
+@pytest.mark.parametrize("is_broken", [False, True])
+async def test_a_saga_is_named_although_no_pass_has_failed_in_it(desk, is_broken):
     async def order(run):
         async with Saga(run) as saga:
             saga.undo("refund", call)
             await run.awaiting("approved", bool)
 
+    async def broken(run):
+        raise GiveUp("closed")
+
     await start(desk.store, "order/1")
     assert "undo" not in await desk.cli("delete", "order/1", "--dry-run")
     await desk.settle([order])
-    _, page, question = await views(desk)
-    assert "a saga's undos" in page
-    assert "no undo of a saga, unlike `durable cancel order/1`" in question
+    if is_broken:
+        await signal(desk.store, "order/1", "approved", True)
+        await desk.settle({"order": broken})
+    shown, _, question = await views(desk)
+    assert SAID in shown
+    assert f"{SAID}. Deleting runs no undo, unlike `durable cancel order/1`" in question
+
+
+async def test_a_stored_marker_of_a_wait_names_the_saga_too(desk):
+    await start(desk.store, "order/1")
+    [turn] = await desk.store.begin(HOUR, HOUR)
+    await desk.store.checkpointer.record(turn.holder, "life:saga-waits:undo: refund", None)
+    assert SAID in await desk.cli("show", "order/1")

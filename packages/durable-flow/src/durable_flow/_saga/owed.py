@@ -10,7 +10,6 @@ from durable_core._flow.sagas import SagaPass
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
     ABANDONED,
-    WAITED,
     OpenBlock,
     describe_cancel,
     describe_open,
@@ -58,17 +57,6 @@ async def note_abandoned(active: SagaPass, first_undos: Sequence[str]) -> None:
     if new := [undo for undo in first_undos if undo not in noted]:
         with suppress(DurableError):
             await records.note(f"{ABANDONED}{count_numbered(records, ABANDONED) + 1}", new)
-
-
-async def note_waiting(active: SagaPass, first_undos: Sequence[str]) -> None:
-    """Records that the workflow waits inside these blocks. One marker stands for all of them."""
-    records = active.records
-    if not first_undos or any(WAITED + undo in records for undo in first_undos):
-        return
-    if keys.CANCEL in records or records.limits.records is not None:
-        return  # a note for operators must neither delay the undos nor use up a limit
-    with suppress(DurableError):
-        await records.note(WAITED + first_undos[0], None)
 
 
 def _advice(active: SagaPass, blocks: Collection[OpenBlock], *, is_reached: bool) -> str:
