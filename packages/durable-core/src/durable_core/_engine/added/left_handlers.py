@@ -13,7 +13,7 @@ replay reach them. Tests: `test_left_handlers.py`.
 [RUN-RETRY-HANDLER] A step or a child that begins while an exception of the workflow function is
     handled records a marker first. A replay that has not reached it begins no step or child outside
     a handler, and does not return. The workflow fails permanently instead, as after
-    [RUN-RETRY-BUG], until it is cancelled or its retry is forced. Only a worker records the marker,
+    RUN-RETRY-BUG, until it is cancelled or its retry is forced. Only a worker records the marker,
     and not for a saga's undos, nor for `TimeoutError` and the library's errors, which a replay
     raises again.
 [RUN-RETRY-GATHERED] If such an exception ends a task that is awaited or gathered, the next step or

@@ -22,8 +22,8 @@ Test: `test_twin_a_step_keeps_its_position_if_a_recorded_call_has_needed_its_end
 
 [RUN-ORDER-RETRIED] A step that has failed without a record runs again only after the calls that
     were recorded since have returned, and gets a new position. If the replay cannot reach all
-    those calls without the step, its retries keep the position of its failure: see
-    [RUN-ORDER-KEPT]. So they do once a call is chosen to raise `Cancelled`.
+    those calls without the step, its retries keep the position of its failure, under the rule
+    RUN-ORDER-KEPT. So they do once a call is chosen to raise `Cancelled`.
 """
 
 from collections.abc import Callable, Collection
