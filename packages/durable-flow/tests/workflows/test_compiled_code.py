@@ -23,6 +23,8 @@ pytestmark = pytest.mark.slow
 SOURCE = """
 import asyncio
 
+import cython
+
 
 def double(number: int) -> int:
     return 2 * number
@@ -43,6 +45,13 @@ async def order(run):
 
 def plain_order(run):
     return 1
+
+
+@cython.binding(False)
+@cython.cclass
+class Shop:
+    async def order(self, run):
+        return 1
 """
 
 
@@ -91,8 +100,9 @@ def traced(function):
         lambda module: workflow(module.order),
         lambda module: workflow(module.plain_order),
         lambda module: entity(module.count),
+        lambda module: module.Shop().order,
     ],
-    ids=["bare", "decorated", "partial", "workflow", "plain", "entity"],
+    ids=["bare", "decorated", "partial", "workflow", "plain", "entity", "method"],
 )
 async def test_a_worker_refuses_a_compiled_workflow_function(compiled, register):
     function = register(compiled)  # a client may still import it

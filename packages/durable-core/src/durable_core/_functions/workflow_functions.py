@@ -139,7 +139,8 @@ def _takes_no_run(function: object) -> bool:
 def _refuse_compiled(function: object) -> None:
     """Clauses: [RUN-COMPILED]"""
     compiled = compiled_function_in(function, is_exempt=_takes_no_run)
-    module = getattr(compiled, "__module__", None) or "builtins"  # a method of Python's has none
+    owner = getattr(compiled, "__self__", None)  # a method that is written in C has no module
+    module = getattr(compiled, "__module__", None) or type(owner).__module__
     only_forwards = module in sys.stdlib_module_names or module.startswith(_OWN_MODULES)
     if compiled is None or only_forwards:
         return
