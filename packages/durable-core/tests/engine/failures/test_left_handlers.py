@@ -541,3 +541,33 @@ def test_twin_a_worker_may_run_inside_an_except_block(shop):
         raise ImportError("uvloop")
     except ImportError:
         assert asyncio.run(remove_the_audits()) == Finished(None)
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+async def test_cancelling_after_the_fix_does_not_refund_again(shop, has_failed):
+    """RUN-ADDED-HANDLED"""
+
+    async def order(run):
+        await shop.step(run, "charge")
+        try:
+            if not shop.is_fixed:
+                raise KeyError("address")
+            await run.awaiting("packed", bool, timeout=9 * HOUR, default=False)
+            await shop.step(run, "ship")
+        except KeyError:
+            await shop.step(run, "refund")
+            await run.sleep("cool off", HOUR)
+            raise
+        except Cancelled:
+            await shop.step(run, "second refund")
+            raise
+
+    await start(shop.store, ORDER)
+    await shop.work(order, hours=1)
+    shop.is_fixed = True
+    await shop.work(order, hours=12 if has_failed else 2)
+    await cancel(shop.store, ORDER)
+    assert "its cleanup would miss 'refund'" in (await shop.work(order)).reason
+    await cancel(shop.store, ORDER, dismiss=True)
+    assert (await shop.work(order)).cancelled
+    assert shop.done == ["charge", "refund"]

@@ -65,6 +65,12 @@ async def _(real, missed):
     return None
 
 
+@breaks("RUN-ADDED-HANDLED", f"{MISSED}.check_before_choice", "the cleanup refunds again")
+async def _(real, missed, waits):
+    missed._required.unreached_in_handlers().clear()
+    await real(missed, waits)
+
+
 @breaks("RUN-ADDED-UNSEEN", "durable_core._engine.added.missed:given_up", "it stays refused")
 def _(real, records):
     return []

@@ -16,6 +16,8 @@ Test: `test_a_cancellation_that_would_miss_a_recorded_call_is_refused`.
     retry with code that reaches them, as with `run.patched`, runs the whole cleanup. The same holds
     for a deploy during the cleanup, and a workflow does not end before it has reached the recorded
     calls of its cleanup.
+[RUN-ADDED-HANDLED] A call of a bug's handler counts as missed too, if fixed code has gone past it.
+    It may have been a refund, which the cleanup would repeat.
 [RUN-ADDED-UNSEEN] Once one of the missed calls is given up, the cleanup runs without any of them.
     The log and the history name them.
 [RUN-ADDED-CLEANUP] If a deploy would end a cleanup whose signal or message has come, the call that
@@ -28,6 +30,7 @@ from itertools import takewhile
 
 from durable_core import history, keys
 from durable_core._engine.added.ahead import HistoryAhead, Reach, calls_in
+from durable_core._engine.added.required import RequiredCalls
 from durable_core._engine.cancellation.cancellation import Cancellation
 from durable_core._engine.failures.followers import Followers
 from durable_core._engine.order.order import Order
@@ -65,6 +68,7 @@ class MissedCalls:
         order: Order,
         ahead: HistoryAhead,
         followers: Followers,
+        required: RequiredCalls,
         called: Collection[str],
     ) -> None:
         self._records = records
@@ -72,6 +76,7 @@ class MissedCalls:
         self._order = order
         self._ahead = ahead
         self._followers = followers
+        self._required = required
         self._called = called
         self._new_call: str | None = None  # the first on the way to the chosen one
         self._unchecked: Reach | None = None  # where the replay was when `Cancelled` came
@@ -87,7 +92,8 @@ class MissedCalls:
         spared = cancellation.cleanups.protected.keys() | cancellation.shields.survey.awaited
         if not any(wait.key in spared for wait in waits):  # or the replay goes on behind that call
             ahead = await self._ahead.find_calls(self._called)
-            await self._refuse([*dict.fromkeys(ahead + self.deciding_signals())])
+            left = self._required.unreached_in_handlers()
+            await self._refuse([*dict.fromkeys(ahead + left + self.deciding_signals())])
 
     def deciding_signals(self) -> list[str]:
         """Returns the unreached waits of `finish_on` whose signals precede any request to cancel.

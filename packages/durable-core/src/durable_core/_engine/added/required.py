@@ -142,13 +142,17 @@ class RequiredCalls:
     def _is_reached(self, call: str) -> bool:
         return call in self._called or call in self._calls.each_of
 
+    def unreached_in_handlers(self) -> list[str]:
+        """Returns the calls of handlers that the replay has not made so far."""
+        self._marked[:] = filterfalse(self._is_reached, self._marked)
+        return self._marked
+
     def _find_unreached(self, new_call: str | None) -> str | None:
         """Returns a call that has to precede a new call, or the return if that is `None`.
 
         A handler may replace one of its own steps. Test: `test_twin_a_retry_completes_the_handler`.
         """
-        self._marked[:] = filterfalse(self._is_reached, self._marked)
-        marked = [] if new_call in self._followers.of_bugs else self._marked
+        marked = [] if new_call in self._followers.of_bugs else self.unreached_in_handlers()
         followers = (call for kept in self._succeeded() for call in kept.followers)
         return next(filterfalse(self._is_reached, chain(marked, followers)), None)
 
