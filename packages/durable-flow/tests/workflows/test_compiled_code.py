@@ -52,6 +52,10 @@ def plain_order(run):
 class Shop:
     async def order(self, run):
         return 1
+
+    @classmethod
+    async def reorder(cls, run):
+        return 1
 """
 
 
@@ -101,8 +105,9 @@ def traced(function):
         lambda module: workflow(module.plain_order),
         lambda module: entity(module.count),
         lambda module: module.Shop().order,
+        lambda module: module.Shop.reorder,
     ],
-    ids=["bare", "decorated", "partial", "workflow", "plain", "entity", "method"],
+    ids=["bare", "decorated", "partial", "workflow", "plain", "entity", "method", "class method"],
 )
 async def test_a_worker_refuses_a_compiled_workflow_function(compiled, register):
     function = register(compiled)  # a client may still import it

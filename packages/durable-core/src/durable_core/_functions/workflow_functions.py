@@ -140,7 +140,8 @@ def _refuse_compiled(function: object) -> None:
     """Clauses: [RUN-COMPILED]"""
     compiled = compiled_function_in(function, is_exempt=_takes_no_run)
     owner = getattr(compiled, "__self__", None)  # a method that is written in C has no module
-    module = getattr(compiled, "__module__", None) or type(owner).__module__
+    owners_class = owner if isinstance(owner, type) else type(owner)
+    module = getattr(compiled, "__module__", None) or owners_class.__module__
     only_forwards = module in sys.stdlib_module_names or module.startswith(_OWN_MODULES)
     if compiled is None or only_forwards:
         return
