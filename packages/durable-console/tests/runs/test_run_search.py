@@ -234,7 +234,8 @@ async def test_an_encrypted_store_is_searched_only_with_its_codec(tmp_path, code
         assert "workflow?id=payout/1" in (await ask(console(store), address)).text
     async with durable_core.open(url) as store:
         page = (await ask(console(store), address)).text
-        assert "cannot search" in (await ask(console(store), "/runs?name=waits&search=acc")).text
+        of_new_runs = await ask(console(store), f"/runs?name=waits&search={vault.SECRET}")
+        assert "cannot search" in of_new_runs.text
     assert "cannot search the runs of payout" in page
     assert "payout/1" not in page
 
