@@ -4,6 +4,7 @@ import asyncio
 import re
 import subprocess
 import sys
+from contextlib import nullcontext
 from datetime import timedelta
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from polling import until
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_core import result
-from durable_flow import Finished, Run, serve, workflow
+from durable_flow import Finished, OtherInput, Run, serve, workflow
 from examples.tests.backups import postgres_database
 from examples.tests.pages import GUIDE
 
@@ -117,7 +118,8 @@ async def test_after_a_restore_each_order_is_charged_once(shared_postgres, skipp
             if skipped != 3:
                 await requests_since_backup(store)
             await work()  # step 5
-            await place(store, next_number(), "new")
+            with pytest.raises(OtherInput) if skipped == 2 else nullcontext():
+                await place(store, next_number(), "new")
             await work()
         assert await free_parents(shop.url) == []
     assert sorted(bank.values()) == charged
