@@ -104,7 +104,7 @@ async def test_show_advises_no_retry_that_would_not_reach_the_child_of_a_cleanup
     world.outage("ship")
     await arrange_failed_cleanup(stage, cli, exchange)
     shown = (await cli("show exchange/1")).text
-    assert phrases.RETRY_IS_FUTILE.search(shown)
+    assert "a plain retry cannot cure" in shown
     assert "To retry it" not in shown
     give_up = "cancel exchange/1 --give-up 'send back'"
     assert give_up in shown
