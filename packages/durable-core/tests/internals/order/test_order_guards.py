@@ -129,6 +129,23 @@ async def test_an_added_step_that_fails_among_inline_returns_gets_no_position(pr
     assert await probe.advance(body) == Completed([False, 1, 2])
 
 
+async def test_a_step_that_fails_beside_a_spinning_branch_can_be_repeated(probe):
+    ship = Effect(ConnectionError(), "shipped")
+
+    async def attempts(run):
+        with suppress(ConnectionError):
+            await run.step("ship", ship, returns=str)
+        return await run.step("ship", ship, returns=str)
+
+    async def body(run):
+        shipping = asyncio.create_task(attempts(run))
+        while not shipping.done():  # noqa: ASYNC110 - it has to spin
+            await asyncio.sleep(0)
+        return shipping.result()
+
+    assert await probe.advance(body) == Completed("shipped")
+
+
 async def test_a_step_that_fails_beside_a_spinning_callback_can_be_repeated(probe):
     """RUN-ORDER-ALONE: the failure was parked, but has no position to lose."""
     ship = Effect(ConnectionError(), "shipped")
