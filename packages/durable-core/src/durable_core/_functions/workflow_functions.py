@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 Input_contra = TypeVar("Input_contra", contravariant=True)
 
+_OWN_MODULES = "durable_core.", "durable_flow."
+
 _DECORATE = "decorate it with `@durable_flow.workflow`"
 _IS_PLAIN = f"is a plain function: write `async def`, or {_DECORATE}"
 NOT_GIVEN = cast("Parser[object]", object())  # for `returns`, where `None` is a type
@@ -126,9 +128,6 @@ def check_workflow_function(function: object) -> None:
             f"the workflow function {function.__qualname__} takes more than the run: {_DECORATE}, "
             "or read the input with `run.input`"
         )
-
-
-_OWN_MODULES = "durable_core.", "durable_flow."
 
 
 def _takes_no_run(function: object) -> bool:
