@@ -505,6 +505,72 @@ class Nondeterministic(_AtKey, DurableError):
     )
 
 
+class Held(_AtKey, DurableError):
+    """The workflow has stopped before it acts, and waits for you to change its code.
+
+    The workflow function cannot catch this error. A worker retries the workflow without limit,
+    whatever its `retry=`, so no parent and no `on_failure` compensates for it.
+    """
+
+
+class HistoryLeft(Held):
+    """A replay would go on, although it has not reached a call that is recorded.
+
+    Roll back the deploy, put the change behind `run.patched`, or force a retry.
+
+    Attributes:
+        key: The recorded call that lies ahead.
+        action: What the workflow was about to do.
+    """
+
+    # Clauses: [RUN-HISTORY]
+
+    action: str
+
+    _text = (
+        "workflow {workflow!r} is held at {key!r}: that call is recorded, but the replay was about "
+        "to {action} without it. Roll back, put the change behind `run.patched`, or go on without "
+        "that call with `durable retry --force`"
+    )
+
+
+class ChildAbandoned(Held):
+    """A step would begin beside a child that goes on although its task was cancelled.
+
+    Attributes:
+        key: The call of the child.
+        step: The step or child that would begin.
+    """
+
+    # Clauses: [RUN-CHILD-ABANDONED]
+
+    step: str
+
+    _text = (
+        "workflow {workflow!r} is held at {key!r}: that child goes on although its task was "
+        "cancelled, and {step!r} would begin beside it. Check whether the child has done its work. "
+        "Then give it `cancellable=True` to stop it, or `cancellable=False` to let it go on"
+    )
+
+
+class LateStep(Held):
+    """A task would begin a step after the workflow function has returned.
+
+    Attributes:
+        key: The step.
+        line: Where the step is called.
+    """
+
+    # Clauses: [RUN-STEP-LATE]
+
+    line: str
+
+    _text = (
+        "workflow {workflow!r} is held at {key!r}: that step in {line} would begin after the "
+        "return. Before the return, await its task if it has to finish, or cancel the task"
+    )
+
+
 class RetryRefused(WithAttributes, DurableError):
     """A failed workflow is not retried, because that could contradict what followed its failure.
 

@@ -5,14 +5,15 @@ The reason keeps its form, because programs read the reason. A store has no fiel
 
 import re
 
+from durable_core.history._quoted import QUOTED
+
 __all__ = ["JOB_STEP", "split_reason"]
 
 JOB_STEP = "run"
 """The name of a job's only step. The job's author has not chosen it, so messages omit it."""
 
-_NAME = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""
-_FAILED = re.compile(rf"StepFailed: step ({_NAME}) of workflow (?:{_NAME}) failed: ")
-_RETRYING = re.compile(rf"step ({_NAME}): ")
+_FAILED = re.compile(rf"StepFailed: step ({QUOTED}) of workflow (?:{QUOTED}) failed: ")
+_RETRYING = re.compile(rf"step ({QUOTED}): ")
 _OF_CHILD = "Failed: "
 
 
