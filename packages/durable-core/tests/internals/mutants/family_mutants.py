@@ -51,7 +51,7 @@ def _(real, dropped, error):
     return False
 
 
-ABANDONED = "durable_core._engine.children.abandoned:AbandonedChildren"
+ABANDONED = "durable_core._engine.abandoned:AbandonedChildren"
 
 
 @breaks("RUN-CHILD-ABANDONED", f"{ABANDONED}.add", "the child goes on in silence")
