@@ -109,7 +109,7 @@ def origins_of(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
             yield from origins_of(member, seen)
         return
     yield error
-    if _is_raised_by_workflow(error):
+    if is_raised_by_workflow(error):
         for earlier in (error.__cause__, error.__context__):
             if earlier is not None:
                 yield from origins_of(earlier, seen)
@@ -118,11 +118,12 @@ def origins_of(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
 def may_be_bug(error: BaseException | None) -> bool:
     """Returns whether an exception follows from the workflow's code, and not from a record."""
     return (
-        error is not None and not isinstance(error, TimeoutError) and _is_raised_by_workflow(error)
+        error is not None and not isinstance(error, TimeoutError) and is_raised_by_workflow(error)
     )
 
 
-def _is_raised_by_workflow(error: BaseException) -> bool:
+def is_raised_by_workflow(error: BaseException) -> bool:
+    """Returns whether the workflow's own code has raised an exception, and no call of the run."""
     is_of_library = isinstance(error, DurableError) and not isinstance(error, GiveUp)
     return isinstance(error, Exception) and not is_of_library and step_of(error) is None
 

@@ -8,7 +8,9 @@ from typing import cast
 
 from durable_core._failure_report import leaves
 from durable_core.contract import Checkpointer, Pass
+from durable_core.errors import Held
 from durable_core.history import Attempt, History, last_attempt
+from durable_core.history._held import label_of_held
 from durable_core.history.sealing import CODEC_NOTE, Sealer
 
 
@@ -22,6 +24,8 @@ def seal_failure(sealer: Sealer, reason: str, error: BaseException | None) -> st
 
     Without an exception the engine wrote the reason, which holds no value.
     """
+    if isinstance(error, Held):  # a monitor without the codec has to count it
+        return sealer.seal(reason, label_of_held(error))
     return reason if error is None else sealer.seal(reason, f"{kind_of(error)}: ")
 
 
