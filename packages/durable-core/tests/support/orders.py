@@ -5,7 +5,7 @@ from datetime import timedelta
 
 from workbench import Workbench
 
-from durable_core import Retry, Worker, cancel, result, start
+from durable_core import Retry, Worker, cancel, result, start, status
 
 HOUR = timedelta(hours=1)
 ORDER = "order/1"
@@ -55,6 +55,12 @@ class Orders(Workbench):
                 return ended
             self.clock.advance(HOUR)
         return None
+
+    async def held(self, workflow=ORDER):
+        """Returns the reason for which a workflow is held, or "" if it is not."""
+        listed = await status(self.store, workflow)
+        is_held = listed.state != "failed" and " is held at " in (listed.reason or "")
+        return listed.reason if is_held else ""
 
     async def records(self):
         return await self.store.checkpointer.load(ORDER)
