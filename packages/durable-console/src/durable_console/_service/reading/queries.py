@@ -43,6 +43,7 @@ SILENT = timedelta(seconds=90)
 
 STUCK: tuple[State, ...] = ("failed", "retrying", "due", "waiting")
 FAILING: tuple[State, ...] = ("failed", "retrying")
+MAY_BE_HELD: tuple[State, ...] = ("retrying", "due", "running")
 
 # one branch may ask while another works
 MAY_ASK: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")

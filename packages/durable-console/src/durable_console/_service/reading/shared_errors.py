@@ -8,6 +8,7 @@ from typing import NamedTuple
 from durable_console._service.reading import queries
 from durable_console._service.reading.held_up_keys import Sample
 from durable_console._service.text.formatting import grouped
+from durable_core._flow.history import held_at
 
 MANY = 10
 
@@ -25,8 +26,12 @@ class SharedError(NamedTuple):
 
 
 def shared_errors(retrying: Sample, *, but: Container[str] = ()) -> list[SharedError]:
-    """Returns the largest groups first, `but` none of some names whose trouble is known."""
-    runs = [one for one in retrying.runs if one.reason and queries.name_of(one.workflow)]
+    """Returns the largest groups first, `but` none of some names whose trouble is known.
+
+    Held runs are reported by themselves.
+    """
+    failing = [one for one in retrying.runs if one.reason and not held_at(one)]
+    runs = [one for one in failing if queries.name_of(one.workflow)]
     return [
         SharedError(group, group.body not in retrying.cut_short)
         for group in queries.groups(runs, error_first=True)

@@ -10,6 +10,7 @@
 | `cautions` | what to know before a retry |
 | `notes` | what else to know, which does not prevent a plain retry |
 | `forcing` | what `retry --force` repeats, and how it overrides a refusal |
+| `held` | why a workflow is held, and its ways on |
 | `result_types` | what value a step or a child has to return |
 | `offers` | what an action and the advice consist of |
 | `retries`, `endings`, `new_runs`, `failed_children` | the actions of each kind |

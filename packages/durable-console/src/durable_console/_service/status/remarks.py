@@ -1,4 +1,4 @@
-"""What a list says of its workflows beyond their status: obstacles and pending cancellations."""
+"""What a list says of its workflows beyond their status: obstacles, holds and cancellations."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from durable_console._service.reading.cancellations import find_cancelling, find_outliving
 from durable_console._service.status.obstacles import Conditions, Obstacle, may_be_kept
 from durable_core import Store
+from durable_core._flow.history import HeldAt, held_at
 from durable_core.contract import Listed
 
 
@@ -15,16 +16,20 @@ from durable_core.contract import Listed
 class Remarks:
     """The obstacles of some workflows by id, and the ids of those that are being cancelled.
 
-    `outliving` are those of the latter whose step has not stopped.
+    `outliving` are those of the latter whose step has not stopped. `held` says by id what holds
+    a workflow.
     """
 
     obstacles: Mapping[str, Obstacle] = field(default_factory=dict[str, Obstacle])
     cancelling: Set[str] = frozenset()
     outliving: Set[str] = frozenset()
+    held: Mapping[str, HeldAt] = field(default_factory=dict[str, HeldAt])
 
     def state_of(self, workflow: str, state: str) -> str:
         """Returns the state to show: "cancelling" from the request until the workflow ends."""
-        return "cancelling" if workflow in self.cancelling else state
+        if workflow in self.cancelling:
+            return "cancelling"
+        return "held" if workflow in self.held else state
 
     @property
     def distinct_obstacles(self) -> list[Obstacle]:
@@ -42,4 +47,5 @@ async def read_remarks(store: Store, workflows: Sequence[Listed]) -> Remarks:
     cancelling = await find_cancelling(store, unended)
     cancelled = [one for one in workflows if one.workflow in cancelling]
     outliving = {one.workflow for one in await find_outliving(store, cancelled)}
-    return Remarks(obstacles, cancelling, outliving)
+    held = {one.workflow: at for one in workflows if (at := held_at(one))}
+    return Remarks(obstacles, cancelling, outliving, held)

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from durable_console._service.fleet.state_counts import correct_counts
 from durable_console._service.reading import estimates, queries
 from durable_console._service.reading.concurrency import together
+from durable_console._service.reading.held import HeldRuns, find_held
 from durable_console._service.reading.held_up_keys import (
     HeldUpKeys,
     find_held_up_keys,
@@ -51,6 +52,7 @@ class Overview:
     troubled_schedules: Sequence[schedules.ScheduleReport]
     known: KnownNames
     long_retries: Sequence[LongRetry]
+    held: HeldRuns
     held_up: Sequence[HeldUpKeys]
     shared_errors: Sequence[SharedError]
     idle_keys: IdleKeys
@@ -78,7 +80,8 @@ async def read_overview(store: Store, since: datetime, most_late: int) -> Overvi
         }
     counts = correct_counts(store, counts, counted.rows)
     table = names.build_table(counted, conditions)
-    retrying, idle_keys, missing_undos = await together(
+    held, retrying, idle_keys, missing_undos = await together(
+        find_held(store),
         sample_by_name(store, "retrying"),
         count_idle_keys(store, counts),
         find_lately_missing_undos(store, conditions.fleet.now - _UNDOS_SHOWN_FOR),
@@ -98,6 +101,7 @@ async def read_overview(store: Store, since: datetime, most_late: int) -> Overvi
         troubled_schedules=await schedules.in_trouble(store, conditions, unended),
         known=known,
         long_retries=(await find_long_retries(store)).runs,
+        held=held,
         held_up=held_up,
         shared_errors=shared_errors(retrying, but=explained),
         idle_keys=idle_keys,

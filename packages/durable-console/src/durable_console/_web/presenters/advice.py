@@ -15,9 +15,10 @@ from durable_console._web.pages import visible
 from durable_console._web.presenters.shortlist import Shortlist
 
 _MOST_OF_KIND = 10  # cautions or actions
+_WHILE_HELD = "Once you have deployed, this spares it the wait. It forces nothing."
 
 Control: TypeAlias = Literal[
-    "other page", "supply", "retry", "end", "give up", "fork", "cancel", "skip", "command"
+    "other page", "supply", "retry", "force", "end", "give up", "fork", "cancel", "skip", "command"
 ]
 
 
@@ -75,7 +76,7 @@ class AdviceBox:
         match action.kind:
             case "supply" | "cancel" | "show" if not is_own:
                 return "other page"
-            case "supply" | "retry" | "cancel":
+            case "supply" | "retry" | "force" | "cancel":
                 return action.kind
             case "fork" if is_own and not self._view.listed.other_queue:
                 return "fork"
@@ -91,6 +92,8 @@ class AdviceBox:
         recovery = self._recovery
         is_overdue = action.workflow in recovery.overdue and not self._is_finishing()
         label = "Retry"
+        if any(one.kind == "deploy" for one in recovery.actions):
+            return RetryButton("Retry now", is_primary=True, note=_WHILE_HELD)
         if is_overdue and recovery.point_of_no_return:
             effect = "That undoes its saga, and cancels it."
         elif is_overdue:

@@ -17,7 +17,12 @@ from durable_console._service.text.formatting import (
 )
 from durable_console._web.pages import breakable, page_of_name, plain, visible
 
-_SYMBOLS = {"deleted": "cancelled", "cancelling": "cancelled", "idle": "sleeping"}
+_SYMBOLS = {
+    "deleted": "cancelled",
+    "cancelling": "cancelled",
+    "idle": "sleeping",
+    "held": "retrying",
+}
 
 
 def span(style: str, content: str) -> Markup:

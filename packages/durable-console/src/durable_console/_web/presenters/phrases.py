@@ -10,12 +10,14 @@ from markupsafe import Markup, escape
 
 from durable_console._service.reading import queries
 from durable_console._service.reading.awaited_ends import ending_of, is_for_end, own_due
+from durable_console._service.recovery.held import describe
 from durable_console._service.status import activity
 from durable_console._service.status.obstacles import Obstacle
 from durable_console._service.status.remarks import Remarks
 from durable_console._service.text.formatting import distance, headline, is_named_step
 from durable_console._web.pages import page_of_obstacle, visible
 from durable_console._web.presenters.inline import ago, clipped, link, span, until
+from durable_core._flow.history import held_at
 from durable_core.contract import Listed, Wait
 from durable_flow._timeline.waits import overdue_steps, running_steps, snoozes_until
 
@@ -36,7 +38,8 @@ def of_step(preposition: str, step: str) -> Markup:
 
 def error_of(one: Listed, most: int = 160) -> Markup:
     """Returns the line of its last failure that names the error."""
-    return clipped(headline(one.reason or ""), most)
+    held = held_at(one)
+    return clipped(headline(one.reason or "") if held is None else describe(held), most)
 
 
 def running(one: Listed, now: datetime, *, is_cancelling: bool) -> Markup:
@@ -105,6 +108,8 @@ def doing(
         said = _obstacle_and_queue(one, obstacle)
         if one.state != "finished":
             said += span("dim", _activity(one, remarks, children, now))
+        if (held := held_at(one)) is not None:
+            said = clipped(describe(held), 160) + span("dim", "; ") + said
     if note := activity.crash_note(one):
         said += "; " + span("alarm-text", note)
     return said

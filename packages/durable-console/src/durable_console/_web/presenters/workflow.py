@@ -81,8 +81,9 @@ class WorkflowPage:
         """Continues the sentence that the state begins."""
         one, now = self.view.listed, self.view.now
         is_cancelling = one.workflow in self.view.remarks.cancelling
+        is_held = one.workflow in self.view.remarks.held
         if one.state == "running":
-            separator = escape(", " if is_cancelling else " ")
+            separator = escape(", " if is_cancelling else ", running " if is_held else " ")
             return separator + running(one, now, is_cancelling=is_cancelling)
         if one.state == "finished" and self.timeline.outcome:
             reason = self._reason_to_cancel() if self.timeline.was_cancelled else ""
@@ -93,7 +94,7 @@ class WorkflowPage:
             attempt = "next attempt" if one.attempt == 1 else f"attempt {one.attempt}"
             return escape(f", {attempt} ") + ago(one.due, now)
         if one.state == "due":
-            return escape(", due " if is_cancelling else " ") + ago(one.due, now)
+            return escape(", due " if is_cancelling or is_held else " ") + ago(one.due, now)
         if snoozes_until(one):
             return escape(": ") + awaits(one, now)
         also_waits = one.state == "sleeping" and (

@@ -1,0 +1,115 @@
+"""Finds the held workflows, for the overview, `list --stuck`, `durable doctor` and a gauge.
+
+No store lists them. They are among the retrying workflows, and among the due and the running ones
+while their next attempt waits for a worker or runs. A status shows the hold, so no history is read.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from durable_console._service.reading import other_queues
+from durable_console._service.reading.catalogs import name_catalog
+from durable_console._service.reading.queries import MAY_BE_HELD, name_of
+from durable_core import Store
+from durable_core._flow.history import HeldAt, held_at
+from durable_core.contract import Listed, State
+
+QUICK = 2
+"""The pages of each state that the overview reads in full. It asks again and again."""
+
+THOROUGH = 100
+"""The same for a command."""
+
+_PAGE = 1_000
+_SAMPLE = 100  # of each name, after those pages
+_MOST_SAMPLES = 20
+
+
+class HeldRun(NamedTuple):
+    """A workflow, and what holds it."""
+
+    listed: Listed
+    at: HeldAt
+
+    @property
+    def workflow(self) -> str:
+        """Its id."""
+        return self.listed.workflow
+
+
+class HeldGroup(NamedTuple):
+    """The first of the runs of one name that are held alike, and how many they are."""
+
+    first: HeldRun
+    number: int
+
+    @property
+    def others(self) -> int:
+        """How many they are without the first."""
+        return self.number - 1
+
+
+class HeldRuns(NamedTuple):
+    """Held workflows. Unless `are_all`, there may be more."""
+
+    runs: Sequence[HeldRun]
+    are_all: bool = True
+
+    @classmethod
+    def among(cls, workflows: Sequence[Listed], *, are_all: bool = True) -> HeldRuns:
+        """Picks them from some statuses."""
+        return cls([HeldRun(one, at) for one in workflows if (at := held_at(one))], are_all)
+
+    @property
+    def groups(self) -> list[HeldGroup]:
+        """One for each name, error and call, the largest first."""
+        numbers = Counter((name_of(one.workflow), one.at) for one in self.runs)
+        first = {(name_of(one.workflow), one.at): one for one in reversed(self.runs)}
+        return [HeldGroup(first[cause], number) for cause, number in numbers.most_common()]
+
+
+async def find_held(store: Store, queue: str = "", *, pages: int = QUICK) -> HeldRuns:
+    """Searches all queues, or one."""
+    found: dict[str, HeldRun] = {}  # one that changes its state meanwhile may come twice
+    are_all = True
+    for state in MAY_BE_HELD:
+        in_state = await _search(store, state, queue, pages)
+        found |= {one.workflow: one for one in in_state.runs}
+        are_all = are_all and in_state.are_all
+    return HeldRuns([found[workflow] for workflow in sorted(found)], are_all)
+
+
+async def _search(store: Store, state: State, queue: str, pages: int) -> HeldRuns:
+    """After so many pages the names take turns, so that the backlog of one hides no other."""
+    found: list[HeldRun] = []
+    after: str | None = None
+    has_skipped = False
+    for number in range(1, pages + _MOST_SAMPLES + 1):
+        size = _PAGE if number <= pages else _SAMPLE
+        page = await _read(store, state, queue, after, size)
+        found += HeldRuns.among([one for one in page if _is_in(store, one, queue)]).runs
+        if len(page) < size:
+            return HeldRuns(found, are_all=not has_skipped)
+        after = page[-1].workflow
+        if number > pages and (name := name_of(after)) and name == name_of(page[0].workflow):
+            after = max(after, f"{name}/\U0010ffff")
+            has_skipped = True
+    return HeldRuns(found, are_all=False)
+
+
+async def _read(
+    store: Store, state: State, queue: str, after: str | None, limit: int
+) -> Sequence[Listed]:
+    catalog = name_catalog(store)  # `workflows` may not know the states in other queues
+    if catalog is None:
+        return await store.workflows(state=state, after=after, limit=limit)
+    return await catalog.workflows_by_name(
+        queue=queue or None, state=state, after=after, limit=limit
+    )
+
+
+def _is_in(store: Store, one: Listed, queue: str) -> bool:
+    return not queue or queue == (one.other_queue or other_queues.own_queue(store) or queue)
