@@ -11,6 +11,7 @@
 | `notes` | what else to know, which does not prevent a plain retry |
 | `forcing` | what `retry --force` repeats, and how it overrides a refusal |
 | `held` | why a workflow is held, and its ways on |
+| `cancelled_waits` | which waits for a signal a cancellation ends |
 | `result_types` | what value a step or a child has to return |
 | `offers` | what an action and the advice consist of |
 | `retries`, `endings`, `new_runs`, `failed_children` | the actions of each kind |

@@ -1,0 +1,33 @@
+"""Tells which of the listed waits for a signal a cancellation ends.
+
+A store lists the waits of the last pass, which may be from before the request. A cleanup may ask a
+question of its own, and a saga that is past its point of no return still needs its answers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from durable_console._service.recovery.pivots import pivot_in
+from durable_core import keys
+from durable_core._flow.history import Inspection
+from durable_core.contract import Listed, Written
+from durable_flow._timeline.entities import is_cancel_ignored
+
+
+def is_ended_by_cancel(one: Listed, history: Mapping[str, Written], wait: str) -> bool:
+    """Returns whether an answer to a wait would only meet the workflow's cancellation."""
+    records = {key: written.value for key, written in history.items()}
+    if keys.CANCEL not in records or is_cancel_ignored(records):
+        return False
+    if one.state in ("waiting", "sleeping"):  # a worker has seen the request, and listed these
+        return False
+    reader = Inspection(records)
+    if reader.hold_up is not None and wait in reader.hold_up.steps:
+        return False
+    if reader.cancellation.is_pending:
+        pivot = pivot_in(records)
+        return pivot is None or pivot.side == "before"
+    landed = history[keys.CANCELLED].at
+    is_still_in_that_pass = one.state == "running" and one.moved is not None and one.moved <= landed
+    return is_still_in_that_pass or wait == reader.cancellation.call
