@@ -356,7 +356,8 @@ def test_the_unsafe_retry_of_a_cause_comes_second_and_keeps_the_filter(browser, 
     query = "?since=2h&reason=cut+off&name=lost"
     browser.open(f"{site.url}/failed{query}")
     assert browser.run("return document.querySelector('.reason button').disabled")
-    assert browser.text(".reason button.danger") == "Retry anyway"
+    assert browser.text(".reason button.danger") == ""
+    browser.click(".reason summary.danger")
     browser.click(".reason button.danger")
     browser.wait_for("h1", "None failed")
     assert browser.run("return location.search") == query

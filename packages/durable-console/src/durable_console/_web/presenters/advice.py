@@ -18,7 +18,17 @@ _MOST_OF_KIND = 10  # cautions or actions
 _WHILE_HELD = "Once you have deployed, this spares it the wait. It forces nothing."
 
 Control: TypeAlias = Literal[
-    "other page", "supply", "retry", "force", "end", "give up", "fork", "cancel", "skip", "command"
+    "other page",
+    "supply",
+    "forced retry",
+    "retry",
+    "force",
+    "end",
+    "give up",
+    "fork",
+    "cancel",
+    "skip",
+    "command",
 ]
 
 
@@ -76,12 +86,19 @@ class AdviceBox:
         match action.kind:
             case "supply" | "cancel" | "show" if not is_own:
                 return "other page"
+            case "retry" if not action.is_safe:
+                return "forced retry"
             case "supply" | "retry" | "force" | "cancel":
                 return action.kind
             case "fork" if is_own and not self._view.listed.other_queue:
                 return "fork"
             case _:
                 return "command"
+
+    def is_primary_cancel(self, action: Action) -> bool:
+        """Returns whether a cancellation is advised, and neither a result nor a plain retry is."""
+        others = (one for one in self._recovery.advised if one.kind in ("supply", "retry"))
+        return not action.is_alternative and not any(one.is_safe for one in others)
 
     def settles_caution(self, action: Action) -> bool:
         """Returns whether a caution waits for the result that an action supplies."""

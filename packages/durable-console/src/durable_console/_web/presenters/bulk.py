@@ -5,15 +5,25 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from durable_console._service.actions.bulk import BulkJob
+from durable_console._service.recovery.surveys import Survey
 from durable_console._web.presenters.shortlist import Shortlist
+from durable_core.contract import Listed
 
 _MOST_PREVIEWED = 20
 _MOST_LEFT_OUT = 50
+_MOST_FORCED = 10
 
 
 def left_out_of_retry(reasons: Mapping[str, str]) -> Shortlist[tuple[str, str]]:
     """Returns the first runs that a safe retry has left out, each with its reason."""
     return Shortlist(list(reasons.items()), _MOST_LEFT_OUT)
+
+
+def with_caution(survey: Survey, runs: Sequence[Listed]) -> Shortlist[tuple[str, str]]:
+    """Returns the first runs that only a forced retry runs, each with its reason."""
+    ids = [one.workflow for one in runs if one.workflow in survey.cautions]
+    first = [(workflow, survey.reason(workflow)) for workflow in ids[:_MOST_FORCED]]
+    return Shortlist(first, _MOST_FORCED, total=len(ids))
 
 
 class BulkPage:
@@ -31,6 +41,7 @@ class BulkPage:
         self.descendants = len(job.unselected)
         self.safe = len(job.survey.safe(job.workflows)) if job.survey else 0
         self.with_caution = len(job.workflows) - self.safe
+        self.forced = with_caution(job.survey or Survey(), job.workflows)
 
     @property
     def effect(self) -> str:
