@@ -26,6 +26,9 @@ async def renamed(run):
     await run.step("charge card", do, "charge")
     return await run.awaiting("packed", bool)
 
+async def skipping(run):
+    return False
+
 async def other_result(run):
     return not await order(run)
 
@@ -62,6 +65,7 @@ def durable(tmp_path, monkeypatch):
         (["replayed_shop:current", "--finished"], 0, "3 replayed, 0 incompatible"),
         (["replayed_shop:broken"], 1, "order/10: it makes the call 'charge card'"),
         (["replayed_shop:renamed", "order/1"], 1, "1 replayed, 1 incompatible"),
+        (["replayed_shop:skipping", "order/"], 1, "order/1: a worker would hold it: HistoryLeft"),
         (["replayed_shop:changed", "--finished"], 1, "order/done: it returns a different result"),
         (["replayed_shop:order", "--limit", "1"], 0, "there are more"),
         (["replayed_shop:renamed"], 1, "nothing was checked"),

@@ -63,7 +63,7 @@ async def replay(
 
     MODULE:ATTRIBUTE is a workflow function, or the dict of functions that the worker gets. PREFIX
     is the id of one workflow, or the beginning of several. The exit status is 1 if the code is
-    incompatible with a history.
+    incompatible with a history, as when a worker would hold the workflow.
 
     `durable replay shop.workflows:order`
     """

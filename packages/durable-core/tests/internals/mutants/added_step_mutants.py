@@ -98,6 +98,15 @@ def _(real, waiting, new, active):
     return ()
 
 
+@breaks(
+    "RUN-REPLAY-HELD",
+    "durable_core._engine.dry_run:DryRun.is_amid_history",
+    "a report hides the calls behind it",
+)
+async def _(real, dry_run):
+    return False
+
+
 OVERTAKING = "durable_core._engine.order.overtaking:Overtaking"
 
 
