@@ -101,3 +101,9 @@ def test_a_run_that_keeps_failing_fires_one_alert_across_a_gap_in_its_gauge(tmp_
     series = [{"series": name, "values": "_x10 7200x9 stale _x5 8200x9 stale"}]
     labels = '{alertname="DurableRunKeepsFailing"}'
     check_alerts(tmp_path, series, firing=range(10, 36), quiet=[9, 52], labels=labels)
+
+
+def test_a_held_workflow_fires_an_alert_until_it_goes_on(tmp_path):
+    series = [{"series": 'durable_held{durable_error="HistoryLeft"}', "values": "0x9 1x9 0x30"}]
+    labels = '{alertname="DurableWorkflowsHeld"}'
+    check_alerts(tmp_path, series, firing=range(10, 20), quiet=[9, 31], labels=labels)
