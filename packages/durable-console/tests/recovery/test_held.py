@@ -7,7 +7,7 @@ from urllib.parse import quote
 import pytest
 from deploys import Deploys
 from desk import text_of
-from outage import Outage
+from outage import Outage, commands_in
 
 import durable_core
 from asking import ask
@@ -141,6 +141,26 @@ async def test_a_slip_in_the_code_is_not_forced(desk, operator, shop, slip, work
     refused = await ask(desk.site, "/force", {"workflow": workflow, "step": call})
     assert (refused.status, remedy in text_of(refused.text)) == (400, True)
     assert sum((await gauges(desk.store)).values()) == 1
+
+
+async def test_an_order_that_was_refunded_for_a_bug_is_ended_as_advised(operator):
+    addresses = {}
+
+    async def order(run):
+        try:
+            await run.step("ship", operator.call, addresses["home"])
+        except KeyError:
+            await run.step("refund", operator.call, "refund")
+            raise
+
+    operator.functions["order"] = order
+    await operator.fail("order/1")
+    addresses["home"] = "deliver"
+    await operator.do("retry order/1")
+    shown = await operator.cli("show order/1")
+    assert "held at 'refund'" in shown
+    await operator.do(f"{commands_in(shown)[0]} --yes")
+    assert (await operator.state("order/1"), operator.done) == ("finished", ["refund"])
 
 
 async def test_a_held_child_shows_in_its_parent_and_is_forced_alone(operator, shop):

@@ -79,6 +79,8 @@ async def find_held(store: Store, queue: str = "", *, pages: int = QUICK) -> Hel
         in_state = await _search(store, state, queue, pages)
         found |= {one.workflow: one for one in in_state.runs}
         are_all = are_all and in_state.are_all
+    if are_all:  # an attempt may have ended since the retrying ones were read
+        found |= {one.workflow: one for one in (await _search(store, "retrying", queue, 1)).runs}
     return HeldRuns([found[workflow] for workflow in sorted(found)], are_all)
 
 

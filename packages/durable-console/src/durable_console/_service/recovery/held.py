@@ -9,7 +9,7 @@ from durable_console._service.recovery.members import Member
 from durable_console._service.recovery.offers import Action, Recovery, retry_command
 from durable_console._service.recovery.retries import safe_retry
 from durable_console._service.text.formatting import count
-from durable_core._flow.history import FORCED, HeldAt
+from durable_core._flow.history import FORCED, IN_HANDLER, HeldAt, dismiss_command
 from durable_core.errors import ChildAbandoned
 
 
@@ -40,7 +40,8 @@ def effect_of_force(held: HeldAt) -> str:
     """Returns what to know before a forced retry."""
     return (
         f"It goes on without {held.call!r}, and without any other recorded call that its code does "
-        "not reach. If such a call was renamed or moved, its work is done a second time."
+        "not reach. If such a call was renamed or moved, its work is done a second time. If it "
+        "has compensated, as a refund does, the workflow goes on in spite of that."
     )
 
 
@@ -77,6 +78,9 @@ def add_advice(member: Member, held: HeldAt, recovery: Recovery) -> None:
         0, f"{workflow} is {describe(held)}. It does not fail, and does not go on with this code."
     )
     ways = [Action("deploy", workflow, change) for change in changes_of_code(held)]
+    if member.records.get(IN_HANDLER + held.call) is False and member.request is None:
+        said = f"Its own exception has led to {held.call!r}. If that has compensated, end it"
+        ways.insert(0, Action("cancel", workflow, said, dismiss_command(workflow), dismisses=True))
     if held.may_force:
         said = "Or, if that call is no longer needed, go on without it"
         command = retry_command(workflow, is_safe=False)

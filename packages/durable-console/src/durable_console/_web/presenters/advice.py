@@ -132,6 +132,8 @@ class AdviceBox:
         return RetryButton(label, is_primary, self._condition_of(action) + effect)
 
     def _condition_of(self, retry: Action) -> str:
+        if retry.has_condition and not retry.is_safe:  # which stands above its first button
+            return ""
         if retry.has_condition or self._recovery.futility:
             return f"{retry.said}. "
         if self._recovery.hold_up and not self._is_finishing():
