@@ -175,13 +175,13 @@ async def test_a_held_request_is_forced_from_the_page_of_its_key(desk, operator,
     names = ["debit"]
 
     @entity(name="account")
-    async def account(run, state: list[int], amount: int) -> None:
+    async def account(run, amount: int, state: list[int]) -> None:
         await run.step(names[0], shop.do, "debit")
         await run.sleep("clear", HOUR)
         state.append(amount)
 
     shop.functions["account"] = account
-    await account.send(desk.store, "7", 5, once=None)
+    await account.send(desk.store, "7", 5, once="evt_1")
     await shop.work()
     names[0] = "withdraw"
     desk.clock.advance(HOUR)

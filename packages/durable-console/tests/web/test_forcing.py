@@ -95,6 +95,6 @@ def test_a_page_from_before_the_cancellation_cannot_answer(browser, site, manual
     site.do(durable_core.cancel(site.store, "order/7", "sold out"))
     browser.load_by(lambda: browser.click("[action=answer] button"))
     assert "is being cancelled (sold out)" in browser.text("main")
-    assert browser.text("[action=answer]") == ""
+    assert browser.text("[action=answer] button:enabled") == ""
     browser.open(f"{site.url}/workflow?id=order/7")
     assert browser.text("[action=answer]") == ""

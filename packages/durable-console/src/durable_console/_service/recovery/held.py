@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from durable_console._service.reading.held import HeldGroup
 from durable_console._service.recovery.members import Member
+from durable_console._service.recovery.notes import RESTORE_CODE
 from durable_console._service.recovery.offers import Action, Recovery, retry_command
 from durable_console._service.recovery.retries import safe_retry
 from durable_console._service.text.formatting import count
@@ -77,6 +78,8 @@ def add_advice(member: Member, held: HeldAt, recovery: Recovery) -> None:
     recovery.notes.insert(
         0, f"{workflow} is {describe(held)}. It does not fail, and does not go on with this code."
     )
+    if held.may_force and member.open_undos:
+        recovery.notes.append(RESTORE_CODE)
     ways = [Action("deploy", workflow, change) for change in changes_of_code(held)]
     if member.records.get(IN_HANDLER + held.call) is False and member.request is None:
         said = f"Its own exception has led to {held.call!r}. If that has compensated, end it"
