@@ -8,7 +8,6 @@ import pytest
 from workbench import Workbench
 
 from durable_core import GiveUp, revive, signal, start, status
-from durable_core._flow.history import held_at
 from durable_core.execution.replay_check import replay
 
 DAY = timedelta(days=1)
@@ -91,7 +90,7 @@ async def verdicts(bench, functions):
     assert replayed.ok or "a worker would hold it" in str(replayed)
     await bench.store.scheduler.make_due("order/1")
     await bench.settle(functions)
-    return not replayed.ok, held_at(await status(bench.store, "order/1")) is not None
+    return not replayed.ok, "is held at" in ((await status(bench.store, "order/1")).reason or "")
 
 
 @pytest.mark.parametrize(

@@ -25,9 +25,9 @@ def is_ended_by_cancel(one: Listed, history: Mapping[str, Written], wait: str) -
     reader = Inspection(records)
     if reader.hold_up is not None and wait in reader.hold_up.steps:
         return False
-    if reader.cancellation.is_pending:
+    if (landing := reader.cancellation.key) is None:
         pivot = pivot_in(records)
         return pivot is None or pivot.side == "before"
-    landed = history[keys.CANCELLED].at
+    landed = history[landing].at
     is_still_in_that_pass = one.state == "running" and one.moved is not None and one.moved <= landed
     return is_still_in_that_pass or wait == reader.cancellation.call
