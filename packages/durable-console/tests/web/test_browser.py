@@ -286,6 +286,8 @@ def test_the_first_button_of_a_bulk_retry_is_the_safe_one(browser, site, caplog,
 
     def press(button, label, workflow):
         browser.open(f"{site.url}/{page}name=shipment")
+        if button == "button.danger":
+            browser.click("summary.danger")
         assert label in browser.text(f"{form} {button}")
         browser.click(f"{form} {button}")
         browser.wait(lambda: site.do(outage.state(workflow)) == "due", lambda: "no retry")
@@ -295,7 +297,7 @@ def test_the_first_button_of_a_bulk_retry_is_the_safe_one(browser, site, caplog,
     browser.wait_for("main", "left out 1 with a caution")
     assert outage.done == ["refund", "ship"]
     assert "force=" not in caplog.text
-    press("button.danger", "Retry", "shipment/2")
+    press("button.danger", "Force the retry", "shipment/2")
     assert outage.done == ["refund", "ship", "ship"]
 
 

@@ -26,7 +26,7 @@ def force(browser):
     assert browser.run(_FORCING) == [False]
     browser.click("[id^=force] summary")
     assert browser.run(_FORCING) == [True]
-    shown = browser.text("[id^=force] form")
+    shown = browser.text("[id^=force]")
     browser.load_by(lambda: browser.click("[id^=force] button"))
     return shown
 
