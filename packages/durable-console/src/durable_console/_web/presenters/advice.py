@@ -15,9 +15,20 @@ from durable_console._web.pages import visible
 from durable_console._web.presenters.shortlist import Shortlist
 
 _MOST_OF_KIND = 10  # cautions or actions
+_WHILE_HELD = "Once you have deployed, this spares it the wait. It forces nothing."
 
 Control: TypeAlias = Literal[
-    "other page", "supply", "retry", "end", "give up", "fork", "cancel", "skip", "command"
+    "other page",
+    "supply",
+    "forced retry",
+    "retry",
+    "force",
+    "end",
+    "give up",
+    "fork",
+    "cancel",
+    "skip",
+    "command",
 ]
 
 
@@ -75,12 +86,19 @@ class AdviceBox:
         match action.kind:
             case "supply" | "cancel" | "show" if not is_own:
                 return "other page"
-            case "supply" | "retry" | "cancel":
+            case "retry" if not action.is_safe:
+                return "forced retry"
+            case "supply" | "retry" | "force" | "cancel":
                 return action.kind
             case "fork" if is_own and not self._view.listed.other_queue:
                 return "fork"
             case _:
                 return "command"
+
+    def is_primary_cancel(self, action: Action) -> bool:
+        """Returns whether a cancellation is advised, and neither a result nor a plain retry is."""
+        others = (one for one in self._recovery.advised if one.kind in ("supply", "retry"))
+        return not action.is_alternative and not any(one.is_safe for one in others)
 
     def settles_caution(self, action: Action) -> bool:
         """Returns whether a caution waits for the result that an action supplies."""
@@ -91,6 +109,8 @@ class AdviceBox:
         recovery = self._recovery
         is_overdue = action.workflow in recovery.overdue and not self._is_finishing()
         label = "Retry"
+        if any(one.kind == "deploy" for one in recovery.actions):
+            return RetryButton("Retry now", is_primary=True, note=_WHILE_HELD)
         if is_overdue and recovery.point_of_no_return:
             effect = "That undoes its saga, and cancels it."
         elif is_overdue:
@@ -112,6 +132,8 @@ class AdviceBox:
         return RetryButton(label, is_primary, self._condition_of(action) + effect)
 
     def _condition_of(self, retry: Action) -> str:
+        if retry.has_condition and not retry.is_safe:  # which stands above its first button
+            return ""
         if retry.has_condition or self._recovery.futility:
             return f"{retry.said}. "
         if self._recovery.hold_up and not self._is_finishing():
