@@ -55,12 +55,14 @@ class Shop(Orders):
         return self.step(run, "charge card" if self.is_new else "charge")
 
     async def deploy(self, body):
-        """Runs the old code until it pauses, and the new code from the signal on."""
+        """Runs the old code until it pauses, and the new code once its input has come."""
         self.body = body
         await start(self.store, ORDER)
         assert await self.work(self.order, hours=1) is None
         self.done.clear()
         self.is_new = True
+        await send(self.store, ORDER, "a note")
+        await signal(self.store, ORDER, "approved", False)
         await signal(self.store, ORDER, "packed", True)
         return await self.work(self.order, hours=5)
 
@@ -127,24 +129,22 @@ async def a_sleep(shop, run):
 
 @adding
 async def a_wait(shop, run):
-    await run.awaiting("approved", bool)
+    await run.awaiting("reviewed", bool)
 
 
 @adding
 async def a_wait_whose_signal_has_come(shop, run):
-    await signal(shop.store, ORDER, "approved", False)
     await run.awaiting("approved", bool)
     await shop.step(run, "refund")
 
 
 @adding
 async def a_wait_with_a_timeout(shop, run):
-    await run.awaiting("approved", bool, timeout=HOUR, default=False)
+    await run.awaiting("reviewed", bool, timeout=HOUR, default=False)
 
 
 @adding
 async def a_read_whose_message_has_come(shop, run):
-    await send(shop.store, ORDER, "refund it", once="first")
     await run.receive("notes", str, after=None)
     await shop.step(run, "refund")
 
@@ -453,11 +453,11 @@ async def test_an_added_cleanup_step_of_a_cancelled_workflow_does_not_run(shop):
 # Outside a worker
 
 
-async def one_pass(shop, order):
+async def one_pass(shop, order, **options):
     checkpointer = shop.store.checkpointer
     holder = await checkpointer.claim(ORDER, HOUR, HOUR)
     try:
-        return await resume(checkpointer, holder, order)
+        return await resume(checkpointer, holder, order, **options)
     finally:
         await checkpointer.release(holder)
 
@@ -470,6 +470,23 @@ async def test_resume_raises_before_a_renamed_step(shop):
     with pytest.raises(HistoryLeft) as raised:
         await one_pass(shop, shop.order)
     assert (raised.value.workflow, raised.value.key, shop.done) == (ORDER, "charge", ["charge"])
+    await one_pass(shop, shop.order, force=True)
+    assert shop.done == ["charge", "charge card"]
+
+
+async def test_twin_resume_repeats_a_step_whose_cleanup_has_run(shop):
+    """RUN-CAUGHT-CLEANUP"""
+
+    async def order(run):
+        try:
+            await shop.step(run, "ship")
+        finally:
+            await shop.step(run, "release")
+
+    shop.outages["ship"] = 1
+    with pytest.raises(ConnectionError):
+        await one_pass(shop, order)
+    assert await one_pass(shop, order) == Completed(None)
 
 
 async def test_twin_resume_goes_on_at_a_wait_after_a_removed_step(shop):
@@ -495,8 +512,6 @@ async def at_a_signal(shop, run):
 
 
 async def at_a_message(shop, run):
-    if shop.is_new:
-        await send(shop.store, ORDER, "packed", once="first")
     await run.receive("notes", str, after=None)
 
 
@@ -550,7 +565,7 @@ async def a_tell(shop, run):
 async def adds_a_wait_below_the_history(shop, run):
     await shop.step(run, "charge")
     if shop.is_new:
-        await run.awaiting("approved", bool, timeout=HOUR, default=True)
+        await run.awaiting("reviewed", bool, timeout=HOUR, default=True)
 
 
 @pytest.mark.parametrize(

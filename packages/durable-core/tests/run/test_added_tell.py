@@ -15,6 +15,7 @@ from durable_core import (
     Run,
     StepFailed,
     cancel,
+    revive,
     signal,
     start,
     tell,
@@ -58,6 +59,13 @@ class Shop(Orders):
     async def deploy(self, new, **outages):
         self.outages.update(outages)
         await signal(self.store, ORDER, "delivered", True)
+        return await self.force(new)
+
+    async def force(self, new):
+        """Runs new code, also if it has added or removed a step."""
+        await self.work(new, hours=2)
+        if await self.held():
+            await revive(self.store, ORDER, force=True)
         return await self.work(new)
 
     async def stream(self) -> list[object]:
@@ -211,14 +219,14 @@ async def test_a_branch_publishes_a_tell_that_a_crash_has_interrupted(shop, late
 async def test_a_removed_tell_does_not_hide_the_later_ones(shop, then):
     """RUN-ADDED-TELL: the first pass has recorded nothing after it."""
     await shop.interrupt_shipping()
-    await shop.work(shop.program("step ship", "tell shipped", "tell billed", *then))
+    await shop.force(shop.program("step ship", "tell shipped", "tell billed", *then))
     done = ["done"] if "tell done" in then else []
     assert await shop.stream() == ["packed", "shipped", "billed", *done]
 
 
 async def test_a_removed_tell_does_not_put_another_behind_what_a_step_has_published(shop):
     await shop.interrupt_shipping()
-    await shop.work(shop.program("step ship", "tell shipped", "report bill"))
+    await shop.force(shop.program("step ship", "tell shipped", "report bill"))
     assert await shop.stream() == ["packed", "shipped", "bill"]
 
 

@@ -230,7 +230,7 @@ async def test_from_threads_loops_and_effects(probe: Probe) -> None:
         assert await probe.advance(body) == Completed(
             ["inner of body", "Misconfigured", "threadsafe read by body"]
         )
-    assert await probe.keys() == ["inner", "outer", "threadsafe", "thread"]
+    assert await probe.results() == ["inner", "outer", "threadsafe", "thread"]
     assert [effect.runs for effect in effects.values()] == [0, 1, 1]
 
 

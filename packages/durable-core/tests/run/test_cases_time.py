@@ -4,6 +4,7 @@ import asyncio
 import os
 import time
 from collections.abc import Generator
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import pairwise
@@ -122,8 +123,8 @@ async def test_what_cannot_be_represented_is_refused(probe: Probe, duration: tim
     assert await probe.keys() == []
 
 
-async def test_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
-    """No mismatch; the old record stays, the new steps run once, the wait is as before."""
+async def test_a_forced_deploy_adds_and_renames_steps(probe: Probe) -> None:
+    """The old record stays, the new steps run once, the wait is as before."""
     effects = {name: Effect(name) for name in ("a", "b", "a2", "b_new", "c")}
 
     async def steps(run: Run, *names: str) -> None:
@@ -141,11 +142,11 @@ async def test_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
         return answer
 
     for body in (before, after, after):
-        assert await probe.advance(body) == Blocked(("wait",), ())
+        assert await probe.advance(body, force=body is after) == Blocked(("wait",), ())
     await probe.supply_now("wait", "go")
     assert await probe.advance(after) == Completed("go")
     assert [effect.runs for effect in effects.values()] == [1, 1, 1, 1, 1]
-    assert await probe.keys() == ["a", "b", "a2", "b_new", "wait", "c"]
+    assert await probe.results() == ["a", "b", "a2", "b_new", "wait", "c"]
     assert (await probe.inner.history("w"))["b"].value == "b"
 
 
@@ -195,6 +196,7 @@ async def test_killed_between_retries_of_a_failing_step(probe: Probe) -> None:
     declared, once = Effect(ValueError("no"), "yes"), Held("done")
 
     async def failing(run: Run) -> str:
+        await body(run)
         return await run.step("b", declared, returns=str, failures=(ValueError,))
 
     for _ in range(3):
@@ -203,6 +205,8 @@ async def test_killed_between_retries_of_a_failing_step(probe: Probe) -> None:
     assert declared.runs == 1
 
     async def guarded(run: Run) -> str:
+        with suppress(StepFailed):
+            await failing(run)
         return await run.step("c", once, returns=str, at_most_once=True)
 
     task = asyncio.create_task(probe.advance(guarded))

@@ -190,14 +190,13 @@ async def test_a_workflow_without_its_return_says_so_to_whoever_reads_its_result
         await result(durable, "order/1", int)
 
 
-async def test_a_step_that_was_renamed_is_named_once_in_the_log(
+async def test_a_step_that_was_removed_is_named_once_in_the_log(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """It has run again under its new name, and nothing else would tell."""
-
-    def version(name: str) -> Body:
+    def version(*names: str) -> Body:
         async def order(run: Run) -> bool:
-            await run.step(name, bake)
+            for name in names:
+                await run.step(name, bake)
             return await run.awaiting("sent", bool)
 
         return order
@@ -208,6 +207,6 @@ async def test_a_step_that_was_renamed_is_named_once_in_the_log(
     await Worker(durable).settle({"renamed": version("charge")})
     for workflow in ("renamed/1", "renamed/2"):
         await durable.arrive(workflow, "sent", True)
-    await Worker(durable).settle({"renamed": version("charge card")})
+    await Worker(durable).settle({"renamed": version()})
     (record,) = caplog.records
     assert "renamed/1: ended, and did not ask for what is saved as 'charge'" in record.getMessage()

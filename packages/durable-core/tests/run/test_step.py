@@ -274,7 +274,7 @@ async def test_step_an_effect_may_use_steps_of_its_own(probe: Probe) -> None:
         return await run.step("outer", outer)
 
     assert await probe.advance(body) == await probe.advance(body) == Completed("inner, outer")
-    assert await probe.keys() == ["inner", "outer"]
+    assert await probe.results() == ["inner", "outer"]
     assert inner.runs == 1
 
 

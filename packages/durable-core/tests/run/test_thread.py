@@ -301,5 +301,5 @@ async def test_thread_may_hand_a_call_to_the_body_s_loop(probe: Probe) -> None:
 
     for _ in range(2):
         assert await probe.advance(body) == Completed("done")
-    assert await probe.keys() == ["inner", "outer"]
+    assert await probe.results() == ["inner", "outer"]
     assert effect.runs == 1

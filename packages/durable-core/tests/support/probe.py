@@ -16,7 +16,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable, MemoryEffect
 from durable_core import Outcome, resume
 from durable_core.contract import Checkpointer, Description, Entry, Pass, Recorded, Written
-from durable_core.keys import ORDER
+from durable_core.keys import ORDER, is_reserved
 from durable_core.run import Run
 
 T = TypeVar("T")
@@ -169,6 +169,7 @@ class Probe:
         holder: Pass | None = None,
         budget: timedelta = BUDGET,
         alive: timedelta = ALIVE,
+        force: bool = False,
     ) -> Outcome[T]:
         """Claim the workflow, unless a holder is given, and advance it by one pass, and release
         it.
@@ -182,6 +183,7 @@ class Probe:
                 budget=budget,
                 alive=alive,
                 monotonic=self.clock.monotonic,
+                force=force,
                 inspect_only=True,
             )
         finally:
@@ -195,6 +197,10 @@ class Probe:
     async def keys(self) -> list[str]:
         """Give the recorded keys, in order, without those of the order of parallel calls."""
         return [key for key in await self.inner.load(self.workflow) if not key.startswith(ORDER)]
+
+    async def results(self) -> list[str]:
+        """Give the keys of the results and answers, in order."""
+        return [key for key in await self.keys() if not is_reserved(key)]
 
     async def supply_now(self, key: str, value: object) -> Recorded:
         """Supply a value."""

@@ -262,45 +262,9 @@ async def test_an_added_step_that_keeps_failing_does_not_hide_the_charge(shop, r
     assert shop.done == ["charge", "undo charge"]
 
 
-async def test_a_cancellation_during_one_added_step_is_refused_at_the_next(shop):
-    async def cancel_meanwhile() -> None:
-        await cancel(shop.store, ORDER)
-        shop.clock.advance(timedelta(seconds=10))  # so that the pass looks for it
-
-    async def new(run: Run):
-        await run.step("check", cancel_meanwhile)
-        await saga(shop, "audit", "charge")(run)
-
-    await shop.run(saga(shop, "charge"))
-    await signal(shop.store, ORDER, "shipped", True)
-    assert missed_by(await shop.work(new)) == "'charge'"
-    assert shop.done == ["charge"]
-
-
-async def test_an_added_step_that_fails_during_the_cancellation_is_not_compensated(shop):
-    """RUN-ADDED-FAILURE"""
-
-    async def cancel_and_fail() -> None:
-        await cancel(shop.store, ORDER)
-        shop.clock.advance(timedelta(seconds=10))  # so that the pass looks for it
-        raise ConnectionError
-
-    async def new(run: Run):
-        try:
-            await run.step("check", cancel_and_fail)
-        except ConnectionError:
-            return await shop.step(run, "complain")
-        return await saga(shop, "charge")(run)
-
-    await shop.run(saga(shop, "charge"))
-    await signal(shop.store, ORDER, "shipped", True)
-    assert missed_by(await shop.work(new)) == "'charge'"
-    assert shop.done == ["charge"]
-
-
 @pytest.mark.parametrize("cleanup", ["release", "get_deposit"])
-async def test_twin_an_added_step_of_a_cleanup_runs(shop, cleanup):
-    """RUN-ADDED-REFUSED"""
+async def test_an_added_step_of_a_cleanup_runs_only_by_force(shop, cleanup):
+    """RUN-HISTORY"""
 
     async def new(run: Run):
         try:
@@ -310,28 +274,10 @@ async def test_twin_an_added_step_of_a_cleanup_runs(shop, cleanup):
         await saga(shop, "charge")(run)
 
     shop.outages[cleanup] = 1
-    assert await shop.cancel_after_deploy(saga(shop, "rent", "charge"), new) == CANCELLED
+    assert await shop.cancel_after_deploy(saga(shop, "rent", "charge"), new) is None
+    assert (shop.done, await revive(shop.store, ORDER, force=True)) == ([], True)
+    assert await shop.work(new) == CANCELLED
     assert shop.done == [cleanup, "undo charge"]
-
-
-async def test_a_removed_step_does_not_block_a_cleanup_that_keeps_failing(shop):
-    """RUN-ADDED-FAILURE"""
-
-    async def new(run: Run):
-        try:
-            await shop.step(run, "rent")
-        finally:
-            try:
-                await shop.step(run, "release")
-            except ConnectionError:
-                await shop.step(run, "complain")
-        await run.awaiting("shipped", bool)
-
-    shop.outages["release"] = 99
-    ended = await shop.cancel_after_deploy(saga(shop, "rent", "charge"), new)
-    assert "has not reached 'charge'" in ended.reason
-    await revive(shop.store, ORDER)
-    assert (await shop.work(new), shop.done) == (CANCELLED, ["complain"])
 
 
 async def test_a_deploy_during_the_cleanup_does_not_change_what_it_undoes(shop):

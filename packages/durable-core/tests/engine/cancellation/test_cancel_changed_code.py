@@ -108,7 +108,7 @@ async def test_a_step_whose_outcome_is_unknown_is_missed_too(shop):
 
 
 async def test_the_failure_of_a_cleanup_step_is_handled_although_history_lies_ahead(shop):
-    """RUN-ADDED-FAILURE: after `Cancelled`, no retry would get to that history."""
+    """RUN-ADDED-UNSEEN: after `Cancelled`, no retry would get to that history."""
 
     async def old(run: Run):
         await shop.step(run, "charge")

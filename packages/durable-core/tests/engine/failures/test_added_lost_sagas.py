@@ -62,10 +62,12 @@ async def test_twin_the_input_may_be_read_above_an_undone_block_too():
 
     await start(shop.store, ORDER, "charge")
     assert await shop.work(order, hours=1) is None
+    assert await shop.work(audited_order) is None
+    await revive(shop.store, ORDER, force=True)
     assert (await shop.work(audited_order)).saga == "undone"
 
 
-async def test_twin_a_step_that_is_added_above_an_undone_block_runs():
+async def test_twin_a_step_that_is_added_above_an_undone_block_runs_by_force():
     """RUN-ADDED-LOST-SAGA"""
     shop = Shop()
     await shop.owe_a_refund()
@@ -74,5 +76,7 @@ async def test_twin_a_step_that_is_added_above_an_undone_block_runs():
         await shop.step(run, "audit")
         await shop.with_saga(run)
 
+    assert await shop.work(order) is None
+    await revive(shop.store, ORDER, force=True)
     assert (await shop.work(order)).saga == "undone"
     assert shop.done == ["charge", "audit", "refund"]

@@ -1,4 +1,4 @@
-"""An exception that the workflow raises itself postpones no cleanup, and that ends its retries."""
+"""An exception that the workflow raises itself postpones no cleanup, which a retry has to reach."""
 
 import pytest
 from orders import ORDER, Orders
@@ -58,27 +58,28 @@ def make_order(request):
 async def test_cleanup_runs_in_the_first_attempt(shop, make_order):
     order = make_order(shop, [ValueError("out of stock")])
     await start(shop.store, ORDER)
-    assert isinstance(await shop.work(order, hours=1), Failed)
+    assert await shop.work(order, hours=1) is None
     assert shop.done == ["reserve", "release"]
     cleanup = ["life:in-handler:release", "release"]
-    assert list(await shop.records()) == ["input", "reserve", *cleanup, "life:followed:1"]
+    assert list(await shop.records()) == ["input", "reserve", *cleanup]
 
 
 @pytest.mark.parametrize("reports", [False, True], ids=["finally", "except"])
 async def test_the_workflow_goes_on_only_by_force_after_its_calls(shop, make_order, reports):
     order = make_order(shop, [ValueError("out of stock")], reports=reports)
-    assert isinstance(await shop.run(order), Failed)
+    assert await shop.run(order) is None
+    assert await shop.held()
     await revive(shop.store, ORDER, force=True)
     assert await shop.work(order) == Finished(None)
     assert shop.done == ["reserve", *["report"] * reports, "release", "ship"]
 
 
-async def test_it_fails_after_its_first_attempt(shop, make_order):
+async def test_it_fails_after_its_last_attempt_with_one_cleanup(shop, make_order):
     errors = [ValueError("out of stock") for _ in range(5)]
     ended = await shop.run(make_order(shop, errors, reports=True), attempts=3)
     assert "out of stock" in ended.reason
     assert "retry=" not in ended.reason
-    assert len(errors) == 4
+    assert len(errors) == 2
     assert shop.done == ["reserve", "report", "release"]
 
 

@@ -16,13 +16,13 @@ from durable_core import (
     Cancelled,
     Finished,
     Retry,
-    RetryRefused,
     StepFailed,
     answer,
     cancel,
     result,
     revive,
     start,
+    status,
 )
 from durable_flow import BlockingRun, Saga, workflow
 
@@ -116,9 +116,9 @@ async def beside_a_task(shop, run, what):
     reminding.cancel()
 
 
-def assert_refused(shop, ended):
-    assert "was about to begin 'ship' without having reached 'refund'" in ended.reason
-    assert "durable retry --force" in ended.reason
+async def assert_held(shop, ended):
+    assert ended is None
+    assert "is held at 'refund'" in await shop.held()
     assert shop.done == ["charge", "refund"]
 
 
@@ -129,9 +129,8 @@ async def test_a_fix_does_not_ship_after_a_step_of_the_handler_has_failed(shop, 
     """RUN-RETRY-HANDLER"""
     shop.release = lambda run: form(shop, run, "release")
     await shop.fail_and_fix()
-    assert_refused(shop, await shop.retry())
-    with pytest.raises(RetryRefused, match="has run since an exception"):
-        await revive(shop.store, ORDER)
+    await assert_held(shop, await shop.retry())
+    await assert_held(shop, await shop.retry())
     assert await shop.retry(force=True) == Finished(None)
     assert shop.done == ["charge", "refund", "ship"]
 
@@ -143,19 +142,7 @@ async def test_no_kind_of_call_ships(shop, form):
     """RUN-RETRY-HANDLER"""
     shop.ship = lambda run: form(shop, run, "ship")
     await shop.fail_and_fix()
-    assert_refused(shop, await shop.retry())
-
-
-async def test_an_answer_does_not_end_the_refusal(shop):
-    async def ship(run):
-        await run.awaiting("approved", bool)
-        await shop.step(run, "ship")
-
-    shop.ship = ship
-    await shop.fail_and_fix()
-    assert await shop.retry() is None
-    await answer(shop.store, ORDER, "approved", True)
-    assert_refused(shop, await shop.work(shop.order))
+    await assert_held(shop, await shop.retry())
 
 
 async def test_a_fix_does_not_ship_while_the_handler_waits_for_a_retry(shop):
@@ -165,7 +152,7 @@ async def test_a_fix_does_not_ship_while_the_handler_waits_for_a_retry(shop):
     await start(shop.store, ORDER)
     assert await shop.work(shop.order, hours=1) is None
     shop.is_fixed = True
-    assert_refused(shop, await shop.work(shop.order, attempts=1000))
+    await assert_held(shop, await shop.work(shop.order, attempts=1000))
 
 
 async def test_a_fix_does_not_ship_after_a_crash_in_the_handler():
@@ -182,7 +169,7 @@ async def test_a_fix_does_not_ship_after_a_crash_in_the_handler():
                 continue
             shop.is_fixed = True
             await world.settle({"order": shop.order}, ORDER)
-            assert "durable retry --force" in (await result(world.store, ORDER)).reason
+            assert "is held at 'refund'" in (await status(world.store, ORDER)).reason
             assert "ship" not in shop.done
             refusals += 1
     assert refusals >= 4
@@ -203,7 +190,7 @@ async def test_a_blocking_workflow_is_refused_too(shop):
 
     shop.order = order
     await shop.fail_and_fix()
-    assert_refused(shop, await shop.retry())
+    await assert_held(shop, await shop.retry())
 
 
 async def test_a_cancellation_of_the_refused_order_repeats_no_cleanup(shop):
@@ -217,12 +204,12 @@ async def test_a_cancellation_of_the_refused_order_repeats_no_cleanup(shop):
     assert shop.done == ["charge", "refund"]
 
 
-async def test_a_forced_retry_with_the_old_code_completes_the_handler(shop):
+async def test_a_rollback_completes_the_handler(shop):
     await shop.fail_and_fix()
     await shop.retry()
     shop.is_fixed = False
     shop.outages.clear()
-    assert (await shop.retry(force=True)).reason.startswith("KeyError")
+    assert (await shop.work(shop.order)).reason.startswith("KeyError")
     assert shop.done == ["charge", "refund", "release"]
 
 
@@ -254,10 +241,12 @@ def refunding(shop, ship=without_policy, *, is_handler_left=False):
 
 
 async def wait_and_fix(shop, order):
+    """Returns the reason for which the fixed code is held."""
     await start(shop.store, ORDER)
     assert await shop.work(order, hours=1) is None
     shop.is_fixed = True
-    return await shop.work(order)
+    await shop.work(order)
+    return await shop.held()
 
 
 @pytest.mark.parametrize("is_handler_left", [False, True])
@@ -266,8 +255,8 @@ async def test_a_fix_does_not_ship_after_the_steps_of_the_handler_have_ended(
     shop, form, is_handler_left
 ):
     """RUN-RETRY-HANDLER"""
-    ended = await wait_and_fix(shop, refunding(shop, form, is_handler_left=is_handler_left))
-    assert "without having reached 'refund'" in ended.reason
+    reason = await wait_and_fix(shop, refunding(shop, form, is_handler_left=is_handler_left))
+    assert "is held at 'refund'" in reason
     assert shop.done == ["charge", "refund"]
 
 
@@ -278,8 +267,8 @@ async def test_a_fix_does_not_return_as_if_nothing_was_refunded(shop, value):
     async def leave_to_the_caller(shop, run, what):
         return value
 
-    ended = await wait_and_fix(shop, refunding(shop, leave_to_the_caller))
-    assert "was about to return without having reached 'refund'" in ended.reason
+    reason = await wait_and_fix(shop, refunding(shop, leave_to_the_caller))
+    assert "'refund': that call is recorded, but the replay was about to return" in reason
 
 
 async def test_a_fix_does_not_ship_after_a_refund_that_follows_a_saga(shop):
@@ -289,7 +278,7 @@ async def test_a_fix_does_not_ship_after_a_refund_that_follows_a_saga(shop):
         await in_saga(shop, run, "reserve")
         await refunding(shop)(run)
 
-    assert "without having reached 'refund'" in (await wait_and_fix(shop, order)).reason
+    assert "is held at 'refund'" in await wait_and_fix(shop, order)
     assert shop.done == ["reserve", "charge", "refund"]
 
 
@@ -320,8 +309,7 @@ def gathering(shop, refund=without_policy):
 @pytest.mark.parametrize("form", [without_policy, in_task, in_each, in_child])
 async def test_a_fix_does_not_ship_after_a_refund_for_a_gathered_bug(shop, form):
     """RUN-RETRY-GATHERED"""
-    ended = await wait_and_fix(shop, gathering(shop, form))
-    assert "was about to begin 'ship' without having reached 'refund" in ended.reason
+    assert "is held at 'refund" in await wait_and_fix(shop, gathering(shop, form))
     assert shop.done == ["pack", "label", "refund"]
 
 
@@ -330,7 +318,8 @@ async def test_a_retry_does_not_ship_after_a_gathered_bug_has_failed_the_workflo
     shop.order = gathering(shop)
     assert (await shop.run(shop.order)).reason.startswith("KeyError")
     shop.is_fixed = True
-    assert "without having reached 'refund'" in (await shop.retry()).reason
+    assert await shop.retry() is None
+    assert "is held at 'refund'" in await shop.held()
     assert await shop.retry(force=True) == Finished(None)
 
 
@@ -363,8 +352,7 @@ async def test_a_fix_does_not_ship_after_another_branch_has_gone_on(shop):
     async def order(run):
         await asyncio.gather(refunding(shop)(run), invoice(run))
 
-    ended = await wait_and_fix(shop, order)
-    assert "was about to begin 'ship' without having reached 'refund'" in ended.reason
+    assert "is held at 'refund'" in await wait_and_fix(shop, order)
     assert "ship" not in shop.done
 
 
@@ -376,7 +364,7 @@ async def test_a_branch_that_polls_does_not_put_off_the_refusal():
             await asyncio.sleep(1)
 
     shop = Shop()
-    assert_refused(shop, await wait_and_fix(shop, refunding(shop, beside_polling)))
+    assert "is held at 'refund'" in await wait_and_fix(shop, refunding(shop, beside_polling))
 
 
 async def test_a_fix_behind_a_patch_leaves_a_begun_handler_alone(shop):
@@ -405,31 +393,17 @@ async def with_a_report(shop, run):
     await run.tell("audit", "done")
 
 
-async def without_a_patch(shop, run):
-    await shop.step(run, "audit")
-
-
-@pytest.mark.parametrize(
-    ("raised", "above", "below"),
-    [
-        (KeyError, with_a_patch, None),
-        (KeyError, with_a_report, None),
-        (KeyError, None, without_a_patch),
-        (TimeoutError, without_a_patch, None),
-    ],
-)
+@pytest.mark.parametrize("above", [with_a_patch, with_a_report])
 @pytest.mark.parametrize("failures", [0, 1])
-async def test_twin_a_deploy_adds_a_step_beside_a_handler(shop, raised, above, below, failures):
+async def test_twin_a_deploy_adds_a_step_beside_a_handler(shop, above, failures):
     async def order(run):
-        if shop.is_fixed and above:
+        if shop.is_fixed:
             await above(shop, run)
         try:
-            raise raised
-        except raised:
+            raise KeyError("coupon")
+        except KeyError:
             with suppress(StepFailed):
                 await shop.step(run, "remind", retry=ONCE)
-        if shop.is_fixed and below:
-            await below(shop, run)
         await shop.step(run, "pack")
         await run.awaiting("paid", bool)
 

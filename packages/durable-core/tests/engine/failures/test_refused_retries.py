@@ -187,8 +187,8 @@ async def test_one_forced_retry_runs_all_failed_items(shop):
 async def test_a_deploy_that_removes_the_refund_does_not_end_the_refusal(shop):
     """RUN-RETRY-FOLLOWED"""
     await shop.run(handling(shop, exhausted), ship=1)
-    for _ in range(2):
-        assert isinstance(await retry_unchecked(shop, lambda run: exhausted(shop, run)), Failed)
+    assert await retry_unchecked(shop, lambda run: exhausted(shop, run)) is None
+    assert "is held at 'refund'" in await shop.held()
     assert shop.done == ["refund"]
 
 
@@ -353,7 +353,7 @@ def with_bug(shop, addresses, refund=None):
 
 @pytest.mark.parametrize("form", ["direct", "in a task", "before a sleep"])
 async def test_a_fixed_bug_does_not_ship_what_finally_has_refunded(shop, form):
-    """RUN-RETRY-BUG, RUN-RETRY-FORCE"""
+    """RUN-RETRY-HANDLER"""
 
     async def refund(run):
         step = shop.step(run, "refund")
@@ -363,17 +363,14 @@ async def test_a_fixed_bug_does_not_ship_what_finally_has_refunded(shop, form):
 
     addresses = {}
     order = with_bug(shop, addresses, refund)
-    ended = await shop.run(order, attempts=1000)
-    assert ended.reason.startswith("KeyError: 'action'")
+    assert (await shop.run(order)).reason.startswith("KeyError: 'action'")
     addresses["action"] = "ship"
-    with pytest.raises(RetryRefused, match="'refund' has run since an exception"):
-        await revive(shop.store, ORDER)
-    assert (await retry_unchecked(shop, order), shop.done) == (ended, ["refund"])
+    await revive(shop.store, ORDER)
+    assert (await shop.work(order), shop.done) == (None, ["refund"])
     assert (await force(shop, order), shop.done) == (Finished(None), ["refund", "ship"])
 
 
 async def test_a_cancellation_still_runs_a_function_whose_bug_a_step_has_followed(shop):
-    """RUN-RETRY-BUG"""
     addresses = {}
 
     async def order(run):
@@ -392,7 +389,7 @@ async def test_a_cancellation_still_runs_a_function_whose_bug_a_step_has_followe
 
 @pytest.mark.parametrize("cancels", [1, 2])
 async def test_a_cancellation_that_has_met_the_bug_gets_to_its_cleanup_after_the_fix(cancels):
-    """RUN-RETRY-BUG, RUN-CANCEL-REFUSED"""
+    """RUN-HISTORY"""
     shop = Orders()  # a cached workflow would not see the deploy
     addresses = {"action": "charge"}
 
@@ -411,16 +408,13 @@ async def test_a_cancellation_that_has_met_the_bug_gets_to_its_cleanup_after_the
     addresses.clear()
     for _ in range(cancels):
         await cancel(shop.store, ORDER)
-        assert not (await shop.work(order)).cancelled
+        assert await shop.work(order) is None
     addresses["action"] = "charge"
-    await cancel(shop.store, ORDER)
     assert (await shop.work(order)).cancelled
-    assert shop.done == ["charge", "unlock", "refund"]
+    assert shop.done == ["charge", "refund", "unlock"]
 
 
-@pytest.mark.parametrize("is_forced", [False, True])
-async def test_each_advice_ends_a_cleanup_whose_bug_a_step_has_followed(is_forced):
-    """RUN-RETRY-BUG"""
+async def test_a_forced_retry_completes_a_cleanup_whose_bug_a_step_has_followed():
     shop = Orders()  # a cached workflow would not see the deploy
     waits = {"parcel": "returned"}
 
@@ -440,20 +434,12 @@ async def test_each_advice_ends_a_cleanup_whose_bug_a_step_has_followed(is_force
     await shop.work(order, hours=1)
     waits.clear()
     await signal(shop.store, ORDER, "returned", True)
-    reason = (await shop.work(order)).reason
-    with pytest.raises(RetryRefused) as refused:
-        await revive(shop.store, ORDER)
-    for advice in reason, refused.value.remedy:
-        assert "--dismiss`" in advice
-        assert "`durable retry --force`" in advice
+    assert (await shop.work(order)).reason.startswith("KeyError")
     waits["parcel"] = "returned"
-    await (
-        revive(shop.store, ORDER, force=True)
-        if is_forced
-        else cancel(shop.store, ORDER, dismiss=True)
-    )
-    assert (await shop.work(order)).cancelled
-    assert ("refund" in shop.done) == is_forced
+    await revive(shop.store, ORDER)
+    assert await shop.work(order) is None
+    assert (await force(shop, order)).cancelled
+    assert shop.done == ["unlock", "refund"]
 
 
 @pytest.mark.parametrize("is_fixed", [False, True])
@@ -490,7 +476,7 @@ async def test_a_forced_retry_that_meets_a_second_bug_does_not_end_the_cleanup(i
 
 
 async def test_the_cleanup_of_a_task_that_a_bug_has_cancelled_counts(shop):
-    """RUN-RETRY-BUG"""
+    """RUN-RETRY-HANDLER"""
 
     async def pack(run):
         await shop.step(run, "pack")
@@ -507,11 +493,11 @@ async def test_the_cleanup_of_a_task_that_a_bug_has_cancelled_counts(shop):
             group.create_task(rent(run))
             group.create_task(pack(run))
 
-    assert "'refund' has run since" in (await shop.run(order, attempts=1000)).reason
+    assert "KeyError" in (await shop.run(order)).reason
+    assert (await shop.records())["life:in-handler:refund"] is False
 
 
 async def test_a_replayed_cleanup_does_not_end_the_retries_of_a_bad_deploy():
-    """RUN-RETRY-BUG"""
     shop = Orders()  # a cached workflow would not see the deploy
     addresses = {"action": "pack"}
 
@@ -531,7 +517,6 @@ async def test_a_replayed_cleanup_does_not_end_the_retries_of_a_bad_deploy():
 
 
 async def test_twin_a_step_for_an_exception_that_was_caught_ends_no_retries(shop):
-    """RUN-RETRY-BUG"""
     bugs = [ValueError("flaky")]
 
     async def order(run):

@@ -19,7 +19,6 @@ from durable_core import (
     signal,
     start,
 )
-from durable_core.errors import RetryRefused
 from durable_flow import workflow
 
 CANCELLED = Failed("enough", cancelled=True)
@@ -80,11 +79,12 @@ async def test_a_failure_of_the_cleanup_is_the_reason(shop):
 
 
 async def test_fixed_code_does_not_go_on_after_the_cleanup(shop):
-    """RUN-SIBLING-CLEANUP, RUN-RETRY-BUG"""
+    """RUN-SIBLING-CLEANUP, RUN-RETRY-HANDLER"""
     await shop.run(shop.order)
     shop.is_fixed = True
-    with pytest.raises(RetryRefused, match="'give back van' has run"):
-        await revive(shop.store, ORDER)
+    await revive(shop.store, ORDER)
+    assert await shop.work(shop.order) is None
+    assert "is held at 'give back van'" in await shop.held()
 
 
 @pytest.mark.parametrize("hours", [1, 12], ids=["waiting", "failed"])

@@ -315,7 +315,7 @@ async def test_an_added_step_does_not_change_the_order(probe):
     """RUN-ORDER-CHANGED: the other branch waits for it."""
     await probe.advance(versioned([]))
     for _ in range(2):
-        await probe.advance(versioned(seen := [], added=True))
+        await probe.advance(versioned(seen := [], added=True), force=True)
         assert seen == ["quick", "slow"]
 
 
@@ -481,7 +481,7 @@ async def test_added_steps_stay_new_after_a_crash_among_them(probe):
 
     await probe.advance(lambda run: body(run, False))
     await probe.supply_now("paid", True)
-    crashing = asyncio.create_task(probe.advance(lambda run: body(run, True)))
+    crashing = asyncio.create_task(probe.advance(lambda run: body(run, True), force=True))
     await held.began.wait()
     crashing.cancel()
     await asyncio.wait([crashing])

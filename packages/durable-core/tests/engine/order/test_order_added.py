@@ -51,7 +51,7 @@ async def test_a_call_that_has_lost_to_a_timer_during_a_replay_stays_the_loser(
             await two_steps(run)
 
     await probe.advance(old)
-    await probe.advance(new)
+    await probe.advance(new, force=True)
     if rival == "is answered":
         await probe.supply_now("rival", "rival")
     probe.clock.advance(2 * HOUR)
@@ -73,7 +73,7 @@ async def test_an_added_step_that_has_a_result_but_no_position_stays_behind_a_ti
         await run.sleep("end", HOUR)
 
     await probe.advance(lambda run: body(run, False))
-    crashing = asyncio.create_task(probe.advance(lambda run: body(run, True)))
+    crashing = asyncio.create_task(probe.advance(lambda run: body(run, True), force=True))
     await last.began.wait()
     crashing.cancel()
     await asyncio.wait([crashing])
@@ -101,6 +101,6 @@ async def test_a_replay_that_needs_an_added_step_sooner_runs_it_and_skips_nothin
 
     for version in (1, 2, 3):
         probe.clock.advance(2 * HOUR)
-        outcome = await probe.advance(partial(body, version=version))
+        outcome = await probe.advance(partial(body, version=version), force=True)
     assert outcome.key == "end"
     assert "skip" not in str(await probe.inner.load("w"))

@@ -80,7 +80,7 @@ async def test_an_added_step_that_retries_keeps_such_a_race(probe, place):
     await probe.advance(body)
     added = place
     for _ in range(2):
-        assert (await probe.advance(body)).key == "notify"
+        assert (await probe.advance(body, force=True)).key == "notify"
         probe.clock.advance(HOUR)
     assert await probe.advance(body) == Completed(["a", "b"])
     assert notify.runs == 3

@@ -58,7 +58,7 @@ async def test_an_early_step_begins_while_another_added_step_runs(probe):
 
     for version in (1, 2, 3):
         probe.clock.advance(2 * HOUR)
-        outcome = await probe.advance(partial(body, version=version))
+        outcome = await probe.advance(partial(body, version=version), force=True)
     assert outcome.key == "end"
     assert flaky.runs == 2
 

@@ -380,12 +380,12 @@ async def test_twin_a_step_with_inner_steps_may_follow_the_failure(shop):
     assert shop.done == ["pack", "label", "print", "quote", "save"]
 
 
-async def test_twin_a_later_deploy_may_add_a_step_above_a_task_that_has_kept_its_position(shop):
+async def test_twin_a_later_deploy_may_add_a_tell_above_a_task_that_has_kept_its_position(shop):
     is_deployed = False
 
     async def order(run: Run):
         if is_deployed:
-            await shop.step(run, "audit")
+            await run.tell("audit", "begun")
         quoting = asyncio.create_task(shop.step(run, "quote"))
         await after_two_steps(shop, run, quoting)
         await run.sleep("pickup", 2 * HOUR)

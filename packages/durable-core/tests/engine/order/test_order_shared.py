@@ -103,7 +103,8 @@ async def test_a_removed_step_is_skipped_when_the_pass_holds_all_slots(probe):
     await probe.advance(quoting(asyncio.Semaphore(2)))
     probe.clock.advance(HOUR)
     slots = asyncio.Semaphore(1)
-    assert await probe.advance(quoting(slots, ("last", "slow"))) == Completed(["last", "slow"])
+    outcome = await probe.advance(quoting(slots, ("last", "slow")), force=True)
+    assert outcome == Completed(["last", "slow"])
 
 
 async def test_a_queue_stays_private_when_a_suspension_has_ended_its_consumers(probe, caplog):

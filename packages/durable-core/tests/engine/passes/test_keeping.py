@@ -71,31 +71,6 @@ async def test_a_pass_with_a_failed_background_step_is_not_kept(shop):
     assert shop.done == ["remind"]
 
 
-async def test_a_pass_with_a_failed_added_step_is_not_kept(shop):
-    """RUN-ADDED-FAILURE"""
-
-    async def old(run: Run):
-        await shop.step(run, "ship")
-        await run.sleep("pause", 20 * HOUR)
-
-    async def new(run: Run):
-        paid = asyncio.ensure_future(run.awaiting("paid", bool))
-        await asyncio.sleep(0)
-        try:
-            await shop.step(run, "audit")
-        except ConnectionError:
-            return await paid
-        paid.cancel()
-        return await shop.step(run, "ship")
-
-    await shop.run(old, audit=1)
-    async with caching(shop.store, new):
-        for _ in range(2):
-            shop.clock.advance(20 * HOUR)
-            await shop.store.give_turn()
-    assert await result(shop.store, ORDER) == Finished("ship")
-
-
 async def test_a_kept_pass_does_not_resume_in_a_new_history_with_equal_keys(shop):
     """RUN-CACHE-FRESH"""
     store = shop.store

@@ -1,4 +1,4 @@
-"""The wrong engines for added steps that fail or meet a cancellation, and for background steps."""
+"""The wrong engines for replays that leave their history, and for background steps."""
 
 from replacing import Mutants
 
@@ -15,31 +15,59 @@ async def _(real, retries, step, error):
     return None
 
 
-@breaks(
-    "RUN-ADDED-FAILURE",
-    "durable_core._engine.added.failing:AddedFailures.stop_if_ahead",
-    "the failure of an added step is compensated",
-)
-async def _(real, failures, called):
+AHEAD = "durable_core._engine.added.ahead:HistoryAhead"
+BEGUN = "durable_core._engine.added.begun:BegunCalls"
+REQUIRED = "durable_core._engine.added.required:RequiredCalls"
+
+
+@breaks("RUN-HISTORY", f"{AHEAD}.find_result", "a renamed step charges again")
+@breaks("RUN-HISTORY", f"{REQUIRED}.admit_wait", "an added wait passes the history")
+@breaks("RUN-HISTORY-FAILURE", f"{REQUIRED}.check_failure", "an added check fails a child")
+async def _(*_, **__):
+    return None
+
+
+@breaks("RUN-HISTORY", f"{REQUIRED}._refuse_held", "a neighbour passes a renamed step")
+def _(*_):
     return None
 
 
 @breaks(
-    "RUN-ADDED-FAILURE",
-    "durable_core._engine.added.failing:AddedFailures.raise_if_ahead",
-    "the failure of an added step ends the workflow",
+    "RUN-HISTORY-AHEAD",
+    "durable_core._engine.failures.followers:Followers.passes_nothing",
+    "a recorded cleanup passes a shipment",
 )
-async def _(real, failures, ending, called):
-    return None
-
-
-@breaks(
-    "RUN-ADDED-FAILURE",
-    "durable_core._engine.added.ahead:HistoryAhead._passes_all_before",
-    "a removed step lies ahead for good",
-)
-def _(real, ahead, key):
+def _(*_):
     return False
+
+
+@breaks("RUN-HISTORY-AHEAD", f"{AHEAD}._has_to_be_reached", "an inner step lies ahead")
+def _(*_):
+    return True
+
+
+@breaks("RUN-HISTORY-BEGUN", f"{BEGUN}._look_up", "an open wait is new")
+async def _(*_):
+    return None
+
+
+@breaks("RUN-HISTORY-UNMARKED", f"{BEGUN}.note_step", "a stored inner step holds its outer one")
+def _(*_):
+    return None
+
+
+@breaks(
+    "RUN-HISTORY-UNMARKED",
+    "durable_core._engine.added.begun:_is_between_steps",
+    "an added step that is given the run begins",
+)
+def _(*_):
+    return False
+
+
+@breaks("RUN-WORK-HELD", "durable_core.worker._held:delay_of_held", "a held child fails")
+async def _(*_):
+    return None
 
 
 MISSED = "durable_core._engine.added.missed:MissedCalls"
@@ -129,9 +157,6 @@ def _(real, order, ticket):
     return None
 
 
-REQUIRED = "durable_core._engine.added.required:RequiredCalls"
-
-
 @breaks("RUN-ORDER-KEPT", f"{REQUIRED}._succeeded", "a retried task books twice")
 def _(real, required):
     return []
@@ -139,5 +164,5 @@ def _(real, required):
 
 @breaks("RUN-ORDER-KEPT", f"{REQUIRED}.check_return", "the result hides a booking")
 @breaks("RUN-RETRY-HANDLER", f"{REQUIRED}.check_return", "the result hides a refund")
-def _(real, required):
+async def _(real, required):
     return None

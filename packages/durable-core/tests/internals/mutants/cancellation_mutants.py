@@ -222,7 +222,6 @@ def _(real, followers, key):
 
 @breaks("RUN-COLLECTED-CANCEL", f"{FOLLOWERS}.of_call", "it refunds twice")
 @breaks("RUN-RETRY-FOLLOWED", f"{FOLLOWERS}.of_call", "a refunded order ships")
-@breaks("RUN-RETRY-BUG", f"{FOLLOWERS}.of_own_error", "fixed code ships a refunded order")
 def _(real, *_):
     return None
 

@@ -34,11 +34,10 @@ _MAKE_CALLS = frozenset(["step", "each", "transact"])
 
 
 class BegunCalls:
-    """Reads the listing at most once. `called` is a view of the names of the pass's calls."""
+    """Reads the store's listing at most once."""
 
-    def __init__(self, records: Records, called: Collection[str]) -> None:
+    def __init__(self, records: Records) -> None:
         self._records = records
-        self._called = called
         self._outer_steps: set[str] = set()  # those that may make calls themselves
         self._listed: Listed | None = None
         self._is_loaded = False
@@ -58,20 +57,16 @@ class BegunCalls:
         if has_run or not _MAKE_CALLS.isdisjoint(names):
             self._outer_steps.add(key)
 
-    async def has(self, call: str, catalog: Catalog | None) -> bool:
-        """Returns whether an earlier pass has begun a call."""
+    async def has(self, call: str, called: Collection[str], catalog: Catalog | None) -> bool:
+        """Returns whether an earlier pass has begun a call. `called` are the calls of this one."""
         if call in self._with_records:
             return True
         listed = None if catalog is None else await self._look_up(catalog)
         if listed is not None and any(wait.key == call for wait in listed.waiting):
             return True
-        may_have_inner_steps = call in self._outer_steps and not self._marks_inner_steps
-        return may_have_inner_steps and not (listed is not None and self._is_between_steps(listed))
-
-    def _is_between_steps(self, listed: Listed) -> bool:
-        """Returns whether the history cannot end inside a step: no workflow pauses in one."""
-        waits = (wait.key for wait in listed.waiting if not keys.is_reserved(wait.key))
-        return held_at(listed) is not None or any(key not in self._called for key in waits)
+        if call not in self._outer_steps or self._marks_inner_steps:
+            return False
+        return listed is None or not _is_between_steps(listed, called)
 
     async def _look_up(self, catalog: Catalog) -> Listed | None:
         async with self._loading:
@@ -99,3 +94,9 @@ class BegunCalls:
             yield key.split(":", 3)[-1]
         else:
             yield keys.call_of(key.removeprefix(IN_HANDLER))
+
+
+def _is_between_steps(listed: Listed, called: Collection[str]) -> bool:
+    """Returns whether the history cannot end inside a step, because no workflow pauses in one."""
+    waits = (wait.key for wait in listed.waiting if not keys.is_reserved(wait.key))
+    return held_at(listed) is not None or any(key not in called for key in waits)
