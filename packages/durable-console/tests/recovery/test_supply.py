@@ -49,7 +49,8 @@ async def test_it_resumes_only_after_the_last_lost_attempt(outage, flag):
 )
 async def test_it_does_not_resume_after_a_refund(outage, root, workflow):
     await outage.fail(root, workflow, cut_off=["pay"])
-    assert "not undo 'refund'" in await outage.do(f"supply --safe {workflow} pay --text paid")
+    assert "not undo 'refund'" in await outage.cli(f"supply --safe {workflow} pay --text paid", 1)
+    await outage.work()
     assert await outage.state(workflow) == "failed"
     await outage.follow(await outage.cli(f"retry {workflow}", 1), "retry")
     assert (await outage.state(workflow), outage.done) == ("finished", ["pay", "refund"])
@@ -57,7 +58,7 @@ async def test_it_does_not_resume_after_a_refund(outage, root, workflow):
 
 async def test_a_numbered_reversal_is_no_item_of_the_same_batch(outage):
     await outage.fail("numbered/1", cut_off=["pay"])
-    assert "stays failed" in await outage.cli("supply --safe numbered/1 'pay 1' --text paid")
+    assert "stays failed" in await outage.cli("supply --safe numbered/1 'pay 1' --text paid", 1)
 
 
 async def test_a_lost_attempt_before_an_unlock_is_supplied_and_then_forced(outage):

@@ -422,7 +422,7 @@ async def test_resume_runs_cleanup_at_once():
     await start(shop.store, ORDER)
     with pytest.raises(ConnectionError):
         await one_pass(shop.store, ORDER, lambda run: in_finally(shop, run))
-    assert list(await shop.records()) == ["input", "release"]
+    assert list(await shop.records()) == ["input", "life:in-handler:release", "release"]
 
 
 async def test_a_workflow_that_is_cancelled_before_its_retry_cleans_up(shop):
