@@ -49,6 +49,10 @@ async def owing_a_refund():
     return shop
 
 
+async def reason_of(shop):
+    return (await status(shop.store, ORDER)).reason
+
+
 async def repair(shop):
     async with shop.worker():
         return await shop.repair()
@@ -168,22 +172,38 @@ async def test_no_deploy_undoes_a_completed_block(added):
     assert shop.done == ["charge", "ship"]
 
 
-@pytest.mark.parametrize("is_patched", [True, False])
+@pytest.mark.parametrize("added", ["audit", give_up])
 @in_virtual_time
-async def test_a_patch_keeps_the_undos_behind_an_added_call(is_patched, caplog):
-    async def audit(run):
-        if not is_patched or await run.patched("audit"):
-            await shop.step(run, "audit")
+async def test_a_change_above_an_undo_is_held_until_a_patch_keeps_that_undo(added):
+    async def patched(run):
+        if await run.patched("audit"):
+            await give_up(run)
 
     shop = Shop(down={"audit", "ship"})
     lines = ["undo refund", "charge", lambda run: run.awaiting("packed", bool), "ship"]
     deploy(shop, *lines)
     await shop.run_order()
-    deploy(shop, audit, *lines)
+    deploy(shop, added, *lines)
     await signal(shop.store, ORDER, "packed", True)
-    assert is_undone(await shop.run_order())
-    assert ("refund" in shop.done) == is_patched
-    assert ("before the replay has reached 'charge'" in caplog.text) != is_patched
+    assert await shop.run_order() is None
+    assert "is held at 'charge'" in await reason_of(shop)
+    assert shop.tried == {"charge": 1}
+
+    deploy(shop, patched, *lines)
+    async with shop.worker():
+        assert is_undone(await shop.after(150))
+    assert shop.done == ["charge", "refund"]
+
+
+@in_virtual_time
+async def test_the_log_names_a_failing_step_that_an_added_refusal_hides(caplog):
+    shop = Shop(down={"charge"})
+    lines = ["undo refund", lambda run: shop.step(run, "charge", Retry.forever())]
+    deploy(shop, *lines)
+    await shop.run_order()
+    deploy(shop, give_up, *lines)
+    assert is_undone(await repair(shop))
+    assert "before the replay has reached 'charge'" in caplog.text
 
 
 @pytest.mark.parametrize("target", ["outer", "before the undo", "after the undo"])
@@ -301,16 +321,23 @@ async def test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_r
 
 
 @pytest.mark.parametrize("added", [[], LOCK])
+@pytest.mark.parametrize("is_forced", [False, True])
 @in_virtual_time
-async def test_the_log_names_a_call_that_runs_before_a_moved_block_is_known(added, caplog):
+async def test_no_call_runs_before_a_moved_block_is_known_unless_it_is_forced(
+    is_forced, added, caplog
+):
     shop = Shop(down={"ship"})
     deploy_shape(shop, ["quote", PAY, wait])
     await shop.run_order()
     deploy_shape(shop, [["quote"], [*added, *PAY], wait])
     await signal(shop.store, ORDER, "go", True)
-    assert await repair(shop) == Finished(None)
+    assert await repair(shop) == (None if added else Finished(None))
+    assert not shop.tried["lock"]
+    if added and is_forced:
+        await revive(shop.store, ORDER, force=True)
+        assert await repair(shop) == Finished(None)
+        assert "'lock' has run in the undone saga" in caplog.text
     assert "ship" not in shop.done
-    assert caplog.text.count("has run in the undone saga") == shop.tried["lock"] == bool(added)
 
 
 @pytest.mark.parametrize(("before", "is_complete"), [("ship", False), ("mail", True)])
@@ -335,6 +362,10 @@ async def test_a_decision_without_names_does_not_capture_the_next_block(guards, 
     await shop.run_order()
     deploy_shape(shop, [*guards, following])
     await signal(shop.store, ORDER, "go", True)
+    if guards:
+        assert await repair(shop) is None
+        assert "is held at 'lock'" in await reason_of(shop)
+        await revive(shop.store, ORDER, force=True)
     assert await repair(shop) == Finished(None)
     assert shop.done == (["lock", "mail", "send"] if guards else ["lock", "send"])
 
@@ -419,11 +450,11 @@ async def test_code_that_does_not_reach_the_saga_fails_and_names_what_is_owed(sh
 
 
 @in_virtual_time
-async def test_the_log_names_a_saga_that_an_undecorated_function_has_lost(caplog):
+async def test_an_undecorated_function_that_has_lost_its_saga_is_held():
     shop = await owing_a_refund()
 
     @shop.define
     async def order(run): ...
 
-    await repair(shop)
-    assert "its saga was undone: check" in caplog.text
+    assert await repair(shop) is None
+    assert "is held at 'charge'" in await reason_of(shop)
