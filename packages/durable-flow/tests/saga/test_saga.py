@@ -237,25 +237,6 @@ async def test_a_cleanup_around_the_block_follows_the_undos():
     assert shop.done == ["charge", "refund", "mail"]
 
 
-@pytest.mark.parametrize("is_cancelled", [False, True])
-@in_virtual_time
-async def test_an_own_exception_that_is_caught_outside_undoes_nothing(is_cancelled, caplog):
-    shop = Shop()
-
-    @shop.define
-    async def order(run):
-        with suppress(KeyError):
-            async with shop.paid(run):
-                raise KeyError("address")
-        await run.sleep("pause", seconds(40))
-
-    async with shop.worker():
-        await shop.start()
-        assert await (shop.cancel() if is_cancelled else shop.after(30))
-    assert shop.done == ["charge"]
-    assert "neither complete nor undone, because KeyError" in caplog.text
-
-
 @each_cache
 @pytest.mark.parametrize("uses_again", [False, True])
 @in_virtual_time

@@ -9,7 +9,7 @@ from timed_world import in_virtual_time, seconds
 
 from durable_core import GiveUp
 from durable_flow import Saga, workflow
-from durable_flow._history.sagas import describe_kept
+from durable_flow._history.sagas import ABANDONED, describe_kept
 
 
 async def refused(shop, run):
@@ -104,7 +104,7 @@ async def result_of(shop, body, request_=None):
         (bug, None, "abandoned"),
         (bug, {}, "undone"),
         (waiting, {}, "undone"),
-        (caught_bug, {}, "abandoned"),
+        (caught_bug, {}, "undone"),
         (caught_bug_and_failure, None, "abandoned"),
         (caught_bug_above_its_steps, None, "abandoned"),
         (completed, {}, None),
@@ -130,9 +130,11 @@ async def test_the_result_keeps_its_details():
     assert (ended.saga, ended.details_as(int)) == ("undone", 51)
 
 
+@pytest.mark.parametrize("has_ended", [False, True])
 @in_virtual_time
-async def test_an_operator_learns_of_the_undos_that_a_caught_bug_has_left():
+async def test_an_operator_learns_of_the_undos_in_a_stored_marker_of_a_caught_bug(has_ended):
     shop = Shop()
-    await result_of(shop, caught_bug, {})
-    (said,) = describe_kept(await shop.records())
-    assert "has caught a bug in a saga, so nothing runs 'undo: refund'" in said
+    await result_of(shop, without_saga if not has_ended else completed, {} if has_ended else None)
+    records = {**await shop.records(), f"{ABANDONED}1": ["undo: release"]}
+    owed = "so nothing runs 'undo: release'" if has_ended else "and owes 'undo: release'"
+    assert owed in describe_kept(records)[0]

@@ -206,7 +206,12 @@ def _(*_):
     return False
 
 
-@breaks("RUN-SAGA-RESULT", "durable_flow._saga.sagas:note_abandoned", "a caught bug is forgotten")
+@breaks("RUN-SAGA-CAUGHT", f"{SAGAS}._refuse_open_block", "the workflow keeps the money")
+def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-CAUGHT", f"{SAGAS}._undo_abandoned", "a cancel runs no undo")
 async def _(*_):
     pass
 

@@ -30,7 +30,10 @@ LEFT_OPEN = "life:saga-open:"
 CLOSED = "life:saga-closed:"
 """Followed by an undo in one of those two: its block has ended with another first undo."""
 ABANDONED = "life:saga-abandoned:"
-"""Followed by a number: the first undos of blocks whose bugs the workflow has caught."""
+"""Followed by a number: the first undos of blocks whose bugs the workflow had caught.
+
+Only stored histories have it. `LEFT_OPEN` lists such blocks now.
+"""
 
 FIRST_DECISION = f"{UNDOING}1"
 SIGNS = (f"{ENTERED}1", FIRST_DECISION, f"{LEFT_OPEN}1", f"{ABANDONED}1")

@@ -1,15 +1,14 @@
 """Tells operators which undos a pass leaves owed when it fails or waits."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from contextlib import suppress
 
 from durable_core import keys
 from durable_core._flow.functions import mark_caution
-from durable_core._flow.history import abandoned_in, command_line, count_numbered
+from durable_core._flow.history import command_line
 from durable_core._flow.sagas import SagaPass
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
-    ABANDONED,
     OpenBlock,
     describe_cancel,
     describe_open,
@@ -46,17 +45,6 @@ async def report_owed(
     if changes and not active.is_run_by_tool:
         with suppress(DurableError):  # a store's size limit must not replace the error
             await records.note(next_open_key(records), changes)
-
-
-async def note_abandoned(active: SagaPass, first_undos: Sequence[str]) -> None:
-    """Records that the workflow ends after it has caught the bugs of these blocks."""
-    records = active.records
-    if not first_undos or active.is_run_by_tool:
-        return
-    noted = abandoned_in(records)
-    if new := [undo for undo in first_undos if undo not in noted]:
-        with suppress(DurableError):
-            await records.note(f"{ABANDONED}{count_numbered(records, ABANDONED) + 1}", new)
 
 
 def _advice(active: SagaPass, blocks: Collection[OpenBlock], *, is_reached: bool) -> str:
