@@ -15,7 +15,6 @@ from durable_core import (
     StepFailed,
     Worker,
     cancel,
-    result,
     signal,
     start,
 )
@@ -311,29 +310,6 @@ async def test_a_patch_just_above_it_sees_that_it_has_begun():
     async with shop.worker():
         assert await shop.repair() == Finished(None)
     assert shop.books == shop.SHIPPED
-
-
-@pytest.mark.parametrize("is_held", [False, True])
-@in_virtual_time
-async def test_it_has_begun_at_its_limit_but_not_at_a_hold_around_it(is_held):
-    shop, carrier = Checkout(), Limit("carrier", at_once=1)
-    shop.durations["ship"] = 20
-
-    async def dispatch(run, saga):
-        if not is_held:
-            return await shop.finish(saga, limit=carrier)
-        async with run.hold("carrier", carrier):
-            return await shop.finish(saga)
-
-    shop.dispatch = dispatch
-    async with shop.worker():
-        await start(shop.store, "order/first")
-        await asyncio.sleep(1)
-        await shop.start(5)
-        await cancel(shop.store, "order/first")
-        assert await shop.cancel(90) is not None
-    assert await result(shop.store, "order/first") == Finished(None)
-    assert (shop.tried["invoice"], shop.tried["refund"]) == ((1, 1) if is_held else (2, 0))
 
 
 @each_cache

@@ -230,3 +230,18 @@ def _(real, entries, block, *, is_open):
 @breaks("RUN-SAGA-SLEEP", f"{PASS}.is_cancelled_in_sleep", "the charge stays")
 async def _(*_):
     return False
+
+
+@breaks("RUN-SAGA-LIMIT", f"{FINISHING}._begins_in_slot", "it has begun while it waits")
+def _(*_):
+    return False
+
+
+@breaks("RUN-SAGA-LIMIT", f"{PASS}.poll", "it begins between two polls")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-LIMIT", f"{PASS}.record_announced", "its slot leaves no record")
+async def _(*_):
+    pass

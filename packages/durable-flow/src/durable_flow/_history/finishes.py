@@ -1,8 +1,9 @@
 """How a saga's point of no return is stored.
 
-Before its first attempt, `Saga.finish` records the call `durable:begun <step>`. The step itself has
-the records of any step, which say how it has ended. Once one has succeeded, the block is complete,
-and a further `finish` in it records nothing of its own.
+Before its first attempt, `Saga.finish` records the call `durable:begun <step>`. With a `limit=`,
+that attempt has its slot by then, although a stored record may precede the wait for the slot. The
+step itself has the records of any step, which say how it has ended. Once one has succeeded, the
+block is complete, and a further `finish` in it records nothing of its own.
 
 `Saga.finish_on` records the same call after its wait, once the signal is known to have come first.
 Before it waits, it leaves the marker `life:saga-signal:<wait>`, which names its block.
