@@ -208,15 +208,17 @@ async def test_a_collected_item_stays_paid_although_no_worker_runs(shop, skip, e
         effects = effects_of(sim, shop, shop.pickups)
         await pickup.start(sim.store, 1, shop.orders.Order("ada", "jam", 400))
         await sim.run(until=HOUR)
+        is_handed_over = False
         for event in events.split():
-            with suppress(NotAsked):
-                if event == "cancel":
+            if event == "collected":
+                is_handed_over = await shop.pickups.may_hand_over(sim.store, 1)
+            else:
+                with suppress(NotAsked):
                     await pickup.cancel(sim.store, 1)
-                else:
-                    await pickup.signal(sim.store, 1, event, True)
             sim.clock.advance(MINUTE)
         is_collected = await sim.run(until=pickup.id(1)) == Finished("collected")
         assert list(effects) == (["charge ada 400"] if is_collected else [])
+        assert is_collected == is_handed_over
         assert is_collected == events.startswith("collected") or sim.cancelled
 
     await simulate(scenario, [pickup], skip=skip, fail_on_io=True)
@@ -230,10 +232,9 @@ async def test_no_cancellation_refunds_a_collected_item(shop):
         effects = effects_of(sim, shop, shop.pickups)
         await pickup.start(sim.store, 1, shop.orders.Order("ada", "jam", 400))
         await sim.run(until=HOUR)
-        if not sim.cancelled:
-            await pickup.signal(sim.store, 1, "collected", True)
-            await sim.run(until=pickup.id(1))
-            assert list(effects) == ["charge ada 400"]
+        is_handed_over = await shop.pickups.may_hand_over(sim.store, 1)
+        await sim.run(until=pickup.id(1))
+        assert list(effects) == (["charge ada 400"] if is_handed_over else [])
 
     await simulate(scenario, [pickup], fail_on_io=True)
 

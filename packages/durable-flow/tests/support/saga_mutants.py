@@ -11,6 +11,7 @@ breaks = MUTANTS.breaks
 CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
 DECIDING = "durable_core._engine.waits.deciding:DecidingWait"
+DECIDING_SIGNALS = "durable_core._operations.deciding_signals"
 ENDINGS = "durable_core.history._sagas"
 ENTRIES = "durable_flow._saga.entries:Entries"
 FINISHING = "durable_flow._saga.finishing:Finishing"
@@ -18,6 +19,7 @@ LOG_UNDO = "durable_flow._saga.undo_policy:_log_error"
 PASS = "durable_core.execution._saga_pass:SagaPass"
 SAGAS = "durable_flow._saga.sagas:Sagas"
 SHIELDS = "durable_core._engine.cancellation.shields:Shields"
+SIGNAL = "durable_core.client._signal"
 UNDOING = "durable_flow._saga.undoing:Undoing"
 
 
@@ -245,3 +247,19 @@ async def _(*_):
 @breaks("RUN-SAGA-LIMIT", f"{PASS}.record_announced", "its slot leaves no record")
 async def _(*_):
     pass
+
+
+@breaks("RUN-SAGA-ANSWER", f"{SIGNAL}:_check_before_write", "a refused answer is stored")
+async def _(*_):
+    return True
+
+
+@breaks("RUN-SAGA-ANSWER", f"{SIGNAL}:_check_after_write", "a cancel overtakes it unnoticed")
+@breaks("RUN-SAGA-ANSWER", f"{SIGNAL}:_outlasts_cancellation", "a shielded wait takes no answer")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-ANSWER", f"{DECIDING_SIGNALS}:is_undone_at", "an undone block takes it")
+def _(*_):
+    return False

@@ -66,6 +66,13 @@ def undone_calls(records: History) -> list[str]:
     return [str(call) for calls in named if is_dict(calls) for call in calls if call != keys.INPUT]
 
 
+def is_undone_at(records: History, wait: str) -> bool:
+    """Returns whether the block that has waited at a `finish_on` is undone, or being undone."""
+    place = _field(records.get(AWAITS + wait), "place")
+    decisions = (records[key] for key in records if key.startswith(UNDOING))
+    return place is not None and any(_field(one, "place") == place for one in decisions)
+
+
 def _field(record: object, name: str) -> object:
     return cast("Mapping[str, object]", record).get(name) if isinstance(record, Mapping) else None
 

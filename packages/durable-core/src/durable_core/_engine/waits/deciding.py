@@ -21,11 +21,11 @@ from durable_core._engine.suspension import Call
 from durable_core._engine.waits.waits import Waits
 from durable_core._functions.timeouts import check_timeout
 from durable_core._operations.cancelled_above import cancelled_above
+from durable_core._operations.deciding_signals import deadline_in, is_in_time
 from durable_core.codec import is_same_value
 from durable_core.contract import Durable, Recorded, T, Wait, Written
 from durable_core.errors import NotParsed
 from durable_core.history._cancellation import BEGUN
-from durable_core.history._deadlines import current_deadline
 from durable_core.history._sagas import TIMED_OUT
 from durable_core.parsing import Parser, check_parser, parsed
 
@@ -131,8 +131,5 @@ class DecidingWait(Generic[T]):
         records = self._records
         read = partial(records.checkpointer.history, records.workflow)
         written: Mapping[str, Written] = await records.claim.insist(None, read)
-        earlier = self._arrivals().intersection(takewhile(keys.CANCEL.__ne__, written))
-        started = written.get(keys.STARTED)
-        deadline = None if started is None else current_deadline(records, started.at)
-        ends = [*filter(None, [deadline]), *(await self._cancelled_above()).values()]
-        return any(all(written[key].at < end for end in ends) for key in earlier)
+        ends = [*deadline_in(written, records), *(await self._cancelled_above()).values()]
+        return is_in_time(self._arrivals(), written, ends)
