@@ -75,7 +75,7 @@ each_ending = pytest.mark.parametrize(
         ("refusal", "undone"),
         ("cancel", "undone"),
         ("bug", "abandoned"),
-        ("caught bug", "abandoned"),
+        ("caught bug", "undone"),
     ],
 )
 
