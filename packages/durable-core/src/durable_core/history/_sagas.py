@@ -15,6 +15,8 @@ from durable_core.history._retries import read_failure
 
 UNDONE = "durable:undone "
 """Followed by the number of a decision: its block has no undo left to run."""
+BLOCKED = "undo: (blocked)"
+"""The step that holds a block's undos while a `finish` may have taken effect. It only fails."""
 COMPLETED = "life:saga:"
 """Followed by the step of a block's first undo: the block is complete."""
 AWAITS = "life:saga-signal:"

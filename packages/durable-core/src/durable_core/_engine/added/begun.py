@@ -26,9 +26,11 @@ from durable_core._functions.scope import running
 from durable_core._operations.store_calls import listed_in
 from durable_core._values.step_functions import function_of
 from durable_core.contract import Catalog, Listed
+from durable_core.history._cancellation import BEGUN
 from durable_core.history._held import held_at
 from durable_core.history._interruptions import read_interruptions
 from durable_core.history._refusals import IN_HANDLER
+from durable_core.history._sagas import AWAITS
 
 _MAKE_CALLS = frozenset(["step", "each", "transact"])
 
@@ -97,5 +99,7 @@ class BegunCalls:
             yield from (cut_off.step for cut_off in read_interruptions(key, self._records[key]))
         elif key.startswith((keys.ATTEMPT, keys.CHECKPOINT, keys.BACKGROUND)):
             yield key.split(":", 3)[-1]
+        elif key.startswith((BEGUN, AWAITS)):  # of a saga's `finish` or `finish_on`
+            yield key.removeprefix(BEGUN).removeprefix(AWAITS)
         else:
             yield keys.call_of(key.removeprefix(IN_HANDLER))

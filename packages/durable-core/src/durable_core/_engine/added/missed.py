@@ -41,13 +41,12 @@ from durable_core.codec import is_same_value
 from durable_core.contract import Wait
 from durable_core.errors import Misconfigured
 from durable_core.history._cancellation import BEGUN, dismiss_command, give_up_command, given_up
-from durable_core.history._sagas import AWAITS, TIMED_OUT
+from durable_core.history._sagas import AWAITS, BLOCKED, TIMED_OUT
 
 _MOST_UNSEEN = 100  # calls that the log and the history name
-_BLOCKED = "undo: (blocked)"
 # A saga looks for its own records, and holds its undos if the replay does not get to them.
 # Test: `test_a_deploy_that_hides_a_begun_finish_holds_the_undos`.
-_OF_SAGAS = ("durable:", _BLOCKED)
+_OF_SAGAS = ("durable:", BLOCKED)
 
 
 class CancellationRefused(Misconfigured):
@@ -262,7 +261,7 @@ class MissedCalls:
         Test: flow's `test_one_give_up_runs_the_undos_that_a_hidden_signal_holds`.
         """
         calls = set(given_up(self._records))
-        if _BLOCKED in calls and set(self.deciding_signals()).issuperset(missed):
+        if BLOCKED in calls and set(self.deciding_signals()).issuperset(missed):
             return True
         return not calls.isdisjoint(missed)
 
