@@ -67,16 +67,6 @@ async def test_an_undo_that_always_fails_ends_the_crash_test(name):
         await crash_everywhere(order_of(DELIVERIES[name], fail, KeyError))
 
 
-@pytest.mark.parametrize("before", ["ship", "undo: refund", "apologize"])
-@in_virtual_time
-async def test_a_fork_warns_unless_it_begins_after_the_undos(before, caplog):
-    shop = Shop()
-    shop.define(order_of(failing))
-    await shop.run_order()
-    await fork(shop.store, ORDER, "order/2", before=before)
-    assert ("may ship a refunded order" in caplog.text) == (before != "apologize")
-
-
 @in_virtual_time
 async def test_a_fork_before_a_wait_in_a_completed_block_can_undo_that_block():
     shop = Shop()

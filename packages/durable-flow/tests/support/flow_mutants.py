@@ -183,6 +183,16 @@ def _(real, run, key, returns, *, timeout=None, **options):
     return real(run, key, returns, timeout=timeout and timeout / 10, **options)
 
 
+@breaks("RUN-FORK-UNDONE", "durable_flow.fork._compensated:decisions_in", "it ships after a refund")
+def _(*_: object) -> list[object]:
+    return []
+
+
+@breaks("RUN-FORK-FOLLOWED", "durable_flow.fork._compensated:standing_refusal", "a fork forces")
+def _(*_: object) -> None:
+    pass
+
+
 @breaks("RUN-FORK-OPTIONS", "durable_flow.fork._fork:_copy_tags", "a fork has no tags")
 async def _(real, durable, new, tags) -> None:
     return None

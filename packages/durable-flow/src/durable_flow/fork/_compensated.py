@@ -1,0 +1,59 @@
+"""Refuses a fork that would go on from work which its source has taken back.
+
+    await run.step("charge", charge)  # copied, although the source has refunded it
+    await run.step("ship", ship)  # the fork begins here
+
+[RUN-FORK-UNDONE] `fork` raises `ValueError`, and writes nothing, if it would copy work from a block
+    with undos that is undone, unless it copies the end of those undos too. The same holds for a
+    block that is open in a cancelled workflow. A sleep and `run.now` are no work.
+[RUN-FORK-FOLLOWED] It also raises if it would copy any work, but not the call for which a plain
+    retry of the source is refused. [RUN-RETRY-FOLLOWED]
+"""
+
+from collections.abc import Iterator
+from itertools import dropwhile
+
+from durable_core import keys
+from durable_core._flow.history import standing_refusal
+from durable_core.history import History
+from durable_flow._history.sagas import ENTERED, decisions_in, noted_open
+
+
+def refuse_compensated(source: str, before: str, records: History, copied: History) -> None:
+    """Raises `ValueError` if the source has compensated for one of the copies, or may have."""
+    kept = _work_in(copied)
+    if not kept:
+        return
+    refused = f"a fork of {source!r} before {before!r} is refused"
+    for call in _calls_of_undone_blocks(records, copied):
+        if call in kept:
+            raise ValueError(
+                f"{refused}: it would keep {call!r}, whose saga is undone or cancelled. To do the "
+                "work again, start a new run under a new id"
+            )
+    refusal = standing_refusal(records)
+    if refusal is not None and refusal.may_force and not _has_call(kept, refusal.follower):
+        raise ValueError(
+            f"{refused}: {refusal.reason}. If it has, start a new run under a new id. Otherwise "
+            "use `durable retry --force`"
+        )
+
+
+def _work_in(copied: History) -> set[str]:
+    """Returns the steps, children and waits that have records."""
+    names = (keys.call_of(key) for key in copied if not key.startswith((keys.SLEEP, keys.CLOCK)))
+    return {name for name in names if name != keys.INPUT and not keys.is_reserved(name)}
+
+
+def _has_call(work: set[str], call: str) -> bool:
+    return call in work or f"{call} 0" in work  # the first step of an `each`
+
+
+def _calls_of_undone_blocks(records: History, copied: History) -> Iterator[str]:
+    """Yields the first calls of an undone block, and all calls since an open one has begun."""
+    for decision in decisions_in(records):
+        if decision.undos and not decision.has_ended(copied):
+            yield from decision.calls
+    if keys.CANCEL in records and keys.OUTCOME not in records:
+        first_calls = {block.first_call for block in noted_open(records, ENTERED).values()}
+        yield from dropwhile(lambda call: call not in first_calls, map(keys.call_of, records))
