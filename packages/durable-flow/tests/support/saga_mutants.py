@@ -3,11 +3,13 @@
 from contextlib import nullcontext
 from dataclasses import replace
 
+from durable_flow._history.finishes import BLOCKED
 from replacing import Mutants
 
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
+ADDED = "durable_core._engine.added"
 CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
 DECIDING = "durable_core._engine.waits.deciding:DecidingWait"
@@ -262,4 +264,14 @@ async def _(*_):
 
 @breaks("RUN-SAGA-ANSWER", f"{DECIDING_SIGNALS}:is_undone_at", "an undone block takes it")
 def _(*_):
+    return False
+
+
+@breaks("RUN-SAGA-BLOCKED", f"{ADDED}.left_handlers:marked_calls", "a replay has to be blocked")
+def _(real, records):
+    return [*real(records), *[BLOCKED] * (f"life:in-handler:{BLOCKED}" in records)]
+
+
+@breaks("RUN-SAGA-BLOCKED", f"{ADDED}.begun:BegunCalls.has", "the added check lies ahead")
+async def _(*_):
     return False

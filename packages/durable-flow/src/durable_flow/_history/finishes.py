@@ -17,10 +17,9 @@ from typing import Literal, TypeAlias, assert_never
 from durable_core import keys
 from durable_core._flow.history import AWAITS as AWAITS
 from durable_core._flow.history import BEGUN as BEGUN
+from durable_core._flow.history import BLOCKED as BLOCKED
 from durable_core._flow.history import Inspection, given_up, has_succeeded
 from durable_core.history import History
-
-BLOCKED = "undo: (blocked)"  # the step that holds the undos while a `finish` may have taken effect
 
 Answer: TypeAlias = Literal["pending", "succeeded", "refused", "given up"]
 
