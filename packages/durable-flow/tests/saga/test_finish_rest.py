@@ -9,7 +9,7 @@ from saga_shop import Checkout, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Failed, Finished, GiveUp
+from durable_core import Failed, Finished, GiveUp, status
 from durable_core.contract import Wait
 from durable_core.hooks.wait import Pause
 from durable_core.run.current import hooks_of
@@ -185,8 +185,12 @@ async def test_no_deploy_undoes_a_block_that_waits_below_it():
     async with shop.worker():
         await shop.start()
         shop.above = new_rule
-        assert "new rule" in (await shop.after(30)).reason
-    assert shop.books == ("charge", "ship")
+        assert await shop.after(30) is None
+        assert "new rule" in (await status(shop.store, ORDER)).reason
+        assert shop.books == ("charge", "ship")
+        shop.above = None
+        assert await shop.after(100) == Finished(None)
+    assert shop.books == shop.SHIPPED
 
 
 @each_cache

@@ -439,10 +439,11 @@ async def test_a_deploy_that_reorders_parallel_sagas_undoes_no_healthy_one(
 
 @pytest.mark.parametrize("shape", [[], [bug]])
 @in_virtual_time
-async def test_code_that_does_not_reach_the_saga_fails_and_names_what_is_owed(shape, caplog):
+async def test_code_that_does_not_reach_the_saga_stops_and_names_what_is_owed(shape, caplog):
     shop = await owing_a_refund()
     deploy_shape(shop, shape)
-    assert ("KeyError" if shape else "Nondeterministic") in (await repair(shop)).reason
+    await repair(shop)
+    assert ("is held at" if shape else "Nondeterministic") in await reason_of(shop)
     caplog.clear()
     async with shop.worker():
         await shop.cancel()
