@@ -146,9 +146,9 @@ def test_cancel_names_the_undo_that_a_failed_run_owes():
     assert "may not run" not in said
 
 
-def test_fork_warns(caplog):
+def test_fork_is_refused():
     said = Shop("ship").desk.run("fork order/1 order/2 --before ship").text
-    assert "may ship a refunded order" in said + caplog.text
+    assert "it would keep 'charge', whose saga is undone" in said
 
 
 def test_twin_a_completed_saga_is_an_ordinary_run():
