@@ -70,7 +70,7 @@ def undone_calls(records: History) -> list[str]:
 
 def is_undone_at(records: History, wait: str) -> bool:
     """Returns whether the block that has waited at a `finish_on` is undone, or being undone."""
-    place = _field(records.get(AWAITS + wait), "place")
+    place = _field(records[AWAITS + wait], "place") if AWAITS + wait in records else None
     decisions = (records[key] for key in records if key.startswith(UNDOING))
     return place is not None and any(_field(one, "place") == place for one in decisions)
 
