@@ -3,14 +3,17 @@
 from contextlib import nullcontext
 from dataclasses import replace
 
+from durable_flow._history.finishes import BLOCKED
 from replacing import Mutants
 
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
+ADDED = "durable_core._engine.added"
 CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
 DECIDING = "durable_core._engine.waits.deciding:DecidingWait"
+DECIDING_SIGNALS = "durable_core._operations.deciding_signals"
 ENDINGS = "durable_core.history._sagas"
 ENTRIES = "durable_flow._saga.entries:Entries"
 FINISHING = "durable_flow._saga.finishing:Finishing"
@@ -18,6 +21,7 @@ LOG_UNDO = "durable_flow._saga.undo_policy:_log_error"
 PASS = "durable_core.execution._saga_pass:SagaPass"
 SAGAS = "durable_flow._saga.sagas:Sagas"
 SHIELDS = "durable_core._engine.cancellation.shields:Shields"
+SIGNAL = "durable_core.client._signal"
 UNDOING = "durable_flow._saga.undoing:Undoing"
 
 
@@ -206,7 +210,12 @@ def _(*_):
     return False
 
 
-@breaks("RUN-SAGA-RESULT", "durable_flow._saga.sagas:note_abandoned", "a caught bug is forgotten")
+@breaks("RUN-SAGA-CAUGHT", f"{SAGAS}._refuse_open_block", "the workflow keeps the money")
+def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-CAUGHT", f"{SAGAS}._undo_abandoned", "a cancel runs no undo")
 async def _(*_):
     pass
 
@@ -223,5 +232,46 @@ def _(real, entries, block, *, is_open):
 
 
 @breaks("RUN-SAGA-SLEEP", f"{PASS}.is_cancelled_in_sleep", "the charge stays")
+async def _(*_):
+    return False
+
+
+@breaks("RUN-SAGA-LIMIT", f"{FINISHING}._begins_in_slot", "it has begun while it waits")
+def _(*_):
+    return False
+
+
+@breaks("RUN-SAGA-LIMIT", f"{PASS}.poll", "it begins between two polls")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-LIMIT", f"{PASS}.record_announced", "its slot leaves no record")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-ANSWER", f"{SIGNAL}:_check_before_write", "a refused answer is stored")
+async def _(*_):
+    return True
+
+
+@breaks("RUN-SAGA-ANSWER", f"{SIGNAL}:_check_after_write", "a cancel overtakes it unnoticed")
+@breaks("RUN-SAGA-ANSWER", f"{SIGNAL}:_outlasts_cancellation", "a shielded wait takes no answer")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-ANSWER", f"{DECIDING_SIGNALS}:is_undone_at", "an undone block takes it")
+def _(*_):
+    return False
+
+
+@breaks("RUN-SAGA-BLOCKED", f"{ADDED}.left_handlers:marked_calls", "a replay has to be blocked")
+def _(real, records):
+    return [*real(records), *[BLOCKED] * (f"life:in-handler:{BLOCKED}" in records)]
+
+
+@breaks("RUN-SAGA-BLOCKED", f"{ADDED}.begun:BegunCalls.has", "the added check lies ahead")
 async def _(*_):
     return False

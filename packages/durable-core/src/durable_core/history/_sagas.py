@@ -15,6 +15,8 @@ from durable_core.history._retries import read_failure
 
 UNDONE = "durable:undone "
 """Followed by the number of a decision: its block has no undo left to run."""
+BLOCKED = "undo: (blocked)"
+"""The step that holds a block's undos while a `finish` may have taken effect. It only fails."""
 COMPLETED = "life:saga:"
 """Followed by the step of a block's first undo: the block is complete."""
 AWAITS = "life:saga-signal:"
@@ -30,7 +32,10 @@ LEFT_OPEN = "life:saga-open:"
 CLOSED = "life:saga-closed:"
 """Followed by an undo in one of those two: its block has ended with another first undo."""
 ABANDONED = "life:saga-abandoned:"
-"""Followed by a number: the first undos of blocks whose bugs the workflow has caught."""
+"""Followed by a number: the first undos of blocks whose bugs the workflow had caught.
+
+Only stored histories have it. `LEFT_OPEN` lists such blocks now.
+"""
 
 FIRST_DECISION = f"{UNDOING}1"
 SIGNS = (f"{ENTERED}1", FIRST_DECISION, f"{LEFT_OPEN}1", f"{ABANDONED}1")
@@ -61,6 +66,13 @@ def undone_calls(records: History) -> list[str]:
     named = (_field(records[key], "calls") for key in records if key.startswith(UNDOING))
     # a step of data format 1 may have the name of a decision
     return [str(call) for calls in named if is_dict(calls) for call in calls if call != keys.INPUT]
+
+
+def is_undone_at(records: History, wait: str) -> bool:
+    """Returns whether the block that has waited at a `finish_on` is undone, or being undone."""
+    place = _field(records[AWAITS + wait], "place") if AWAITS + wait in records else None
+    decisions = (records[key] for key in records if key.startswith(UNDOING))
+    return place is not None and any(_field(one, "place") == place for one in decisions)
 
 
 def _field(record: object, name: str) -> object:

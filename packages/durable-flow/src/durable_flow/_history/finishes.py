@@ -1,8 +1,9 @@
 """How a saga's point of no return is stored.
 
-Before its first attempt, `Saga.finish` records the call `durable:begun <step>`. The step itself has
-the records of any step, which say how it has ended. Once one has succeeded, the block is complete,
-and a further `finish` in it records nothing of its own.
+Before its first attempt, `Saga.finish` records the call `durable:begun <step>`. With a `limit=`,
+that attempt has its slot by then, although a stored record may precede the wait for the slot. The
+step itself has the records of any step, which say how it has ended. Once one has succeeded, the
+block is complete, and a further `finish` in it records nothing of its own.
 
 `Saga.finish_on` records the same call after its wait, once the signal is known to have come first.
 Before it waits, it leaves the marker `life:saga-signal:<wait>`, which names its block.
@@ -16,10 +17,9 @@ from typing import Literal, TypeAlias, assert_never
 from durable_core import keys
 from durable_core._flow.history import AWAITS as AWAITS
 from durable_core._flow.history import BEGUN as BEGUN
+from durable_core._flow.history import BLOCKED as BLOCKED
 from durable_core._flow.history import Inspection, given_up, has_succeeded
 from durable_core.history import History
-
-BLOCKED = "undo: (blocked)"  # the step that holds the undos while a `finish` may have taken effect
 
 Answer: TypeAlias = Literal["pending", "succeeded", "refused", "given up"]
 
