@@ -294,16 +294,21 @@ class Swallowed(WithAttributes, DurableError):
 
 
 class DuplicateStep(_AtKey, DurableError):
-    """The workflow function used one name for two calls. Give each call its own name."""
+    """The workflow function used one name for two calls. Give each call its own name.
 
-    # Clauses: [RUN-STEP-NAME]
+    Attributes:
+        advice: What to write instead.
+    """
 
-    _text = (
-        "workflow {workflow!r} uses the name {key!r} for two calls: give each a unique name, for "
-        "example with the index in a loop. To repeat a call after a failure, pass the same "
-        "function and equal arguments, and no lambda. A wait can be made again only after it has "
-        "returned its default: for many values, use run.receive"
+    # Clauses: [RUN-STEP-NAME] [RUN-STEP-REUSED]
+
+    advice: str = (
+        "give each a unique name, for example with the index in a loop. To repeat a call after a "
+        "failure, pass the same function and equal arguments, and no lambda. A wait can be made "
+        "again only after it has returned its default: for many values, use run.receive"
     )
+
+    _text = "workflow {workflow!r} uses the name {key!r} for two calls: {advice}"
 
 
 class ReservedKey(_AtKey, DurableError, ValueError):
@@ -554,11 +559,11 @@ class ChildAbandoned(Held):
 
 
 class LateStep(Held):
-    """A task would begin a step after the workflow function has returned.
+    """A task would begin a step or a child after the workflow function has returned.
 
     Attributes:
-        key: The step.
-        line: Where the step is called.
+        key: The name of the call.
+        line: Where the call is made.
     """
 
     # Clauses: [RUN-STEP-LATE]
@@ -566,7 +571,7 @@ class LateStep(Held):
     line: str
 
     _text = (
-        "workflow {workflow!r} is held at {key!r}: that step in {line} would begin after the "
+        "workflow {workflow!r} is held at {key!r}: that call in {line} would begin after the "
         "return. Before the return, await its task if it has to finish, or cancel the task"
     )
 

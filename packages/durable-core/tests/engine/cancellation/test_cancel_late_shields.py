@@ -53,7 +53,7 @@ def shielding(rest):
 def finishing(step):
     async def body(shop, run):
         async with Saga(run) as saga:
-            shipping = asyncio.create_task(send(run, "a"))
+            shipping = asyncio.create_task(send(run, "a", cancellable=False))
             await run.sleep("packing", seconds(5))
             await saga.finish(step, shop.do, step, retry=Retry.forever())
             await shipping

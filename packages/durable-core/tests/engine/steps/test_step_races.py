@@ -203,7 +203,7 @@ async def test_a_failure_in_a_long_each_stops_no_other_item(probe, tune):
 
 
 async def test_a_transaction_that_fails_after_the_return_is_logged(monkeypatch, caplog):
-    """RUN-STEP-LATE"""
+    """RUN-STEP-LATE-FAILURE"""
     shop, transact, tasks = Orders(), Held(ConnectionError()), []
     monkeypatch.setattr(shop.store.checkpointer, "transact", transact)
 

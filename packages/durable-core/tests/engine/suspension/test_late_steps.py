@@ -1,16 +1,21 @@
-"""Steps go on after the workflow function has returned, and the worker says so."""
+"""A step or a child that would begin after the return holds the workflow."""
 
 import asyncio
 
 import pytest
 from timed_world import CACHES, W, World, in_virtual_time, line_marked, seconds, take, until
 
-from durable_conformance.testing import replay
-from durable_core import Again, Cancelled, Failed, Finished, cancel
+from durable_core import Again, Cancelled, Failed, Finished, cancel, status
 
 
 def warnings_in(caplog):
     return [message for message in caplog.messages if "Before the return" in message]
+
+
+async def is_held_at(store, step):
+    listed = await status(store, W)
+    is_held = (listed.reason or "").startswith(f"LateStep: workflow {W!r} is held at {step!r}")
+    return is_held and listed.state != "failed"
 
 
 async def decline() -> None:
@@ -40,30 +45,112 @@ async def leaves_a_list(run):
     return mails, "mail 1"
 
 
+async def leaves_a_child(run):
+    child = run.child("ship", "parcel/1", returns=int, cancellable=False)
+    return asyncio.create_task(child), "ship"  # leaves_a_child
+
+
+async def leaves_a_transaction(run):
+    paying = run.transact("pay", dict.clear, object)
+    return asyncio.create_task(paying), "pay"  # leaves_a_transaction
+
+
+LEFT = [orders_twice, leaves_a_mail, leaves_a_list, leaves_a_child, leaves_a_transaction]
+
+
 @pytest.mark.parametrize("cache", CACHES)
+@pytest.mark.parametrize("value", [None, Again(1)])
+@pytest.mark.parametrize("work", LEFT)
+@in_virtual_time
+async def test_nothing_begins_after_the_return(monkeypatch, work, value, cache):
+    """RUN-STEP-LATE: on no retry either."""
+    world = World(monkeypatch, latency=0.01)
+    names = []
+
+    async def body(run):
+        _task, name = await work(run)
+        names.append(name)
+        return value
+
+    async with world.working(body, cache=cache) as store:
+        await until(100)
+        assert await is_held_at(store, names[0])
+        assert line_marked(__file__, work.__name__) in (await status(store, W)).reason
+    assert names[0] not in await store.checkpointer.load(W)
+    assert not await store.checkpointer.load("parcel/1")
+
+
+@pytest.mark.parametrize("is_awaited", [True, False])
 @pytest.mark.parametrize("work", [orders_twice, leaves_a_mail, leaves_a_list])
 @in_virtual_time
-async def test_a_step_that_begins_after_the_return_is_logged(monkeypatch, caplog, work, cache):
+async def test_a_held_workflow_finishes_once_it_awaits_or_cancels_the_task(
+    monkeypatch, work, is_awaited
+):
     """RUN-STEP-LATE"""
     world = World(monkeypatch, latency=0.01)
 
-    async def body(run):
-        _task, step = await work(run)
-        return step
+    async def mended(run):
+        task, name = await work(run)
+        if is_awaited:
+            await task
+        task.cancel()
+        return name
 
-    async with world.working(body, cache=cache) as store:
-        step = (await world.result()).value
-    assert step in await store.checkpointer.load(W)
-    assert await replay(store, W, body)
-    (warning,) = warnings_in(caplog)
-    assert warning.startswith(f"{W}: step {step!r} in ")
-    assert f"{line_marked(__file__, work.__name__)} begins after" in warning
+    async def body(run):
+        await work(run)
+
+    async with world.working(body):
+        await until(30)
+    async with world.working(mended) as store:
+        name = (await world.result()).value
+    assert (name in await store.checkpointer.load(W)) == is_awaited
+
+
+@in_virtual_time
+async def test_a_loser_is_held_beside_the_cleanup_of_another_branch(monkeypatch):
+    """RUN-STEP-LATE"""
+    world = World(monkeypatch)
+
+    async def tidy(run):
+        try:
+            await run.awaiting("never", bool)
+        finally:
+            await run.step("tidy", take, 20)
+
+    async def body(run):
+        tidying = asyncio.create_task(tidy(run))
+        await orders_twice(run)
+        tidying.cancel()
+
+    async with world.working(body) as store:
+        await until(60)
+        assert await is_held_at(store, "order slow")
+    assert "tidy" in await store.checkpointer.load(W)
+
+
+@in_virtual_time
+async def test_a_workflow_that_is_stored_past_a_late_step_finishes(monkeypatch):
+    """RUN-STEP-LATE: the first function stores what a release without the rule did."""
+    world = World(monkeypatch)
+
+    async def earlier(run):
+        slow, _ = await orders_twice(run)
+        await slow
+
+    async def body(run):
+        await orders_twice(run)
+
+    async with world.working(earlier):
+        await until(11.5)
+    async with world.working(body) as store:
+        assert await world.result() == Finished(None)
+    assert "thank slow" in await store.checkpointer.load(W)
 
 
 @pytest.mark.parametrize("failures", [(), (LookupError,)])
 @in_virtual_time
 async def test_a_step_that_fails_after_the_return_is_logged(monkeypatch, caplog, failures):
-    """RUN-STEP-LATE"""
+    """RUN-STEP-LATE-FAILURE"""
     world = World(monkeypatch)
 
     async def body(run):
@@ -90,6 +177,18 @@ async def only_finishes(run):
     return asyncio.create_task(run.step("mail", take, 5))
 
 
+async def only_finishes_a_list(run):
+    return asyncio.create_task(run.each("mail", take, [5, 5]))
+
+
+async def only_reports(run):
+    async def report():
+        await run.step("mail", take, 5)
+        await run.tag("mailed", {"mail": "sent"})
+
+    return asyncio.create_task(report())
+
+
 async def only_waits(run):
     return asyncio.create_task(run.sleep("remind", seconds(60)))
 
@@ -106,12 +205,13 @@ async def cleans_up_in_a_shield(run):
     return asyncio.create_task(with_cleanup(run, asyncio.shield))
 
 
+UNCANCELLED = [only_finishes, only_finishes_a_list, only_reports, only_waits]
+
+
 @pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize(
-    "branch", [only_finishes, only_waits, is_cancelled, cleans_up, cleans_up_in_a_shield]
-)
+@pytest.mark.parametrize("branch", [*UNCANCELLED, is_cancelled, cleans_up, cleans_up_in_a_shield])
 @in_virtual_time
-async def test_a_branch_that_does_no_new_work_after_the_return_is_not_logged(
+async def test_twin_a_branch_that_begins_no_new_work_lets_the_workflow_finish(
     monkeypatch, caplog, branch, cache
 ):
     """RUN-STEP-LATE: the worker shuts down after the return, so that is replayed."""
@@ -120,7 +220,7 @@ async def test_a_branch_that_does_no_new_work_after_the_return_is_not_logged(
     async def body(run):
         task = await branch(run)
         await run.step("pack", take, 1)
-        if branch not in (only_finishes, only_waits):
+        if branch not in UNCANCELLED:
             task.cancel()
 
     async with world.working(body, cache=cache):

@@ -62,6 +62,7 @@ class Ticket:
     overlaps: bool = False
     has_begun: bool = False
     is_interrupted: bool = False
+    interrupted_in: int | None = None  # the `causes` of the lane by then
     is_timed_out: bool = False  # a timeout of the workflow has interrupted it
     rounds: int = 0  # of the event loop, since it was interrupted
 
