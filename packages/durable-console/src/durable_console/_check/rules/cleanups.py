@@ -81,12 +81,13 @@ def _cancels_tasks(scope: Scope) -> bool:
 
 
 def _has_timeout(program: Program, scope: Scope, inner: ast.AST) -> bool:
-    return any(
-        _TIMEOUT.fullmatch(program.name(scope, item.context_expr))
-        for node, _ in scope.around(inner)
-        if isinstance(node, ast.With | ast.AsyncWith)
-        for item in node.items
-    )
+    return any(is_timeout(program, scope, node) for node, _ in scope.around(inner))
+
+
+def is_timeout(program: Program, scope: Scope, node: ast.AST) -> bool:
+    """Returns whether a node is the `with` of a timeout."""
+    items = node.items if isinstance(node, ast.With | ast.AsyncWith) else []
+    return any(_TIMEOUT.fullmatch(program.name(scope, item.context_expr)) for item in items)
 
 
 def _is_interruptible(program: Program, scope: Scope, call: ast.Call) -> bool:
@@ -116,7 +117,7 @@ def _is_unguarded(
 
 
 _INTERRUPTIBLE = Search(_is_interruptible, through=_is_unguarded)
-_WORK = Search(_does_work)
+WORK = Search(_does_work)
 
 
 def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
@@ -128,7 +129,7 @@ def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
             continue
         work: list[ast.Call] = []
         for call in reversed(calls_in(*node.finalbody)):
-            if program.find(_WORK, scope, call):
+            if program.find(WORK, scope, call):
                 work.append(call)
             has_work_left = any(
                 one is call or not scope.are_alternatives(call, one) for one in work
