@@ -51,29 +51,92 @@ def _(real, dropped, error):
     return False
 
 
-ABANDONED = "durable_core._engine.abandoned:AbandonedChildren"
+ABANDONED = "durable_core._engine.held.abandoned:AbandonedChildren"
+HELD = "durable_core._engine.held.waiting:HeldCalls"
 
 
-@breaks("RUN-CHILD-ABANDONED", f"{ABANDONED}.add", "the child goes on in silence")
-def _(real, abandoned, key, child):
+@breaks("RUN-CHILD-ABANDONED", f"{ABANDONED}.watch", "the step begins beside the child")
+def _(real, abandoned, child, ticket):
     return None
 
 
-@breaks("RUN-CHILD-ABANDONED", f"{ABANDONED}.note_awaited", "a child that is awaited is logged")
+@breaks("RUN-CHILD-ABANDONED", f"{ABANDONED}.forget", "a child that is awaited holds")
 def _(real, abandoned, child):
     return None
 
 
-LATE = "durable_core._engine.steps.late:LateSteps"
+@breaks("RUN-CHILD-ABANDONED", f"{ABANDONED}.note_stopped", "a stopped child holds")
+def _(real, abandoned, names):
+    return None
 
 
-@breaks("RUN-STEP-LATE", f"{LATE}.note_call", "the step begins in silence")
+@breaks("RUN-CHILD-ABANDONED", f"{HELD}.was_let_through", "a stored workflow is held")
+def _(real, held, key, function):
+    return False
+
+
+LATE = "durable_core._engine.held.late:LateCalls"
+
+
+@breaks("RUN-STEP-LATE", f"{LATE}.note_call", "the step begins")
+def _(real, late, key, function, line):
+    return None
+
+
+@breaks("RUN-STEP-LATE", f"{LATE}._is_in_cleanup", "a cleanup is held")
+def _(real, late):
+    return False
+
+
+@breaks(
+    "RUN-STEP-LATE-FAILURE",
+    "durable_core._engine.steps.late:LateSteps.note_failure",
+    "the workflow fails without a warning",
+)
 def _(real, late, key):
     return None
 
 
-@breaks("RUN-STEP-LATE", f"{LATE}._is_cleaning_up", "a cleanup is logged")
-def _(real, late):
+CANCELLATION = "durable_core._engine.cancellation"
+RACES = f"{CANCELLATION}.races:HandlersOfRaces"
+HANDLER = "durable_core._introspection.handlers"
+
+
+@breaks("RUN-CANCEL-RACE-SKIPPED", f"{RACES}.watch", "the workflow ends as cancelled")
+def _(real, races, branches):
+    return None
+
+
+@breaks("RUN-CANCEL-RACE-SKIPPED", f"{RACES}.note_call", "a handler that has run counts as skipped")
+def _(real, races):
+    return None
+
+
+@breaks("RUN-CANCEL-PASSED-BY", f"{HANDLER}:may_begin_work", "the workflow ends as cancelled")
+def _(real, frame, names):
+    return False
+
+
+@breaks("RUN-CANCEL-PASSED-BY", f"{HANDLER}:may_begin_work", "any handler keeps it failed")
+def _(real, frame, names):
+    return True
+
+
+@breaks(
+    "RUN-CANCEL-SIBLING-WAITS",
+    f"{CANCELLATION}.unfinished:_handles_cancellation",
+    "the slower cleanup is dropped",
+)
+def _(real, task):
+    return False
+
+
+@breaks(
+    "RUN-CANCEL-AGAIN-DEADLINE",
+    f"{CANCELLATION}.cancellation:is_cancelled_by_deadline",
+    "the loop spins",
+)
+def _(real, records):
     return False
 
 
