@@ -25,7 +25,7 @@ async def do() -> None:
     pass
 
 
-async def play(function, *, cancels=False, cache=None):
+async def play(function, *, cancels=False, cache=None, is_refused=False):
     """Runs two workflows to their ends, and returns the records of the last."""
     clock = ManualClock()
     store = MemoryDurable(clock=clock)
@@ -39,7 +39,10 @@ async def play(function, *, cancels=False, cache=None):
             clock.advance(DAY)
         await worker.settle({"order": function})
         ended = await result(store, workflow)
-        assert ended in (Finished(None), Failed("withdrawn", cancelled=True))
+        if is_refused:
+            assert "has skipped its `except asyncio.CancelledError`" in ended.reason
+        else:
+            assert ended in (Finished(None), Failed("withdrawn", cancelled=True))
     return await store.checkpointer.load("order/2")
 
 
@@ -158,15 +161,15 @@ async def imports_it_itself(run):
     ],
 )
 async def test_a_skipped_cleanup_is_logged_once(function, caplog):
-    """RUN-HABIT-SKIPPED"""
-    assert "refund" not in await play(function, cancels=True)
-    assert caplog.text.count(SKIPPED) == 1
+    """RUN-HABIT-SKIPPED, RUN-CANCEL-PASSED-BY"""
+    assert "refund" not in await play(function, cancels=True, is_refused=True)
+    assert caplog.text.count("cancel has skipped the") == 1
 
 
 @pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0, defer_cleanup=True)])
 async def test_the_warning_names_the_workflow_and_the_line_of_the_handler(cache, caplog):
-    await play(skipped, cancels=True, cache=cache)
-    (line,) = caplog.messages
+    await play(skipped, cancels=True, cache=cache, is_refused=True)
+    (line,) = (message for message in caplog.messages if "cancel has skipped the" in message)
     assert line.startswith("order/1: ")
     assert f"skipped ({__file__}:{inspect.getsourcelines(skipped)[1] + 3})" in line
 

@@ -65,5 +65,5 @@ def _functions_named(
         else:
             classes.append(kind)
     for owner in classes:
-        members = (vars(base).get(name) for base in owner.__mro__ for name in names)
-        yield from ((one, owner) for one in members if type(one) is FunctionType)
+        methods = (vars(base).get(name) for base in owner.__mro__ for name in names)
+        yield from ((one, owner) for one in methods if type(one) is FunctionType)
