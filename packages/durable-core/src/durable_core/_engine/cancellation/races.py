@@ -38,7 +38,7 @@ from durable_core.errors import Cancelled
 class _Race:
     """An `asyncio.wait`, and the handlers around it that the workflow has not entered so far."""
 
-    decided: object
+    decided: asyncio.Future[object] | None
     tasks: list[object]
     handlers: set[Handler]
 
@@ -79,7 +79,7 @@ class HandlersOfRaces:
         for race in self._races:
             race.handlers = {handler for handler in race.handlers if not handler.is_running}
 
-    def close(self, tasks: Iterable[Task | None]) -> None:
+    def close(self, tasks: Iterable[object]) -> None:
         """Decides by the errors that have ended the tasks, and lets go of all frames."""
         self.note_call()
         lost = list(filter(_is_decided_by_cancellation, self._races))
@@ -92,7 +92,7 @@ class HandlersOfRaces:
 
 
 def _is_decided_by_cancellation(race: _Race) -> bool:
-    is_decided = isinstance(race.decided, asyncio.Future) and not race.decided.cancelled()
+    is_decided = race.decided is not None and not race.decided.cancelled()
     errors = filter(None, map(error_in, race.tasks))
     return is_decided and any(isinstance(leaf, Cancelled) for one in errors for leaf in leaves(one))
 

@@ -48,7 +48,7 @@ def calls_in_cleanups(calls: Calls, cleanups: Cleanups) -> set[Call]:
     found = {call for call, wait in waits if not is_gate(wait) and is_part_of_cleanup(call.task)}
     if found and calls.order is not None:
         for timer in calls.lane.timers.pending.values():
-            if is_part_of_cleanup(timer.task):
+            if timer.task is not None and is_part_of_cleanup(timer.task):
                 calls.order.deadlines.is_over_after_end(timer)
     return found
 
