@@ -168,7 +168,7 @@ def remove_shield_log(future: asyncio.Future[object]) -> None:
         await asyncio.wait_for(asyncio.shield(run.child("hotel", ...)), 2)  # times out
 
     asyncio would log each suspension of the child's task as an error.
-    Test: `test_a_shield_says_that_the_child_is_meant_to_go_on`.
+    Test: `test_twin_a_shield_says_that_the_child_is_meant_to_go_on`.
     """
     if _SHIELD_LOG is not None:
         future.remove_done_callback(_SHIELD_LOG)

@@ -69,6 +69,13 @@ class AbandonedChildren:
         for key in names:
             self.forget(str(self._records.get(keys.CHILD + key)))
 
+    def note_failure(self) -> None:
+        """Notes that the function has failed, and the engine cancels its branches to clean up.
+
+        That abandons no child. Test: `test_twin_a_child_beside_the_failure_keeps_running`.
+        """
+        self.calls.clear()
+
     def note_effect(self, key: str, function: object) -> None:
         """Notes a step or a child whose name the workflow uses for the first time."""
         self._called_in[key] = self._lane.causes
