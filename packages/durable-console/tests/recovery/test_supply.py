@@ -49,8 +49,7 @@ async def test_it_resumes_only_after_the_last_lost_attempt(outage, flag):
 )
 async def test_it_does_not_resume_after_a_refund(outage, root, workflow):
     await outage.fail(root, workflow, cut_off=["pay"])
-    assert "not undo 'refund'" in await outage.cli(f"supply --safe {workflow} pay --text paid", 1)
-    await outage.work()
+    assert "not undo 'refund'" in await outage.do(f"supply --safe {workflow} pay --text paid", 1)
     assert await outage.state(workflow) == "failed"
     await outage.follow(await outage.cli(f"retry {workflow}", 1), "retry")
     assert (await outage.state(workflow), outage.done) == ("finished", ["pay", "refund"])
@@ -63,7 +62,7 @@ async def test_a_numbered_reversal_is_no_item_of_the_same_batch(outage):
 
 async def test_a_lost_attempt_before_an_unlock_is_supplied_and_then_forced(outage):
     await outage.fail("locked/1", cut_off=["pay"])
-    said = await outage.do("supply --safe locked/1 pay --text paid")
+    said = await outage.do("supply --safe locked/1 pay --text paid", 1)
     assert await outage.state("locked/1") == "failed"
     await outage.follow(said, "retry")
     assert (await outage.state("locked/1"), outage.done) == ("finished", ["pay", "unlock"])
@@ -146,7 +145,7 @@ async def test_a_torn_step_takes_its_result(stored, unlocks):
     stored.functions["torn"] = torn
     await stored.fail("torn/1")
     assert 'action="supply"' in await stored.page("workflow?id=torn/1")
-    said = await stored.follow(await stored.cli("retry torn/1", 1), "supply")
+    said = await stored.follow(await stored.cli("retry torn/1", 1), "supply", int(unlocks))
     if unlocks:
         assert "not undo 'unlock'" in said
         await stored.follow(said, "retry")

@@ -65,17 +65,17 @@ class Outage:
         assert ran.exit_code == exit_code, ran.output
         return ran.output
 
-    async def do(self, line):
+    async def do(self, line, exit_code=0):
         """Runs a command, and then a worker."""
-        said = await self.cli(line)
+        said = await self.cli(line, exit_code)
         await self.work()
         return said
 
-    async def follow(self, text, name):
+    async def follow(self, text, name, exit_code=0):
         """Does the command that a text offers."""
         line = re.search(rf": durable ({name} .*)", text)[1]
         line = line.replace("--force", "--force --yes")
-        return await self.do(line.replace("VALUE", "'\"by hand\"'"))
+        return await self.do(line.replace("VALUE", "'\"by hand\"'"), exit_code)
 
     async def page(self, path):
         page = await ask(self.site, f"/{path}")
