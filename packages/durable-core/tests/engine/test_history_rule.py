@@ -114,7 +114,7 @@ async def a_transaction(shop, run):
 
 @adding
 async def an_each(shop, run):
-    await run.each("log", shop.do, ["a", "b"])
+    await run.each("log", shop.do, "abcde", at_once=2)
 
 
 @adding
@@ -231,7 +231,7 @@ HELD = [
 
 @pytest.mark.parametrize("change", HELD, ids=lambda change: change.__name__)
 async def test_a_rollback_mends_it(shop, change):
-    """RUN-HISTORY RUN-HISTORY-AHEAD RUN-HISTORY-FAILURE RUN-HISTORY-UNMARKED"""
+    """RUN-HISTORY, RUN-HISTORY-AHEAD, RUN-HISTORY-FAILURE, RUN-HISTORY-UNMARKED"""
     assert (await shop.deploy(change), shop.done) == (None, [])
     assert "HistoryLeft: workflow 'order/1' is held at 'charge'" in await shop.held()
     assert (await shop.roll_back(), shop.done) == (DONE, ["mail"])
@@ -338,7 +338,7 @@ async def test_many_new_calls_read_the_history_once(shop, monkeypatch):
 
 @pytest.mark.parametrize("change", [a_step, a_give_up, a_bug], ids=lambda one: one.__name__)
 async def test_the_parent_of_a_held_child_does_not_refund(shop, change):
-    """RUN-WORK-HELD RUN-HISTORY-FAILURE"""
+    """RUN-WORK-HELD, RUN-HISTORY-FAILURE"""
 
     async def order(run):
         if run.workflow != ORDER:
@@ -412,7 +412,7 @@ async def deploy_during_the_cleanup(shop):
 
 
 async def test_a_renamed_step_of_a_cleanup_does_not_refund_again(shop):
-    """RUN-HISTORY RUN-WORK-HELD"""
+    """RUN-HISTORY, RUN-WORK-HELD"""
     await deploy_during_the_cleanup(shop)
     assert "is held at 'refund'" in await shop.held()
     assert (await shop.roll_back()).cancelled

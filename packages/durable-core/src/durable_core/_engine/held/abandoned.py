@@ -52,6 +52,7 @@ class AbandonedChildren:
         self._held = held
         self.calls: dict[str, _Child] = {}
         self._called_in: dict[str, int] = {}  # the causes of the new calls beside those children
+        self._has_children = False
         self._let_through_in = -1  # the cause of the last one that the history is past
 
     def watch(self, child: str, ticket: Ticket) -> None:
@@ -92,7 +93,8 @@ class AbandonedChildren:
         """
         if (called_in := self._called_in.get(call.key)) is None:
             return
-        if not self._lane.is_quiet and any(map(self._may_exist, self.calls.values())):
+        self._has_children = self._has_children or self._records.may_have_children
+        if self._has_children and not self._lane.is_quiet:
             await self._order.settle()  # lets a `cancel()` reach the child's call
             self._state.raise_if_over()
         while not self._state.has_returned and (child := self._abandoned_by(called_in)):
@@ -101,6 +103,8 @@ class AbandonedChildren:
 
     def _abandoned_by(self, cause: int) -> _Child | None:
         """Returns a child that was abandoned by then, unless the history has gone on without it."""
+        if not self._order.has_interrupted_call:  # or each child of a wide call would search all
+            return None
         for child in self.calls.values():
             cancelled_in = child.ticket.interrupted_in
             is_in_range = cancelled_in is not None and self._let_through_in < cancelled_in <= cause

@@ -43,20 +43,14 @@ class HeldCalls:
         The workflow must not go on without the call, so its cancellation ends the pass too.
         Test: `test_a_timeout_does_not_skip_a_held_step`.
         """
-        self._calls.never_keep()
         self._errors[call] = error
-        each = self._calls.each_of.get(call.key)
-        if each is not None:  # an item that waited for the slot would keep the pass busy
-            each.slots.release()
         try:
-            await self._calls.wait_for(call, Wait("time", call.key, None))
+            await self._calls.hold(call, Wait("time", call.key, None))
         except asyncio.CancelledError:
             if not self._calls.state.is_over and keys.CANCEL not in self._records:
                 self._order.abort(error)
             raise
         del self._errors[call]
-        if each is not None:
-            await each.slots.acquire()
 
     def wake(self) -> None:
         """Lets the held calls check again whether they may begin."""
