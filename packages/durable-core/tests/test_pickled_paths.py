@@ -30,7 +30,7 @@ def test_a_class_is_found_under_the_path_that_a_pickle_names(module, name):
     ("value", "module"),
     [(Again(1), "run"), (Retry(), "_backoff"), (Retry.forever(), "_backoff")],
 )
-def test_a_value_is_pickled_under_a_path_that_release_0_14_has(value, module):
+def test_a_value_is_pickled_under_the_path_that_stored_pickles_have(value, module):
     stored = pickle.dumps(value, protocol=0)
     assert f"cdurable_core.{module}\n{type(value).__name__}\n".encode() in stored
     assert pickle.loads(stored) == value

@@ -46,4 +46,4 @@ class AgainWithCopy(Again[T_co]):
     """An `Again` with values that the store has accepted before, which no size limit may refuse."""
 
 
-Again.__module__ = "durable_core.run"  # pickles name this path, which release 0.14 has too
+Again.__module__ = "durable_core.run"  # stored pickles name this path

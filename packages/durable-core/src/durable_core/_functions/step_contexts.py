@@ -34,8 +34,7 @@ start_checks: list[Callable[[Collection[object]], None]] = []
 """With these `durable-flow` refuses a worker whose workflow functions lack a step context."""
 # the key of the step whose context managers are open, so that its `in_thread` calls share them
 _entered_for: ContextVar[object] = ContextVar("durable_step_contexts_entered", default=None)
-# An attribute of a step function. `durable-ai` of release 0.14 sets it by this name.
-_INTERNAL = "__durable_internal__"
+_INTERNAL = "__durable_internal__"  # an attribute of a step function
 
 
 @contextmanager
