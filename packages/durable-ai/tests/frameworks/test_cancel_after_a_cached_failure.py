@@ -10,6 +10,7 @@ from langgraph.func import entrypoint, task
 from langgraph.graph import START, StateGraph
 from langgraph.types import CachePolicy
 
+from durable_ai._exact import METADATA
 from durable_ai.langgraph import run_graph
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
 from durable_core import Cancelled, Retry, StepFailed, Worker, cancel, result, start
@@ -218,11 +219,13 @@ async def test_twin_an_unmarked_hit_is_recorded_although_later_steps_are(options
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-async def test_a_history_is_marked_for_older_workers(shape):
+async def test_a_history_with_a_checkpoint_of_its_input_goes_on(shape):
+    """A stored history may have this mark of recorded hits."""
     shop = Shop(shape, "error")
-    await start(shop.store, "order/1")
+    await shop.load({"input": None, "life:checkpoint:1:input": [METADATA, "hits", "recorded"]})
     await shop.settle()
-    assert "'hits', 'recorded'" in str(await shop.store.checkpointer.load("order/1"))
+    await shop.fill_cache_and_cancel()
+    assert shop.done == ["by hand", "release by hand"]
 
 
 @pytest.mark.parametrize("shape", SHAPES)
