@@ -142,7 +142,7 @@ async def test_a_package_that_is_too_old_is_named(old, new, backend, monkeypatch
     await fill(old)
     monkeypatch.setattr(f"durable_{backend}.copying.ROWS_VERSION", 99)
     assert re.search(r"durable-console \S+ is too old", await refusal(old, new))
-    monkeypatch.setitem(sys.modules, f"durable_{backend}.copying", None)
+    monkeypatch.setattr(f"durable_{backend}.copying.ROWS_VERSION", 0)
     assert re.search(rf"durable-{backend} \S+ is too old.*: upgrade it", await refusal(old, new))
     assert not has_schema(new)
 

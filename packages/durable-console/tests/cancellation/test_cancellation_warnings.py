@@ -21,7 +21,7 @@ async def cut_short(run: Run) -> None:
 
 
 async def going_on(run: Run) -> None:
-    """A worker of 0.15 has let it go on, and has left the note."""
+    """Its stored history has the note that it went on after a cancellation."""
     await asyncio.gather(run.awaiting("booked", bool), return_exceptions=True)
     await run.tell("<grace>", "booked")
 

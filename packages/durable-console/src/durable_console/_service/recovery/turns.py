@@ -26,7 +26,7 @@ async def add_advice(families: Families, one: Listed, recovery: Recovery) -> Non
         note = f"Its schedule allows no overlap, and {last.workflow} has not ended."
         holder = last.workflow
     else:
-        note = f"It goes on when a worker of 0.15 or later next runs {holder}."
+        note = f"It goes on when a worker next runs {holder}."
     recovery.notes.append(note)
     said = "See what it waits for"
     recovery.actions.append(Action("show", holder, said, command_line("show", holder)))
