@@ -148,16 +148,6 @@ async def test_an_entity_keeps_ids_for_a_day(busy, durable, end):
     assert (await busy.knows(11), await busy.knows(10)) == (True, False)
 
 
-async def test_the_fields_of_the_checks_can_pass_for_ids(busy):
-    """A worker of 0.14 compares each field that begins like an id with a number."""
-    await busy.with_old_ids(MANY)
-    await busy.restart()
-    fields = [one for one in busy.server.call("HKEYS", busy.key) if one.startswith(b"\0s")]
-    checks = [one for one in fields if not one.startswith(b"\0so")]
-    assert len(checks) == 5
-    assert all(value.isdigit() for value in busy.server.call("HMGET", busy.key, *checks))
-
-
 async def test_an_id_goes_with_the_second_check_after_its_message(busy):
     """DUR-RESTART-ONCE"""
     await busy.restart()

@@ -9,8 +9,7 @@ local WEEK = 7 * DAY
 -- Fields of R. CHECKED is the time of the last daily check, a space, and the number that it noted. While ids are being removed, STALE is the highest
 -- number that may go after a day, and CURSOR is where the scan stands. The weekly check has its time in WEEK_CHECKED, the number that it noted in
 -- WEEK_GONE, and the highest number that may go in WEEK_STALE.
--- All but CHECKED begin like SENT, for the reason that TIME_OF does. They must hold numbers, because workers of 0.14 take them for ids. If one of
--- those removes such a field, it has removed the ids up to that number too.
+-- All but CHECKED begin like SENT, for the reason that TIME_OF does.
 local CHECKED, STALE, CURSOR = '\0d', '\0ss', '\0sc'
 local WEEK_CHECKED, WEEK_GONE, WEEK_STALE = '\0sw', '\0sg', '\0sx'
 
