@@ -122,7 +122,7 @@ async def test_an_iteration_that_is_cancelled_in_the_line_cleans_up(shop):
 
 
 async def test_a_cleanup_that_has_begun_without_the_slot_goes_on(shop, monkeypatch):
-    """RUN-HOLD-WHOLE: a worker of 0.14 takes the first run of a message for an iteration."""
+    """RUN-HOLD-WHOLE: a stored first run of a message may have been taken for an iteration."""
 
     @shop.add
     @workflow(limit=LOCK)

@@ -1,6 +1,6 @@
 """The moment from which a cancellation counts, and the timers that it has come before.
 
-Workers of 0.15 and earlier ignore these markers, and a fork copies none of them.
+A fork copies none of these markers.
 """
 
 from collections.abc import Iterator, Mapping

@@ -3,7 +3,7 @@
     durable start team/1 '{"plan": "pro", "seat": 20}'  # `seats` would get its default
 
 The console does not have the class. So it puts `BY_HAND` into the note of the start, or beside the
-wrapped message, where workers of earlier releases ignore it.
+wrapped message.
 
 A value is judged once, when it is first read, and a marker keeps the names that were mistyped. A
 replay refuses only those, for as long as its class still drops them. So a deploy can make a refused
@@ -34,7 +34,7 @@ def is_input_to_judge(records: History) -> bool:
         return False
     if not is_dict(note := records[keys.STARTED]) or BY_HAND not in note:
         return False
-    # A restart keeps the note. And a worker of an earlier release leaves no marker.
+    # A restart keeps the note. And a stored history may have calls without the marker.
     return not has_begun_again(records) and not any(map(_is_of_call, records))
 
 

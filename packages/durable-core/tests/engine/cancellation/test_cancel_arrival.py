@@ -334,7 +334,7 @@ async def test_a_child_waits_for_a_parent_without_a_worker_and_logs_that(family,
 async def test_a_child_goes_on_if_its_parent_has_spared_it_without_a_note(
     family, levels, monkeypatch
 ):
-    """RUN-CANCEL-ARRIVAL-CHILD: as a worker of 0.15 leaves the parent."""
+    """RUN-CANCEL-ARRIVAL-CHILD: the stored history of a parent may lack that note."""
     record = family.store.checkpointer.record
 
     async def without_note(holder, key, *rest, **options):

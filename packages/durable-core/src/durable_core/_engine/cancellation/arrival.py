@@ -91,10 +91,7 @@ async def _arrival(records: Records, written: Mapping[str, Written]) -> datetime
 
 
 async def note_overdue_sleeps(records: Records, at_gate: Iterable[str], now: datetime) -> None:
-    """Makes the sleeps at the gate raise `Cancelled` although they are over at the choice.
-
-    Each release reads this marker, so a worker of 0.15 can take over the cleanup.
-    """
+    """Makes the sleeps at the gate raise `Cancelled` although they are over at the choice."""
     for key in at_gate:
         is_overdue = keys.SLEEP + key in records and sleep_end(records, key) <= now
         if is_overdue and keys.TOLD + key not in records:

@@ -9,7 +9,7 @@ Tests: `test_cancel_shield_marks.py`.
 [RUN-CANCEL-SHIELD-BEGUN] Before a shield of the application runs its first step, the pass records a
     marker. A shield with such a step has begun. Any other shield outside a cleanup does not begin
     after `cancel`, unless a step has failed since, or the last pass was cut off or is being
-    retried: a worker of 0.15 writes no marker.
+    retried: a stored history may lack the marker.
 [RUN-CANCEL-UNREACHED-CHILD] A cancelled workflow that fails before its cleanup cancels its
     children, also if the failure is `CancellationRefused`. It spares a child whose call it has not
     reached, if that child was started in a shield or past a saga's point of no return. A workflow
