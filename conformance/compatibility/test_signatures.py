@@ -14,16 +14,11 @@ from conformance.repository.public_names import Reference, Source
 
 # By the release that they concern. Each has an upgrade step in the changelog.
 ACCEPTED = {
-    "0.14.0": [
-        "durable_core.backend.deprecation.former_argument: is gone",
-        "durable_core.backend.deprecation.forward_names: is gone",
-        "durable_core.backend.deprecation.rename_argument: is gone",
-        "durable_flow.BlockingClient.schedule: parameter default was changed (missed)",
-        "durable_flow.blocking.BlockingClient.schedule: parameter default was changed (missed)",
-        "durable_flow.django.DjangoClient.schedule: parameter default was changed (missed)",
-        "durable_flow.schedule.schedule: parameter default was changed (missed)",
-        # Only the store can call it, because its arguments are of private classes.
-        "durable_redis.RedisCheckpointer.within: parameter was added as required (risks)",
+    # The default was `False`. A call without the option is now held if it abandons its child.
+    "0.16.0.dev0": [
+        f"{module}.Run.{method}: parameter default was changed (cancellable)"
+        for module in ("durable_core", "durable_core.run", "durable_flow")
+        for method in ("child", "children")
     ],
 }
 

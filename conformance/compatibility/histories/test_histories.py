@@ -13,8 +13,15 @@ from conformance.compatibility.histories.layers import LAYERS, RANDOM, scripts_o
 from conformance.compatibility.histories.random_programs import BROKEN_RULE
 from conformance.compatibility.histories.stage import play
 
+# The release ran an added step although a recorded one lay ahead. In the later stops it has begun
+# that step, and so they go on. RUN-HISTORY
+HELD = dict.fromkeys(
+    ["unpatched, deployed at 10", "unpatched, deployed at 10, notify is down, retried"], range(9)
+)
+
 # The numbers of the stops that end differently on purpose, by layer and script. Say why above each.
 CHANGED: dict[tuple[str, str], Container[int]] = {
+    **{("deploys", name): stops for name, stops in HELD.items()},
     # The release skipped the added step. Until a call is chosen, that is refused. RUN-ADDED-REFUSED
     ("deploys", "unpatched, deployed at 10, cancelled at 20"): range(12),
 }
@@ -50,6 +57,16 @@ def test_a_few_stops_end_as_under_the_release(layer):
 @pytest.mark.parametrize("layer", LAYERS)
 def test_a_sample_of_every_script_ends_as_under_the_release(layer):
     assert_same_endings(layer, steady_scripts(layer), slice(1, None, SAMPLE[layer]))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", HELD)
+def test_an_unpatched_deploy_stays_open_without_acting(name):
+    history = corpus.read("deploys")[name]
+    for number in HELD[name]:
+        ending = play(scripts_of("deploys")[name], history[number][0])
+        assert ending.workflows == ["unpatched/1 is open"], number
+        assert {"notify", "give back"}.isdisjoint(ending.effects), number
 
 
 @pytest.mark.nightly
