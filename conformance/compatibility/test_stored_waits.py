@@ -38,6 +38,10 @@ def steps_by_workflow(ran):
 async def test_a_cancelled_workflow_of_a_release_completes_its_cleanup(fixture):
     workflows = cleanups.Cleanups(old=False)
     async with restored(fixture) as (store, _):
+        # A release has either begun the cleanups behind an added step, or has refused both.
+        refused = [cleanups.SKIPPED] if await durable_core.result(store, cleanups.SKIPPED) else []
+        if refused:
+            await durable_core.cancel(store, cleanups.UNSEEN, give_up="charge")
         await store.scheduler.make_due(cleanups.RETRYING)
         assert await durable_core.revive(store, cleanups.EXHAUSTED)
         for workflow in cleanups.STARTED:
@@ -45,13 +49,15 @@ async def test_a_cancelled_workflow_of_a_release_completes_its_cleanup(fixture):
         async with Worker(store).running(workflows.bodies()):
             await ends_of(store, cleanups.STARTED)
             # Its code has gained a step without a patch. RUN-ADDED-REFUSED
-            refused = await durable_core.result(store, cleanups.UNNOTICED)
-            assert "its cleanup would miss 'charge'" in refused.reason
             workflows.is_deployed = False
-            assert await durable_core.revive(store, cleanups.UNNOTICED)
+            for workflow in cleanups.UNNOTICED, *refused:
+                failed = await durable_core.result(store, workflow)
+                assert "its cleanup would miss 'charge'" in failed.reason
+                assert await durable_core.revive(store, workflow)
             ends = await ends_of(store, cleanups.STARTED)
     assert ends == dict.fromkeys(cleanups.STARTED, CANCELLED)
-    assert steps_by_workflow(workflows.ran) == LEFT_OF_CLEANUPS
+    whole_cleanups = {one: ["refund", "close"] for one in refused}
+    assert steps_by_workflow(workflows.ran) == LEFT_OF_CLEANUPS | whole_cleanups
 
 
 @cases_of("waiters")
