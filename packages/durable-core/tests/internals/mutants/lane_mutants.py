@@ -214,3 +214,12 @@ def _(real, loop, create, is_eager):
 )
 def _(real, event, exception):
     return event
+
+
+@breaks(
+    "RUN-GROUP-ORDER",
+    "durable_core._introspection.groups:_calling_group",
+    "a group cancels in the order of a set",
+)
+def _(real):
+    return None
