@@ -296,8 +296,8 @@ async def test_a_target_that_a_web_api_reads_gets_no_rows(old, monkeypatch):
     with or_say_so(servers.postgres(settings={"fsync": "off"})) as hosted:
         hosted.query("CREATE ROLE anon; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon")
         said = await refusal(old, hosted.url)
-        assert not has_workflows(hosted.url)
-        hosted.query(re.search("`(REVOKE .*?)`", said)[1])
+        assert hosted.query("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'") == [["0"]]
+        hosted.query(re.search("`(ALTER DEFAULT .*?)`", said)[1])
         await copy(old, hosted.url)
         assert has_workflows(hosted.url)
 

@@ -67,8 +67,34 @@ def hosted(anon, operator):
         operator.execute(f"ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON {kind} TO anon")
 
 
-async def test_the_refusal_revokes_all_of_the_store_and_nothing_else(hosted, url, operator):
+@pytest.mark.parametrize(
+    "default",
+    [
+        "IN SCHEMA public GRANT ALL ON TABLES TO anon",
+        "GRANT EXECUTE ON FUNCTIONS TO anon",
+        "GRANT SELECT ON TABLES TO PUBLIC",
+    ],
+)
+async def test_a_new_store_that_is_refused_leaves_nothing(anon, url, operator, default):
+    operator.execute(f"ALTER DEFAULT PRIVILEGES {default}")
+    error = await refusal(durable_postgres.open(url))
+    assert "schema=" in str(error)
+    assert operator.execute("SELECT to_regclass('workflow_checkpoint')").fetchone() == (None,)
+    assert operator.execute(USABLE).fetchone() == (0,)
+
+    operator.execute(advised(error))
+    assert await started(durable_postgres.open(url))
+    assert operator.execute(USABLE).fetchone() == (0,)
+
+
+async def test_the_refusal_revokes_all_of_the_store_and_nothing_else(
+    hosted, url, operator, monkeypatch
+):
     operator.execute("CREATE FUNCTION durable_send(integer) RETURNS integer RETURN 1")
+    with monkeypatch.context() as accepting:
+        accepting.setenv("DURABLE_ACCEPT", "web-roles")
+        async with durable_postgres.open(url):
+            pass
     error = await refusal(durable_postgres.open(url))
     assert str(error).endswith("DURABLE_ACCEPT=web-roles")
     assert operator.execute("SELECT FROM workflow_checkpoint").rowcount == 0
@@ -251,6 +277,39 @@ class TestAsynchronousCommits:
             assert "async-commit" in str(await refusal(durable_postgres.open(pooled)))
             with psycopg.connect(pooled) as other:
                 assert other.execute("SHOW synchronous_commit").fetchone() == ("off",)
+
+
+class TestCommitsThatOnlyAStandbyKeeps:
+    """The standby is missing, so nothing here may commit with `synchronous_commit=on`."""
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def server(cls):
+        settings = {
+            "fsync": "off",
+            "synchronous_standby_names": "storage",
+            "synchronous_commit": "off",
+        }
+        with or_say_so(servers.postgres(settings=settings)) as given:
+            yield given
+
+    @pytest.fixture(params=["off", "local"], autouse=True)
+    async def default(self, request, url, operator):
+        name = operator.info.dbname
+        operator.execute(f'ALTER DATABASE "{name}" SET synchronous_commit = {request.param}')
+        assert await started(durable_postgres.open(f"{url}?options=-c%20synchronous_commit%3Doff"))
+        return request.param
+
+    async def test_an_applications_pool_is_refused(self, make_pool, default):
+        async with make_pool() as pool:
+            error = await refusal(PostgresDurable.on(pool))
+        assert f"synchronous_commit is {default}," in str(error)
+        assert advised(error).endswith("SET synchronous_commit = on")
+
+    async def test_the_stores_own_connections_wait_for_the_standby(self, url):
+        async with durable_postgres.open(url, create=False) as store:
+            described = await store.describe()
+        assert (described.survives_kill, described.survives_power_cut) == ("yes", "unknown")
 
 
 async def test_a_server_for_tests_opens_with_any_pool(make_pool, operator):

@@ -27,6 +27,7 @@ from psycopg.conninfo import (
 )
 from psycopg.rows import TupleRow
 
+from durable_postgres import _sql
 from durable_postgres._driver import Connection, Pool, answers_of, close
 
 _Connect: TypeAlias = Callable[..., Awaitable[Connection]]
@@ -39,15 +40,16 @@ _HEAD_START = 1.0  # of an address over the next, if only the primary accepts th
 _PAUSE = 0.5  # between two rounds of attempts
 _MEMORY = 300.0  # for which a silent address is tried last
 
-# Returns the server's process, and makes its commits wait for the disk, unless the connection's own
-# options say otherwise. Other clients share a pooler's session, so `_risks` refuses that instead.
-_FIRST_QUERY = b"""
+# Returns the server's process, and makes its commits wait until they are kept, unless the
+# connection's own options say otherwise. Other clients share a pooler's session, so `_risks`
+# refuses that instead.
+_FIRST_QUERY = f"""
 SELECT pg_backend_pid() WHERE CASE
-    WHEN current_setting('synchronous_commit') <> 'off' OR pg_backend_pid() <> %d THEN true
+    WHEN NOT {_sql.COMMITS_EARLY} OR pg_backend_pid() <> %d THEN true
     WHEN (SELECT source = 'client' FROM pg_show_all_settings() WHERE name = 'synchronous_commit')
         THEN true
-    ELSE set_config('synchronous_commit', 'local', false) IS NOT NULL END
-"""
+    ELSE set_config('synchronous_commit', {_sql.SAFE_COMMITS}, false) IS NOT NULL END
+""".encode()
 
 _OF_AN_ADDRESS = "host", "hostaddr", "port", "target_session_attrs"
 _OF_THE_CHOICE = *_OF_AN_ADDRESS, "load_balance_hosts", "connect_timeout"

@@ -35,7 +35,10 @@ async def describe(connections: Connections, notifier: Notifier) -> Description:
     known = [server for server in servers if server is not None]
     at_best: Word = "yes" if len(known) == len(servers) else "unknown"
     kept: Word = at_best if all(server.survives_kill for server in known) else "no"
-    flushed: Word = at_best if all(server.survives_power_cut for server in known) else "no"
+    flushed: Word = at_best
+    if unflushed := [server for server in known if not server.survives_power_cut]:
+        # A hosted server may leave the flush to its storage, which acts as a synchronous standby.
+        flushed = "unknown" if all(server.awaits_standby for server in unflushed) else "no"
     # Without a synchronous standby, a failover may lose the last commits. With one configured, we
     # cannot see from here whether it exists, or whether it is the one that takes over.
     elsewhere: Word = "unknown" if all(server.awaits_standby for server in known) else "no"

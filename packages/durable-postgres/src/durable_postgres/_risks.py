@@ -58,13 +58,37 @@ SELECT (SELECT string_agg(DISTINCT role, ', ') FROM grants WHERE is_private) AS 
 """
 _WEB_PROBLEM = (
     "a web API's visitors can read or change workflows, because the store's schema is open to "
-    "{roles}. Give a new store a schema of its own with schema=, or run as the owner: "
-    "`{statements}`"
+    "{roles}. Run as the owner: `{statements}`. Do that even if you give a new store a schema of "
+    "its own with schema=, because these tables stay"
 )
+_NEW_WEB_PROBLEM = (
+    "a web API's visitors could read or change workflows, because new tables or functions in this "
+    "schema are open to {roles}, so none were created. Give a new store a schema of its own with "
+    "schema=, or end that default for all that this role creates: `{statements}`"
+)
+# Returns the statements that end the default privileges through which some roles get new objects.
+_DEFAULT_ACCESS = """
+SELECT string_agg(DISTINCT 'ALTER DEFAULT PRIVILEGES FOR ROLE ' || d.defaclrole::regrole::text
+    || CASE d.defaclnamespace WHEN 0 THEN ''
+        ELSE ' IN SCHEMA ' || d.defaclnamespace::regnamespace::text END
+    || ' REVOKE ALL ON ' || CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' ELSE 'FUNCTIONS' END
+    || ' FROM ' || CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+    || ';', ' ')
+FROM pg_default_acl d, aclexplode(d.defaclacl) AS a, unnest(string_to_array(%s, ', ')) AS role
+WHERE d.defaclrole = to_regrole(quote_ident(current_user)) AND d.defaclobjtype IN ('r', 'f')
+    AND d.defaclnamespace IN (0, to_regnamespace(%s)::oid) AND a.grantee <> d.defaclrole
+    AND CASE a.grantee WHEN 0 THEN d.defaclobjtype = 'r'
+        ELSE pg_has_role(to_regrole(role)::oid, a.grantee, 'USAGE') END
+"""
 _PUBLIC_PROBLEM = (
     "every role that may use the schema can read, change and delete workflows, because PUBLIC may "
     "execute the store's functions, as after `pg_restore --no-acl`. Grant EXECUTE to the roles "
     "that need it, and run as the owner: `REVOKE ALL ON FUNCTION {functions} FROM PUBLIC`"
+)
+_COMMIT_PROBLEM = (
+    "synchronous_commit is {setting}, so a crash of the server would lose workflows, and the store "
+    "cannot change that for your own pool or behind a pooler. Run `ALTER ROLE {login} IN DATABASE "
+    "{database} SET synchronous_commit = {safe}`, and have the pool or the pooler connect again"
 )
 _WEB_CHECK = """DO $migration$
 DECLARE
@@ -76,14 +100,15 @@ BEGIN
     END IF;
 END $migration$;
 """
-# `off` counts only as a default: a connection's own options and a `SET` are the application's
-# choice. A server without `fsync` is one for tests.
-_QUERY = """
-SELECT CASE WHEN current_setting('synchronous_commit') = 'off' AND current_setting('fsync') = 'on'
+# The setting counts only as a default: a connection's own options and a `SET` are the application's
+# choice. A server with neither `fsync` nor a synchronous standby is one for tests.
+_QUERY = f"""
+SELECT CASE WHEN {_sql.COMMITS_EARLY} AND (current_setting('fsync') = 'on' OR {_sql.NEEDS_STANDBY})
         THEN (SELECT source NOT IN ('client', 'session') FROM pg_show_all_settings()
             WHERE name = 'synchronous_commit') ELSE false END,
+    current_setting('synchronous_commit'), {_sql.SAFE_COMMITS},
     quote_ident(session_user), quote_ident(current_database()), roles, statements, public_functions
-FROM ({web_access}) AS web_access
+FROM ({{web_access}}) AS web_access
 """
 _LACKS_MARKS = """
 SELECT bool_and(p.proname = 'workflow_record_v1')
@@ -95,9 +120,8 @@ WHERE n.nspname = %s AND p.proname IN ('workflow_record_v1', 'workflow_record_v2
 class Risks(NamedTuple):
     """What a session's settings and the catalogs say. Reading it takes no privileges."""
 
-    commits_early: bool
-    login: str
-    database: str
+    early_commits: str | None  # with its remedy
+    web_roles: str | None
     web_exposure: str | None  # with its remedy
     public_exposure: str | None  # with its remedy
 
@@ -109,10 +133,11 @@ class Risks(NamedTuple):
     @classmethod
     def of(cls, rows: Rows) -> Risks:
         """Reads the result of `query`."""
-        ((commits_early, login, database, roles, statements, functions),) = rows
+        ((is_early, setting, safe, login, database, roles, statements, functions),) = rows
+        early = _COMMIT_PROBLEM.format(setting=setting, safe=safe, login=login, database=database)
         to_web = _WEB_PROBLEM.format(roles=roles, statements=statements) if roles else None
         to_public = _PUBLIC_PROBLEM.format(functions=functions) if functions else None
-        return cls(bool(commits_early), str(login), str(database), to_web, to_public)
+        return cls(early if is_early else None, str(roles) if roles else None, to_web, to_public)
 
     @classmethod
     async def read(cls, fetch: Fetch, schema: str) -> Risks:
@@ -126,13 +151,16 @@ class Risks(NamedTuple):
             web_roles.refuse(self.web_exposure)
         if self.public_exposure is not None:
             risks.Guard("public-functions").refuse(self.public_exposure)
-        if self.commits_early:
-            risks.Guard("async-commit").refuse(
-                "synchronous_commit is off, so a crash of the server would lose workflows, and the "
-                "store cannot change that for your own pool or behind a pooler. Run `ALTER ROLE "
-                f"{self.login} IN DATABASE {self.database} SET synchronous_commit = local`, and "
-                "have the pool or the pooler connect again"
-            )
+        if self.early_commits is not None:
+            risks.Guard("async-commit").refuse(self.early_commits)
+
+
+async def refuse_new_access(fetch: Fetch, schema: str) -> None:
+    """Refuses what a migration has opened to web roles, before its transaction commits."""
+    roles = (await Risks.read(fetch, schema)).web_roles
+    if roles is not None:
+        ((statements,),) = await fetch(_DEFAULT_ACCESS, (roles, quoted(schema)))
+        risks.Guard("web-roles").refuse(_NEW_WEB_PROBLEM.format(roles=roles, statements=statements))
 
 
 def _web_access(name: str) -> str:
