@@ -55,7 +55,7 @@ async def fill(store: Store, order: Callable[[Run], Awaitable[None]], count: int
         cpu_before = time.process_time()
         numbers = range(first, min(first + _BATCH, count))
         await start_many(store, {f"order/{number}": number for number in numbers})
-        await worker.settle(order)
+        await worker.settle([order])
         seconds = time.perf_counter() - began
         cpu = time.process_time() - cpu_before
         print(
@@ -80,7 +80,7 @@ async def measure(url: str, count: int) -> None:
         print(f"waiting: {(await store.counts())['waiting']:,}")
         print(f"size of the store: {stored_bytes(url) / 1e6:,.0f} MB")
         took = list[float]()
-        async with Worker(store).running(order):
+        async with Worker(store).running([order]):
             for number in random.Random(0).sample(range(count), min(_ANSWERS, count)):
                 await asyncio.sleep(0.02)
                 began = time.perf_counter()

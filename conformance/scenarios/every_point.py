@@ -103,7 +103,7 @@ async def work(order: Order, point: int, fault: str) -> None:
         await durable.arrive(order.workflow, "answer", "yes")
         await durable.deliver(order.workflow, "hello")
         call_off = strike_at(point, order.kill if fault == "kill" else order.delete)
-        await Worker(durable).settle(order.body)
+        await Worker(durable).settle({"order": order.body})
         call_off()
 
 

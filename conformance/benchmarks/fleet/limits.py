@@ -45,7 +45,7 @@ async def measure(url: str, backlog: Backlog) -> dict[str, float]:
     async with durable_core.open(url) as store, asyncio.timeout(300):
         await start_many(store, dict.fromkeys(ids))
         began, cpu_before = time.monotonic(), time.process_time()
-        async with Worker(store).running(job):
+        async with Worker(store).running([job]):
             await have_all_returned.wait()
             seconds, cpu = time.monotonic() - began, time.process_time() - cpu_before
             ends = await asyncio.gather(*(result(store, one, wait=_PATIENCE) for one in ids))

@@ -35,7 +35,7 @@ async def branching(run: Run) -> None:
 async def branch_beside(bench: Bench, waiting: int) -> None:
     """Measures workflows that branch and wait, when so many others are cached already."""
     cache = WorkflowCache(min_records=0, max_workflows=waiting + _WORKFLOWS)
-    async with Worker(bench.store, cache=cache).running(branching):
+    async with Worker(bench.store, cache=cache).running([branching]):
         await bench.start(branching, waiting)
         await bench.until("pause", waiting)
         with bench.measuring():
@@ -93,7 +93,7 @@ async def beside_history(bench: Bench, n: int) -> None:
         await run.awaiting("never", bool)
 
     store, workflow = bench.store, bench.id(body)
-    async with Worker(store, cache=WorkflowCache(min_records=0)).running(body):
+    async with Worker(store, cache=WorkflowCache(min_records=0)).running([body]):
         await bench.start(body)
         await bench.until("pause", 1)
         await answer(store, workflow, "fetched", True)  # a turn reads what the last one has written
@@ -114,7 +114,7 @@ async def run_beside_workers(bench: Bench, n: int, queue: str) -> None:
         await exits.enter_async_context(bench.working(quick))
         for _ in range(n):
             store = await exits.enter_async_context(durable_core.open(bench.url, queue=queue))
-            await exits.enter_async_context(Worker(store).running(quick))
+            await exits.enter_async_context(Worker(store).running([quick]))
         await asyncio.sleep(_SETTLING)
         with bench.measuring():
             for number in range(_WORKFLOWS):

@@ -69,6 +69,6 @@ async def burst_limit(bench: Bench, n: int) -> None:
     workflows = [bench.id(body, number) for number in range(n)]
     async with analyzed_while_empty(bench) as store:
         await start_many(store, dict.fromkeys(workflows))
-        async with Worker(store).running(body):
+        async with Worker(store).running([body]):
             for workflow in workflows:
                 await result(store, workflow, wait=timedelta(hours=1))

@@ -385,10 +385,10 @@ async def main():
     async with open(sys.argv[1]) as store:
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         await start(store, "w/1", sys.argv[2])
-        await Worker(store).settle(body)
+        await Worker(store).settle({"w": body})
         if await result(store, "w/1") is None:
             await answer(store, "w/1", "go", True)
-            await Worker(store).settle(body)
+            await Worker(store).settle({"w": body})
         grown = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before
         print(runs, grown // 1000, await result(store, "w/1"))
 

@@ -1,9 +1,13 @@
-"""A worker with one bare function runs every workflow, and says so where the names differ."""
+"""A worker refuses one bare function. In memory it runs every workflow, and warns of others."""
+
+from functools import partial
 
 import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Worker, result, start
+from durable_core import open as open_store
+from durable_core.errors import Misconfigured
 
 
 async def order(run):
@@ -17,6 +21,36 @@ async def settled(bodies, *workflows):
             await start(store, workflow)
             await worker.settle(bodies)
         return await result(store, workflows[-1])
+
+
+@pytest.fixture(autouse=True)
+def _as_outside_tests(monkeypatch):
+    monkeypatch.setattr(
+        "durable_core.worker._routing.is_test_double",
+        lambda store: getattr(store, "is_test_double", False),
+    )
+
+
+async def run_in_block(worker, functions):
+    async with worker.running(functions):
+        pass
+
+
+@pytest.mark.parametrize("entry", [Worker.settle, Worker.run, run_in_block])
+@pytest.mark.parametrize(
+    ("bare", "advice"), [(order, r"\[order\]"), (partial(order), "{'order': function}")]
+)
+async def test_a_real_store_refuses_it_at_the_start(tmp_path, entry, bare, advice):
+    """RUN-WORK-BARE"""
+    async with open_store(f"sqlite:///{tmp_path}/shop.db") as store:
+        await start(store, "refund/7")
+        await start(store, "order/8")
+        with pytest.raises(Misconfigured, match=f"bare function .* Pass {advice}"):
+            await entry(Worker(store), bare)
+
+        await Worker(store).settle([order])
+        assert await result(store, "order/8") == Finished("ordered")
+        assert await result(store, "refund/7") is None
 
 
 async def test_it_warns_once_for_each_other_name(caplog):

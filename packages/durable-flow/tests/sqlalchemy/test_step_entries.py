@@ -34,7 +34,7 @@ def pay(session) -> None:
 
 async def main():
     async with durable_core.open(sys.argv[1]) as store:
-        await durable_core.Worker(store).settle(lambda run: run.step("pay", pay))
+        await durable_core.Worker(store).settle({"w": lambda run: run.step("pay", pay)})
 
 asyncio.run(main())
 """

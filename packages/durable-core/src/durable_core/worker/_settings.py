@@ -18,7 +18,7 @@ WorkflowFunction: TypeAlias = Callable[[Run[E]], Awaitable[object]]
 WorkflowFunctions: TypeAlias = (
     Mapping[str, WorkflowFunction[E]] | Sequence[WorkflowFunction[E]] | WorkflowFunction[E]
 )
-"""Workflow functions by name, a list of functions with names, or one function for all ids."""
+"""Workflow functions by name, a list of functions with names, or one `@workflow`."""
 
 
 class _Job(Protocol):

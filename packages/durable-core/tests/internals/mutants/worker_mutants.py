@@ -148,3 +148,9 @@ async def _(*_):
 )
 def _(real, records):
     return False
+
+
+@breaks("RUN-WORK-BARE", "durable_core.worker._routing:Router.__init__", "it is routed by its name")
+def _(real, router, settings, functions, unrouted):
+    is_bare = callable(functions) and not getattr(settings.durable, "is_test_double", False)
+    real(router, settings, [functions] if is_bare else functions, unrouted)
