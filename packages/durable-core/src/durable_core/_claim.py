@@ -250,7 +250,7 @@ class Claim:
             request for a whole lease duration. If the store is still unavailable, or still refuses
             a record, the pass ends, and the workflow function gets no catchable error. A worker
             then requeues the workflow, or counts a failed attempt if the store accepts all other
-            requests. Only `transact` raises the driver's error, if nothing was committed.
+            requests. Only `transact` raises the driver's error, once nothing can be committed.
 
         Reason for RUN-STORE: Workflow code would mistake a store outage for a failed step. In
         `transact`, the store's errors cannot be told from those of the operation.

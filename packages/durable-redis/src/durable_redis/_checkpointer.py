@@ -325,10 +325,16 @@ class RedisCheckpointer:
             named(effect_.source, workflow, key),
             *(named(argument, workflow, key) for argument in effect_.wire_args()),
         )
-        status, *_, payload = await _footing.write(self.footings.of(holder), key, run_script)
-        assert isinstance(payload, bytes)
-        if status == _EFFECT_FAILED:
-            raise ResponseError(payload.decode(errors="replace"))
+        repeats = self._server.repeats
+        try:
+            status, *_, payload = await _footing.write(self.footings.of(holder), key, run_script)
+            assert isinstance(payload, bytes)
+            if status == _EFFECT_FAILED:
+                raise ResponseError(payload.decode(errors="replace"))
+        except ResponseError as error:
+            # If the script was sent again, its first copy may yet arrive. [CKP-TRANSACT-DECIDED]
+            vars(error)["durable_decided"] = self._server.repeats == repeats
+            raise
         if status == _RESULT_REFUSED:
             raise NotEncodable(payload.decode(errors="replace"), workflow, key)
         return self._coding.whole(workflow, key, payload)

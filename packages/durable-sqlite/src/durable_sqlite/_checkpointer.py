@@ -161,7 +161,12 @@ class SqliteCheckpointer:
         workflow = holder.workflow
         check_key(workflow, key)
         effect.check(effect_)
-        stored = await self.connection.alone(self._transact, workflow, holder.token, key, effect_)
+        token = holder.token
+        try:
+            stored = await self.connection.alone(self._transact, workflow, token, key, effect_)
+        except Exception as error:  # unlike a cancellation, it comes after the transaction's end
+            vars(error)["durable_decided"] = True  # [CKP-TRANSACT-DECIDED]
+            raise
         return self.coding.decode(workflow, key, stored)
 
     def _transact(

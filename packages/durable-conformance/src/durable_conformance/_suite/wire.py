@@ -15,6 +15,7 @@ from durable_conformance._suite._lost_replies import (
 )
 from durable_conformance._suite._scenes import Target
 from durable_conformance._suite._writes import writes_of
+from durable_conformance._suite.transact import effect
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import answers, holds, same
@@ -62,6 +63,23 @@ async def nor_publishes_twice(bench: Bench) -> None:
 async def nor_applies_an_effect_twice(bench: Bench) -> None:
     """Whichever reply transact loses, it applies its effect once and returns its value."""
     await lose_each_reply(bench, writes_named(bench, "checkpointer.transact"))
+
+
+@shows("CKP-TRANSACT-DECIDED", "wire", "effects", when=transacts)
+async def a_commit_without_an_answer_is_not_called_decided(bench: Bench) -> None:
+    """If transact raises after it has lost the reply to its commit, the error does not have
+    `durable_decided`.
+    """
+    async with line(bench) as wire:
+        for position in wire.positions():
+            holder = await bench.claim(bench.workflow())
+            call = wire.durable.checkpointer.transact(holder, "k", effect(bench, "c"))
+            try:
+                await wire.attempt(call, "transact", position)
+            except Unanswered as raised:
+                if "k" in await bench.checkpointer.load(holder.workflow):
+                    is_decided = getattr(raised.__cause__, "durable_decided", False) is True
+                    same(is_decided, False, "`durable_decided` of a commit without an answer")
 
 
 @shows("CKP-CLAIM-REPEAT", "wire")

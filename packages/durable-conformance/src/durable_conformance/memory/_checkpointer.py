@@ -180,9 +180,13 @@ class MemoryCheckpointer:
                 f"dict, not {given!r}"
             )
         await entered(self._home)
-        answer = self.memory.transact(
-            holder, key, effect, lambda value: self.encoded(holder.workflow, key, value)
-        )
+        try:
+            answer = self.memory.transact(
+                holder, key, effect, lambda value: self.encoded(holder.workflow, key, value)
+            )
+        except Exception as error:
+            vars(error)["durable_decided"] = True  # [CKP-TRANSACT-DECIDED]
+            raise
         return self.recorded(holder.workflow, key, answer, holder).value
 
     async def supply(self, workflow: str, key: str, value: object, /) -> Recorded:

@@ -149,6 +149,24 @@ mutant(
     Checkpointer,
     transact=applied_again,
 )
+
+
+async def calls_a_lost_reply_decided(old, self, holder, key, effect):
+    lost = getattr(self.memory, "lost", 0)
+    value = await old(self, holder, key, effect)
+    if getattr(self.memory, "lost", 0) > lost:
+        error = ConnectionError("the server has hung up")
+        vars(error)["durable_decided"] = True
+        raise error
+    return value
+
+
+mutant(
+    "CKP-TRANSACT-DECIDED",
+    "each error of transact counts as decided",
+    Checkpointer,
+    transact=calls_a_lost_reply_decided,
+)
 PROCESS = os.getpid()
 
 # -------------------------------------------------------------------------------- valid, positional

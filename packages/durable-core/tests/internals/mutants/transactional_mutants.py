@@ -34,3 +34,21 @@ def _(_real, _workflow):
 @breaks("RUN-STEP-TRANSACTIONAL-TURN", f"{MODULE}:WriteLock.run", "the steps compete for the lock")
 async def _(_real, _turn, work):
     return await work()
+
+
+COMMIT = "durable_core._engine.steps.commits:Commit"
+
+
+@breaks("RUN-TRANSACT-DECIDED", f"{COMMIT}._end_pass", "the exception does not wait for a claim")
+def _(_real, _commit):
+    return None
+
+
+@breaks("RUN-TRANSACT-DECIDED", f"{COMMIT}._refuse_if_abandoned", "a late function commits")
+def _(_real, _commit):
+    return None
+
+
+@breaks("RUN-TRANSACT-DECIDED", f"{COMMIT}.raise_postponed", "the exception is forgotten")
+async def _(_real, _commit):
+    return None
