@@ -22,7 +22,7 @@ class Shop(Workbench):
         self.done = []
         self.passes = 0
         self.is_sent = asyncio.Event()
-        self._flying = []
+        self.flying = []
 
     def hold_commits(self, count=1, *, error=ConnectionError, runs_function=True):
         """Without an error, the store waits for the answer until it is cancelled."""
@@ -30,11 +30,11 @@ class Shop(Workbench):
         real = checkpointer.transact
 
         async def transact(holder, key, effect):
-            if len(self._flying) == count:
+            if len(self.flying) == count:
                 return await real(holder, key, effect)
             value = effect({}) if runs_function else None
             landing = (lambda _: value) if runs_function else effect
-            self._flying.append(lambda: real(holder, key, landing))
+            self.flying.append(lambda: real(holder, key, landing))
             self.is_sent.set()
             if error is None:
                 await asyncio.Event().wait()
@@ -43,7 +43,7 @@ class Shop(Workbench):
         checkpointer.transact = transact
 
     async def deliver(self):
-        for commit in self._flying:
+        for commit in self.flying:
             with suppress(Fenced):
                 await commit()
 
@@ -127,7 +127,7 @@ async def test_each_unanswered_commit_is_one_attempt_of_the_workflow(shop):
     ended = await shop.ending(shop.book, retry=Retry(attempts=3))
     assert isinstance(ended, Failed)
     assert ended.reason.startswith("ConnectionError")
-    assert len(shop._flying) == 3
+    assert len(shop.flying) == 3
 
 
 async def test_a_loop_that_repeats_the_call_goes_on(shop):
