@@ -11,7 +11,7 @@ from langgraph.types import CachePolicy, Send, interrupt
 
 from durable_ai.langgraph import questions, run_graph
 from durable_conformance.memory import MemoryDurable
-from durable_core import Cancelled, Run, Worker, answer, cancel, result, start
+from durable_core import Cancelled, Run, Worker, answer, cancel, result, revive, start
 
 MINUTE = timedelta(minutes=1)
 
@@ -170,6 +170,14 @@ async def load_unrecorded_hit(shop):
     shop.price = 500
 
 
+async def force(shop):
+    """Such a hit looks like a node that a deploy has added, so the workflow is held."""
+    await shop.store.scheduler.make_due("order/1")
+    await shop.settle()
+    assert await revive(shop.store, "order/1", force=True)
+    await shop.settle()
+
+
 with_unrecorded_hits = pytest.mark.parametrize(
     "shop", [node, subgraph, task_of_function, function], indirect=True
 )
@@ -178,14 +186,14 @@ with_unrecorded_hits = pytest.mark.parametrize(
 @with_unrecorded_hits
 async def test_a_history_without_a_record_of_its_hit_keeps_its_price(shop):
     await load_unrecorded_hit(shop)
+    await force(shop)
     assert await shop.accept(1) == 5
 
 
 @with_unrecorded_hits
 async def test_such_a_history_is_cancelled_at_its_price_once_it_has_run(shop):
     await load_unrecorded_hit(shop)
-    await shop.store.scheduler.make_due("order/1")
-    await shop.settle()
+    await force(shop)
     await cancel(shop.store, "order/1")
     await shop.settle()
     assert shop.done == [("withdraw", 5)]

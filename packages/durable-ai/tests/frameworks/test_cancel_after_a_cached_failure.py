@@ -13,7 +13,7 @@ from langgraph.types import CachePolicy
 from durable_ai._exact import METADATA
 from durable_ai.langgraph import run_graph
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Cancelled, Retry, StepFailed, Worker, cancel, result, start
+from durable_core import Cancelled, Retry, StepFailed, Worker, cancel, result, revive, start
 
 MINUTE = timedelta(minutes=1)
 TIMEOUT = 10
@@ -205,13 +205,16 @@ async def test_an_unmarked_history_that_got_past_a_failure_through_a_hit_is_refu
 
 
 @pytest.mark.parametrize("options", [{}, {"at_most_once": True}])
-async def test_twin_an_unmarked_hit_is_recorded_although_later_steps_are(options, caplog):
+async def test_twin_an_unmarked_hit_is_recorded_after_a_forced_retry(options, caplog):
     shop = Shop(node, **options)
     await shop.graph.ainvoke({"shop": "a"})
     shop.trouble = "error"
     await shop.load(
         {"input": None, "quote/input": UNMARKED_FAILURE["quote/input"], "automatic": None}
     )
+    await shop.settle()
+    assert await revive(shop.store, "order/1", force=True)
+    caplog.clear()
     await shop.settle()
     await shop.fill_cache_and_cancel()
     assert shop.done == ["release automatic"]

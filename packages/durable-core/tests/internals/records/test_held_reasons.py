@@ -12,7 +12,7 @@ from durable_core.history._held import HeldAt, held_at, label_of_held
 RETRYING = Listed("order/1", "retrying", 1, None, None, None, None, 1, None)
 
 
-@pytest.mark.parametrize("name", ["charge", "it's \"odd\"\\", "größe\n': x"])
+@pytest.mark.parametrize("name", ["charge", 'it\'s "odd"\\', "größe\n': x"])
 @pytest.mark.parametrize("kind", [HistoryLeft, ChildAbandoned, LateStep])
 def test_a_listing_tells_what_holds_a_workflow(kind, name):
     error = kind(name, name, "more")

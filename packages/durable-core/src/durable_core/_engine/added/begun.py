@@ -27,6 +27,7 @@ from durable_core._operations.store_calls import listed_in
 from durable_core._values.step_functions import function_of
 from durable_core.contract import Catalog, Listed
 from durable_core.history._cancellation import BEGUN
+from durable_core.history._commits import UNANSWERED
 from durable_core.history._held import held_at
 from durable_core.history._interruptions import read_interruptions
 from durable_core.history._refusals import IN_HANDLER
@@ -92,7 +93,7 @@ class BegunCalls:
         """Yields the calls of which a record shows that they have begun."""
         if key.startswith(keys.BEGAN):
             yield from (cut_off.step for cut_off in read_interruptions(key, self._records[key]))
-        elif key.startswith((keys.ATTEMPT, keys.CHECKPOINT, keys.BACKGROUND)):
+        elif key.startswith((keys.ATTEMPT, keys.CHECKPOINT, keys.BACKGROUND, UNANSWERED)):
             yield key.split(":", 3)[-1]
         elif key.startswith((BEGUN, AWAITS)):  # of a saga's `finish` or `finish_on`
             yield key.removeprefix(BEGUN).removeprefix(AWAITS)
