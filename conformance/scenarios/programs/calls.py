@@ -197,12 +197,14 @@ async def _reply(play: Play, node: Node, entries):
 
 async def child(play: Play, node: Node):
     workflow = play.run.child_id("child", node.name)
-    return await play.run.child(node.name, workflow, _input(play, node, 0), returns=list)
+    options = play.child_options(node)
+    return await play.run.child(node.name, workflow, _input(play, node, 0), returns=list, **options)
 
 
 async def children(play: Play, node: Node):
     inputs = [_input(play, node, number) for number in range(2)]
-    return await play.run.children(node.name, "child", inputs, returns=list, at_once=1)
+    options = play.child_options(node)
+    return await play.run.children(node.name, "child", inputs, returns=list, at_once=1, **options)
 
 
 def _input(play: Play, node: Node, number: int) -> list:

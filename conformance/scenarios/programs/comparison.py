@@ -15,10 +15,10 @@ REFERENCE = Way("replayed and forked", has_cache=False, is_forked=True)
 TWO_WORKERS = Way("two workers", workers=2)
 WAYS = (
     REFERENCE,
-    Way("cached", is_lean=True),
+    Way("cached", is_lean=True, forces=True),
     TWO_WORKERS,
     Way("crashes", workers=2, crashes=8),
-    Way("def", is_plain=True),
+    Way("def", is_plain=True, forces=True),
 )
 _MOST_SHRINKS = 200  # so that the report comes before the test's timeout
 

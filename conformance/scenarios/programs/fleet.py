@@ -25,6 +25,7 @@ class Way:
         is_lean: A turn comes without records, as that of a long history does.
         is_plain: The workflow is a `def`.
         is_forked: Once the workflow has finished, it is forked before a random step.
+        forces: A workflow that a deploy holds is forced, and not rolled back.
     """
 
     name: str
@@ -34,6 +35,7 @@ class Way:
     is_lean: bool = False
     is_plain: bool = False
     is_forked: bool = False
+    forces: bool = False
 
 
 class Fleet:

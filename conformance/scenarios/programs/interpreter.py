@@ -7,7 +7,7 @@ from dataclasses import replace
 from conformance.scenarios.programs import asks, awaited, calls, groups, jobs, steps, timers
 from conformance.scenarios.programs.play import ONE_AT_A_TIME, QUICKLY, Play
 from conformance.scenarios.programs.program import Node
-from conformance.scenarios.programs.world import World
+from conformance.scenarios.programs.world import CHANGED, World
 from durable_core import Again, Cancelled, Run, Suspended
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
@@ -95,9 +95,10 @@ async def _interpret(play: Play, node: Node):
 
 async def _changed_step(play: Play, node: Node) -> None:
     """Runs the step that only one version of the code has. It is not on the path."""
-    if node.change != ("added" if play.world.is_deployed else "removed"):
+    is_new = play.world.is_deployed and play.real_run.workflow not in play.world.rolled_back
+    if node.change != ("added" if is_new else "removed"):
         return
-    key = f"before {node.name}"
+    key = CHANGED + node.name
     if node.size < 2:
         await play.step(key, steps.fail_once_then_return_nothing, retry=QUICKLY)
     elif node.size < 3:

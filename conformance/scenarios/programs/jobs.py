@@ -28,6 +28,7 @@ async def job_as_step(play: Play, node: Node):
 async def job(play: Play, node: Node):
     call = Call(f"the job of {play.call(node.name)}", 0, node.name)
     workflow = play.run.child_id(JOB, node.name)
-    value = await play.run.child(node.name, workflow, {"call": call}, returns=list)
+    options = play.child_options(node)
+    value = await play.run.child(node.name, workflow, {"call": call}, returns=list, **options)
     play.world.settled.add(call)
     return value

@@ -15,6 +15,7 @@ from durable_flow.limit import Limit
 QUICKLY = Retry(timedelta(milliseconds=1), timedelta(milliseconds=2), attempts=30)
 ONE_AT_A_TIME = Limit("one", at_once=1)
 LOCK = Limit("lock", at_once=1)
+_RACES = frozenset(["race", "race_and_wait", "race_and_leave"])
 
 
 @dataclass(frozen=True)
@@ -54,6 +55,11 @@ class Play:
 
     def duration(self, node: Node) -> timedelta:
         return timedelta(seconds=node.size * self.world.program.unit)
+
+    def child_options(self, node: Node) -> dict[str, bool]:
+        """Only the call of a child in a race says what becomes of it. RUN-CHILD-ABANDONED"""
+        is_raced = not _RACES.isdisjoint(self.world.program.groups_around(node))
+        return {"cancellable": False} if is_raced else {}
 
     def call(self, key: str) -> Call:
         return Call(self.workflow, self.number, key)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from typing import Literal
 
 
@@ -27,6 +28,9 @@ class Node:
         yield self
         for part in self.parts:
             yield from part.walk()
+
+    def unchanged(self) -> Node:
+        return replace(self, parts=tuple(part.unchanged() for part in self.parts), change="")
 
     def smaller(self) -> Iterator[Node]:
         """Yields the trees that lack one thing."""
@@ -81,12 +85,27 @@ class Program:
         return 0.003 if self.is_brief else 1e7
 
     @property
+    def has_changes(self) -> bool:
+        """Whether a deploy adds or removes a step."""
+        return any(node.change for node in self.root.walk())
+
+    @property
     def loses_steps(self) -> bool:
         """Whether a deploy removes a step."""
         return any(node.change == "removed" for node in self.root.walk())
 
     def node(self, name: str) -> Node:
         return next(node for node in self.root.walk() if node.name == name)
+
+    def groups_around(self, inner: Node) -> list[str]:
+        """Returns the kinds of the nodes that contain one, within its workflow."""
+        around = (node for node in self.root.walk() if node != inner and inner in node.walk())
+        kinds = [node.kind for node in around]
+        return list(takewhile(lambda kind: kind not in ("child", "children"), reversed(kinds)))
+
+    def unchanged(self) -> Program:
+        """Returns the program whose deploys change nothing."""
+        return replace(self, root=self.root.unchanged())
 
     def smaller(self) -> Iterator[Program]:
         """Yields the programs that lack one thing."""

@@ -18,6 +18,7 @@ from durable_conformance import Effects
 from durable_core.contract import Durable
 
 Path = tuple[str, ...]
+CHANGED = "before "  # and the name of a node: the key of a step that a deploy adds or removes
 
 
 class Call(NamedTuple):
@@ -53,6 +54,8 @@ class World:
     """What the steps and passes of one trial share.
 
     Attributes:
+        is_forced: An operator has let a held workflow go on with the new code.
+        rolled_back: The ids of the workflows that have the old code again.
         attempts: How often the function of each step has begun.
         led_to: The path that last led to each step.
         settled: The calls whose outcome the workflow has seen, so that it must be recorded.
@@ -67,6 +70,8 @@ class World:
     chance: Random
     store: Durable
     is_deployed: bool = False
+    is_forced: bool = False
+    rolled_back: set[str] = field(default_factory=set)
     faults: list[str] = field(default_factory=list)
     attempts: Counter[Call] = field(default_factory=Counter)
     led_to: dict[Call, Path] = field(default_factory=dict)
@@ -78,6 +83,7 @@ class World:
     sent: set[Call] = field(default_factory=set)
     passes: dict[str, tuple[Call, Progress]] = field(default_factory=dict)
     used: set[str] = field(default_factory=set)
+    _settled_by_old_code: frozenset[Call] = frozenset()
     _binding: dict[tuple[str, int], Path] = field(default_factory=dict)
 
     def expect(self, holds: bool, rule: str, details: object) -> None:
@@ -101,10 +107,18 @@ class World:
     def deploy(self) -> None:
         """Switches to the new code. Without a step that it had, a race may end differently."""
         self.is_deployed = True
+        self._settled_by_old_code = frozenset(self.settled)
         if self.program.loses_steps:
             self._binding.clear()
             self.led_to.clear()
             self.passes.clear()
+
+    def check_added(self, call: Call) -> None:
+        """RUN-HISTORY: only a force lets an added step begin in front of a recorded one."""
+        if self.is_deployed and not self.is_forced and not self.program.loses_steps:
+            behind = self.program.node(call.key.removeprefix(CHANGED)).walk()
+            recorded = self._settled_by_old_code & {call._replace(key=one.name) for one in behind}
+            self.expect(not recorded, "an added step begins amid the history", call)
 
     async def check_transactions(self) -> None:
         """RUN-TRANSACT"""
@@ -131,4 +145,6 @@ class Visit:
         world.bind(call, self.path)
         world.expect(call not in world.settled, "a recorded step runs again", call)
         world.expect(not self.is_forbidden, "a step begins after the cancellation", call)
+        if call.key.startswith(CHANGED):
+            world.check_added(call)
         return world.attempts[call]
