@@ -40,7 +40,10 @@ from durable_core import (
 _RETRY = Retry(first=timedelta(seconds=10), attempts=4)
 _CACHE = WorkflowCache(min_records=0, max_idle=1000 * DAY)
 _LOOK = 0.7  # seconds between two looks at whether all workflows wait
-_REFUSAL = re.compile("CancellationRefused|HandlerLeft")  # of a step without a patch
+# By text, because `comparison` runs this module under a release that has no `held_at`.
+_HELD = " is held at "
+_HELD_IN_0_16 = "HandlerLeft"
+_REFUSAL = re.compile(f"CancellationRefused|HistoryLeft|{_HELD_IN_0_16}")  # of an unpatched step
 _MOST_LOOKS = 2_000
 
 
@@ -135,19 +138,21 @@ class Trial(logging.Handler):
             await self.world.pass_moment(Phase.BACKOFF, effect)
 
     async def _patch(self) -> bool:
-        """Patches and retries refused workflows, and says if there are any. RUN-ADDED-REFUSED"""
-        reasons = {
-            workflow: wakeup.reason or ""
-            for queue in self._memory._queues.values()
-            for workflow, wakeup in queue.wakeups.items()
-        }
-        refused = {one for one, reason in reasons.items() if _REFUSAL.search(reason)}
-        refused -= self.world.patched_out
-        self.world.patched_out |= refused
-        for workflow in sorted(refused):
-            needs_force = workflow != self._id or "HandlerLeft" in reasons[workflow]
-            await revive(self._client, workflow, force=needs_force)
-        return bool(refused)
+        """Patches and retries the workflows that the added step has stopped, and says if any has.
+
+        RUN-HISTORY, RUN-ADDED-REFUSED
+        """
+        listed = await self._client.workflows(limit=1000)
+        unpatched = (one for one in listed if one.workflow not in self.world.patched_out)
+        stopped = [one for one in unpatched if _REFUSAL.search(one.reason or "")]
+        for one in stopped:
+            self.world.patched_out.add(one.workflow)
+            if one.state == "failed":
+                needs_force = one.workflow != self._id or _HELD_IN_0_16 in one.reason
+                await revive(self._client, one.workflow, force=needs_force)
+            else:
+                await self._client.scheduler.make_due(one.workflow)
+        return bool(stopped)
 
     async def _operate(self, failure: Failed) -> bool:
         """Does what an operator would about a failure, and returns whether that is anything."""
@@ -260,6 +265,9 @@ class Trial(logging.Handler):
     def check(self) -> None:
         """Asserts the rules of every application, and then that of this one."""
         story = self.story
+        for hold in (warning for warning in self._warnings if _HELD in warning):
+            is_for_deploy = self.world.added_before is not None and "HistoryLeft" in hold
+            assert is_for_deploy, f"unchanged code is held: {hold}"
         assert story is not None, "the workflow does not end"
         if isinstance(story.result, Failed):
             is_expected = story.is_cancelled if story.result.cancelled else self._setting.may_fail
