@@ -11,7 +11,7 @@ import pytest
 from conformance.scenarios.place import MINUTE, Effect, Place, advance, claimed, recorded, same
 from durable_conformance._passes import Completed, Sleeping, Waiting, resume
 from durable_core.contract import Durable, Finished
-from durable_core.errors import DuplicateStep, Fenced, NotParsed
+from durable_core.errors import DuplicateStep, Fenced, HistoryLeft, NotParsed
 from durable_core.keys import INBOX
 from durable_core.run import Run
 from durable_core.worker import Worker
@@ -380,8 +380,8 @@ async def test_very_long_sleeps(durable: Durable[object], days: int) -> None:
     assert not await durable.begin(NOW, MINUTE)
 
 
-async def test_a_deploy_adds_and_renames_steps(durable: Durable[object]) -> None:
-    """No mismatch; the old record stays, the new steps run once, the wait is as before."""
+async def test_a_deploy_that_renames_a_step_is_held(durable: Durable[object]) -> None:
+    """No new step runs, nothing is recorded, and the old code goes on. RUN-HISTORY"""
     effects = {name: Effect(name) for name in ("a", "b", "a2", "b_new", "c")}
 
     async def steps(run: Run[object], *names: str) -> None:
@@ -398,12 +398,15 @@ async def test_a_deploy_adds_and_renames_steps(durable: Durable[object]) -> None
         await steps(run, "c")
         return answer
 
-    for body in (before, after, after):
-        assert await advance(durable, body) == Waiting(("wait",), ())
+    assert await advance(durable, before) == Waiting(("wait",), ())
+    with pytest.raises(HistoryLeft, match="held at 'b'"):
+        await advance(durable, after)
     await durable.arrive("w", "wait", "go")
-    assert await advance(durable, after) == Completed("go")
-    assert [effect.runs for effect in effects.values()] == [1, 1, 1, 1, 1]
-    assert list(await durable.checkpointer.history("w")) == ["a", "b", "a2", "b_new", "wait", "c"]
+    with pytest.raises(HistoryLeft, match="held at 'b'"):
+        await advance(durable, after)
+    assert await advance(durable, before) == Completed("go")
+    assert [effect.runs for effect in effects.values()] == [1, 1, 0, 0, 0]
+    assert list(await durable.checkpointer.history("w")) == ["a", "b", "wait"]
 
 
 async def test_an_attempt_that_raised_records_nothing(durable: Durable[object]) -> None:
