@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Iterator, Sequence
+from datetime import timedelta
+from functools import partial
 
 from conformance.harnesses.memory import MemoryEffects
 from conformance.scenarios.place import Place
@@ -20,6 +22,7 @@ WAYS = (
     Way("crashes", workers=2, crashes=8),
     Way("def", is_plain=True, forces=True),
 )
+_LEASE = timedelta(seconds=5)  # beside a branch that polls, a hold may take two of them
 _MOST_SHRINKS = 200  # so that the report comes before the test's timeout
 
 
@@ -30,9 +33,8 @@ def in_memory(program: Program, way: Way) -> Outcome:
         clock = VirtualClock()
         memory = Memory(clock)
         transactions = MemoryEffects(memory)
-        return await Trial(
-            program, way, lambda: MemoryDurable(memory=memory), transactions, clock
-        ).run()
+        connect = partial(MemoryDurable, memory=memory, lease=_LEASE)
+        return await Trial(program, way, connect, transactions, clock).run()
 
     with virtual_time(program.seed) as runner:
         return runner.run(trial())
