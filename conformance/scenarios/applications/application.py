@@ -135,7 +135,6 @@ class Application:
         rule: Asserts what has to hold of every story.
         cleanups: The services that may be called after a cancellation.
         children: The functions of its children.
-        raced: The calls that are a task of a race, in front of which no step can be added.
         is_revived: A brief outage can make it fail, and an operator then revives it.
         known_break: Why some runs break the rule. Only the comparison with a release runs it.
         known_timed_break: The same, but only for the runs of `TimedSweep`.
@@ -147,7 +146,6 @@ class Application:
     settings: Sequence[Setting]
     cleanups: Sequence[str] = ()
     children: Sequence[Callable] = ()
-    raced: Sequence[str] = ()
     is_revived: bool = False
     known_break: str = ""
     known_timed_break: str = ""

@@ -30,7 +30,7 @@ def request_is_closed(story: Story) -> None:
     assert story.returned("paid") <= story.did("pay")
 
 
-@application(request_is_closed, APPROVED, SILENCE, cleanups=["close"], raced=["approved"])
+@application(request_is_closed, APPROVED, SILENCE, cleanups=["close"])
 async def expense_with_reminders(run):
     await run.step("open", service.open)
     approval = asyncio.create_task(run.awaiting("approved", bool))
@@ -84,7 +84,7 @@ def collected_only_when_overdue(story: Story) -> None:
     assert not story.did("collect") or story.came("paid") > 30 * DAY
 
 
-@application(collected_only_when_overdue, PAID, SILENCE, raced=["paid", "due"])
+@application(collected_only_when_overdue, PAID, SILENCE)
 async def invoice(run):
     await run.step("send", service.send)
     paid = asyncio.create_task(run.awaiting("paid", bool))
@@ -104,7 +104,7 @@ def shipped_only_when_paid(story: Story) -> None:
     assert story.did("reserve") == (story.did("ship") != story.did("release"))
 
 
-@application(shipped_only_when_paid, PAID, SILENCE, cleanups=["release"], raced=["paid", "expiry"])
+@application(shipped_only_when_paid, PAID, SILENCE, cleanups=["release"])
 async def reservation(run):
     await run.step("reserve", service.reserve)
     is_shipped = False

@@ -125,7 +125,7 @@ class Sweep:
         return sorted(pairs, key=rank)[: self.pairs]
 
     def _faults_in(self, world: World, usual: World) -> Iterator[Fault]:
-        calls = [key for key in usual.calls | world.calls if key not in self.application.raced]
+        calls = usual.calls | world.calls
         for moment in world.moments:
             yield from (Fault(kind, moment) for kind in _KINDS[moment.phase])
             if moment.phase is Phase.WAITING:

@@ -79,7 +79,7 @@ class _Writer:
         self._is_racy = seed % 2 == 1
         self._is_brief = is_brief
         self._change = self._chance.choice(["", "", "added", "added", "removed"])
-        if is_brief and self._is_racy:  # real time would decide whether it meets `KNOWN_FAULTS`
+        if is_brief and self._is_racy:  # real time would decide what its deploy meets
             self._change = ""
 
     def program(self) -> Program:
