@@ -24,9 +24,6 @@ CHANGED: dict[tuple[str, str], Container[int]] = {
     **{("deploys", name): stops for name, stops in HELD.items()},
     # The release skipped the added step. Until a call is chosen, that is refused. RUN-ADDED-REFUSED
     ("deploys", "unpatched, deployed at 10, cancelled at 20"): range(12),
-    # A child without `cancellable=` loses a race, and the next step is held with `ChildAbandoned`.
-    # In the later stops the release has gone on.
-    (RANDOM, "seed 13"): range(35),
 }
 
 # Of so many stops of a script, `.ci/compatibility` takes one.
