@@ -338,7 +338,7 @@ async def test_many_new_calls_read_the_history_once(shop, monkeypatch):
 
 @pytest.mark.parametrize("change", [a_step, a_give_up, a_bug], ids=lambda one: one.__name__)
 async def test_the_parent_of_a_held_child_does_not_refund(shop, change):
-    """RUN-WORK-HELD, RUN-HISTORY-FAILURE"""
+    """RUN-HELD, RUN-HISTORY-FAILURE"""
 
     async def order(run):
         if run.workflow != ORDER:
@@ -359,7 +359,7 @@ async def test_the_parent_of_a_held_child_does_not_refund(shop, change):
 
 
 async def test_being_held_uses_up_no_attempt(shop):
-    """RUN-WORK-HELD"""
+    """RUN-HELD"""
 
     async def pause(run):
         await shop.step(run, "pack")
@@ -374,7 +374,7 @@ async def test_being_held_uses_up_no_attempt(shop):
 
 
 async def test_the_delay_of_a_held_workflow_doubles_up_to_five_minutes(shop):
-    """RUN-WORK-HELD"""
+    """RUN-HELD"""
     shop.body = renames_a_step
     await shop.run(shop.order)
     shop.is_new = True
@@ -412,7 +412,7 @@ async def deploy_during_the_cleanup(shop):
 
 
 async def test_a_renamed_step_of_a_cleanup_does_not_refund_again(shop):
-    """RUN-HISTORY, RUN-WORK-HELD"""
+    """RUN-HISTORY, RUN-HELD"""
     await deploy_during_the_cleanup(shop)
     assert "is held at 'refund'" in await shop.held()
     assert (await shop.roll_back()).cancelled
@@ -420,7 +420,7 @@ async def test_a_renamed_step_of_a_cleanup_does_not_refund_again(shop):
 
 
 async def test_a_held_cleanup_can_be_dismissed(shop):
-    """RUN-WORK-HELD"""
+    """RUN-HELD"""
     await deploy_during_the_cleanup(shop)
     await cancel(shop.store, ORDER, dismiss=True)
     assert (await shop.work(shop.order)).cancelled

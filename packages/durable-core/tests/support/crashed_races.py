@@ -15,7 +15,7 @@ CALLS = {
     "timeout": lambda run: run.awaiting("withdrawn", bool, timeout=HOUR, default=False),
     "signal": lambda run: run.awaiting("paid", bool),
     "message": lambda run: run.receive("mail", str, after=None),
-    "child": lambda run: run.child("quote", QUOTE, returns=int),
+    "child": lambda run: run.child("quote", QUOTE, returns=int, cancellable=False),
     "cancellable child": lambda run: run.child("quote", QUOTE, returns=int, cancellable=True),
 }
 

@@ -77,6 +77,9 @@ async def test_a_holder_keeps_a_limit_that_a_deploy_has_moved(shop, move, last):
     for order in "order/1", "order/2":
         if last == "write":
             await shop.go(order)
+            if move == "to a block":  # which is a new call, and so holds the workflow
+                await revive(shop.store, order, force=True)
+                await shop.settle()
         else:
             await cancel(shop.store, order)
             await shop.settle()

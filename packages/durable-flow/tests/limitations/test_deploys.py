@@ -175,8 +175,8 @@ async def test_twin_two_holds_without_a_deploy_are_quiet(shop, function, caplog)
     assert not caplog.messages
 
 
-@pytest.mark.parametrize(("is_patched", "end"), [(False, "stopped"), (True, "live")])
-async def test_a_patch_keeps_an_added_read_from_repeating_a_check(shop, is_patched, end):
+@pytest.mark.parametrize(("is_patched", "end"), [(False, None), (True, Finished("live"))])
+async def test_an_added_read_does_not_repeat_a_check(shop, is_patched, end):
     is_deployed = False
 
     @workflow
@@ -198,7 +198,7 @@ async def test_a_patch_keeps_an_added_read_from_repeating_a_check(shop, is_patch
     is_deployed = True
     await rollout.send(shop.store, 1, "stop")
     await shop.settle(rollout, HOUR)
-    assert await rollout.result(shop.store, 1) == Finished(end)
+    assert await rollout.result(shop.store, 1) == end
 
 
 async def test_a_patched_removal_lets_the_next_step_fail_into_its_handler(shop):

@@ -83,7 +83,12 @@ async def test_none_for_a_workflow_that_is_silent_unknown_or_deleted(shop):
 
 async def test_another_type_is_refused_and_no_older_entry_takes_its_place(shop):
     """RUN-LAST-TOLD"""
-    await one_pass(shop.store, "order/1", lambda run: run.tell("log", "a line"))
+
+    async def logging_order(run: Run) -> None:
+        await run.tell("state 2", Status("paid"))
+        await run.tell("log", "a line")
+
+    await one_pass(shop.store, "order/1", logging_order)
     with pytest.raises(NotParsed, match="'log' of workflow 'order/1'"):
         await last_told(shop.store, "order/1", Status)
 

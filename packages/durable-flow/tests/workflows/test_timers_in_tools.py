@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Finished, Worker, WorkflowCache, result, signal, start, status
+from durable_core import Finished, Worker, WorkflowCache, result, revive, signal, start, status
 from durable_core.execution.replay_check import replay
 from durable_flow import workflow
 from durable_flow.fork import fork
@@ -166,6 +166,8 @@ async def test_an_added_step_that_waits_for_a_limit_keeps_the_winner():
             deployed.append(True)
             await signal(store, "a", "paid", True)
             await signal(store, "a", "closed", True)
+            await Worker(store).settle(body)
+            assert await revive(store, "a", force=True)
         await Worker(store).settle(body)
         clock.advance(timedelta(hours=1))
     assert await result(store, "a") == Finished("released")

@@ -1,6 +1,6 @@
 """Retries a held workflow until its code lets it go on.
 
-[RUN-WORK-HELD] A pass that fails with `Held` is retried without limit, and uses up no attempt. So
+[RUN-HELD] A pass that fails with `Held` is retried without limit, and uses up no attempt. So
     neither a parent nor `on_failure` hears of it. The delay doubles from a second to five minutes,
     and is a minute in a store without a `Catalog`. A cancelled workflow stays held too, until it is
     dismissed.

@@ -695,10 +695,15 @@ async def test_a_private_lock_stays_private_beside_a_caught_exception(shop):
 @pytest.mark.parametrize(("before", "done"), [("ship", ["ship"]), ("refund", ["refund"])])
 async def test_a_fork_keeps_the_exceptions_before_its_point(shop, before, done):
     """RUN-CAUGHT: as it keeps results."""
-    await shop.run(lambda run: in_except(shop, run), ship=1)
+
+    async def order(run: Run):
+        with suppress(ConnectionError):
+            await in_except(shop, run)
+
+    await shop.run(order, ship=1)
     shop.done.clear()
     await fork(shop.store, ORDER, "order/2", before=before)
-    await shop.work(lambda run: in_except(shop, run))
+    await shop.work(order)
     assert shop.done == done
 
 

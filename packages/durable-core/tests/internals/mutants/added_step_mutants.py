@@ -65,7 +65,7 @@ def _(*_):
     return False
 
 
-@breaks("RUN-WORK-HELD", "durable_core.worker._held:delay_of_held", "a held child fails")
+@breaks("RUN-HELD", "durable_core.worker._held:delay_of_held", "a held child fails")
 async def _(*_):
     return None
 

@@ -22,7 +22,7 @@ from durable_core._engine.cancellation.unreached import with_causes
 from durable_core._failure_report import leaves
 from durable_core._introspection.cleanup_blocks import waiting_frames
 from durable_core._introspection.futures import error_in
-from durable_core._introspection.handlers import Handler, cleanups_around
+from durable_core._introspection.handlers import Handler, cleanups_around, cleanups_met_by
 from durable_core._introspection.tasks import (
     Task,
     awaited_by,
@@ -30,7 +30,6 @@ from durable_core._introspection.tasks import (
     is_in_wait,
     tasks_awaited_by,
 )
-from durable_core._introspection.tracebacks import entries_of
 from durable_core.errors import Cancelled
 
 
@@ -59,8 +58,7 @@ class HandlersOfRaces:
         racing = list(filter(is_in_wait, branches))
         handlers: dict[Task, set[Handler]] = {task: set() for task in racing}
         for task in branches if racing else ():
-            places = ((frame, frame.f_lasti) for frame in waiting_frames(task))
-            if own := cleanups_around(places):
+            if own := cleanups_around(waiting_frames(task)):
                 for awaited in tasks_awaited_by(task).intersection(handlers):
                     handlers[awaited] |= own
         self._races = [
@@ -99,6 +97,4 @@ def _is_decided_by_cancellation(race: _Race) -> bool:
 
 def _entered_by(errors: Iterable[BaseException]) -> set[Handler]:
     """Returns the handlers that some errors, or their causes, have come to."""
-    causes = (cause for error in errors for cause in with_causes(error))
-    entries = (entry for cause in causes for entry in entries_of(cause.__traceback__))
-    return cleanups_around((entry.tb_frame, entry.tb_lasti) for entry in entries)
+    return cleanups_met_by(cause for error in errors for cause in with_causes(error))

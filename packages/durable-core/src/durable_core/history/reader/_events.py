@@ -7,6 +7,7 @@ from durable_core import keys
 from durable_core.history._cancellation import IN_SHIELD, cancellation_point, has_raised_cancelled
 from durable_core.history._reads import is_empty_read
 from durable_core.history._records import History
+from durable_core.history._refusals import IN_HANDLER
 from durable_core.history._retries import read_attempt
 from durable_core.history._sagas import AT_FINISH, ENTERED
 from durable_core.history._times import moment_at
@@ -172,4 +173,6 @@ def shows_path(records: History, key: str) -> bool:
     """Returns whether a record tells what the workflow did."""
     if key.startswith(keys.READ):  # an empty read is recorded only when something follows from it
         return not is_empty_read(records[key])
+    if key.startswith(IN_HANDLER):  # or it marks a call that no replay has to make
+        return not records[key]
     return not key.startswith(_BOOKKEEPING)
