@@ -7,7 +7,6 @@ from orders import HOUR, ORDER, Orders
 
 from durable_core import Finished, signal, start
 
-
 DROPS = {
     "step": lambda shop, run: shop.step(run, "drop"),
     "transaction": lambda shop, run: run.transact("drop", lambda _: shop.apply("drop"), str),

@@ -195,6 +195,29 @@ async def a_step_whose_error_it_swallows(shop, run):
     await shop.step(run, "refund")
 
 
+async def turns_a_step_into_a_child(shop, run):
+    await (as_child(run) if shop.is_new else shop.step(run, "charge"))
+    await shop.step(run, "label")
+
+
+async def turns_a_child_into_a_step(shop, run):
+    await (shop.step(run, "charge") if shop.is_new else as_child(run))
+
+
+async def turns_a_branch_into_a_child(shop, run):
+    charge = as_child(run) if shop.is_new else shop.step(run, "charge")
+    await asyncio.gather(charge, shop.step(run, "label"))
+
+
+async def turns_a_sleep_into_a_step(shop, run):
+    await (shop.step(run, "pause") if shop.is_new else run.sleep("pause", timedelta(0)))
+    await shop.step(run, "charge")
+
+
+def as_child(run):
+    return run.child("charge", "order/child", returns=str)
+
+
 async def adds_a_wait_in_a_branch(shop, run):
     await asyncio.gather(a_wait(shop, run), shop.step(run, "label"))
 
@@ -226,6 +249,8 @@ HELD = [
     *(reports_and_a_step, a_return, a_restart, a_give_up, a_bug, a_step_whose_error_it_swallows),
     *(adds_a_wait_in_a_branch, renames_the_first_of_two_branches),
     *(renames_the_second_of_two_branches, lengthens_an_each, gives_up_in_a_saga),
+    *(turns_a_step_into_a_child, turns_a_child_into_a_step, turns_a_branch_into_a_child),
+    turns_a_sleep_into_a_step,
 ]
 
 
@@ -260,6 +285,34 @@ async def test_twin_forcing_a_workflow_that_is_not_held_does_not_excuse_a_later_
     await shop.run(shop.order)
     assert not await revive(shop.store, ORDER, force=True)
     assert (await shop.deploy(renames_a_step), shop.done) == (None, [])
+
+
+async def test_the_reason_names_the_first_call_that_lies_ahead(shop):
+    async def body(shop, run):
+        await shop.charge(run)
+        await shop.step(run, "log")
+
+    await shop.deploy(body)
+    assert "is held at 'charge'" in await shop.held()
+
+
+async def test_a_forced_retry_lets_a_step_take_the_name_of_a_child(shop):
+    await shop.deploy(turns_a_child_into_a_step)
+    await revive(shop.store, ORDER, force=True)
+    assert (await shop.work(shop.order), shop.done) == (DONE, ["charge", "mail"])
+
+
+async def test_twin_a_step_may_take_the_name_of_a_child_that_has_timed_out(shop):
+    async def order(run):
+        if run.workflow != ORDER:
+            return await run.awaiting("never", bool)
+        try:
+            async with asyncio.timeout(60):
+                return await run.child("book", "order/child", returns=str, cancellable=True)
+        except TimeoutError:
+            return await shop.step(run, "book")
+
+    assert await shop.run(order) == Finished("book")
 
 
 async def test_the_reason_of_a_held_failure_has_its_cause(shop):

@@ -85,6 +85,7 @@ async def test_another_type_is_refused_and_no_older_entry_takes_its_place(shop):
     """RUN-LAST-TOLD"""
 
     async def logging_order(run: Run) -> None:
+        await run.tell("state 1", Status("placed"))
         await run.tell("state 2", Status("paid"))
         await run.tell("log", "a line")
 

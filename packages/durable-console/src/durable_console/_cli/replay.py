@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Never, TypeAlias, TypeGuard, cast, get_args
+from typing import TYPE_CHECKING, Never, TypeAlias, TypeGuard, cast
 
 import click
 
@@ -21,7 +21,6 @@ from durable_console._cli.options import (
 from durable_console._service.reading import queries
 from durable_console._service.text import formatting
 from durable_core import Store, keys, status
-from durable_core.contract import State
 from durable_core.errors import Misconfigured
 from durable_core.history.reader import Reader
 
@@ -150,13 +149,9 @@ async def _ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIt
         return
     if prefix and not await store.workflows(prefix=prefix, limit=1):
         raise Trouble(f"there is no workflow whose id begins with {prefix}")
-    seen: set[str] = set()  # a workflow may change its state meanwhile
-    states: tuple[State, ...] = get_args(State)
-    for state in states:
-        if state != "finished" or finished:
-            async for one in queries.all_in(store, state, prefix):
-                if chosen_queue() and one.other_queue:
-                    continue
-                if one.workflow not in seen and not one.workflow.startswith(keys.OWN_WORKFLOWS):
-                    seen.add(one.workflow)
-                    yield one.workflow
+    # a list for each state would miss the workflows that change their state meanwhile
+    async for one in queries.all_in(store, None, prefix):
+        is_elsewhere = chosen_queue() and one.other_queue
+        is_wanted = finished or one.state != "finished"
+        if is_wanted and not is_elsewhere and not one.workflow.startswith(keys.OWN_WORKFLOWS):
+            yield one.workflow

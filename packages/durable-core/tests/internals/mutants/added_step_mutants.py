@@ -23,6 +23,7 @@ REQUIRED = "durable_core._engine.added.required:RequiredCalls"
 @breaks("RUN-HISTORY", f"{AHEAD}.find_result", "a renamed step charges again")
 @breaks("RUN-HISTORY", f"{REQUIRED}.admit_wait", "an added wait passes the history")
 @breaks("RUN-HISTORY", f"{REQUIRED}.protect_order", "a timer wins after the rollback")
+@breaks("RUN-HISTORY", f"{REQUIRED}._refuse_other_kind", "a step runs again as a child")
 @breaks("RUN-HISTORY-FAILURE", f"{REQUIRED}.check_failure", "an added check fails a child")
 async def _(*_, **__):
     return None

@@ -163,8 +163,8 @@ async def latest(
     return [*new, *moved][:limit]
 
 
-async def all_in(store: Store, state: State, prefix: str = "") -> AsyncIterator[Listed]:
-    """Yields every workflow of a state, page by page."""
+async def all_in(store: Store, state: State | None, prefix: str = "") -> AsyncIterator[Listed]:
+    """Yields every workflow of a state, or of any state, page by page."""
     last: str | None = None
     while True:
         page = await store.workflows(prefix=prefix, state=state, after=last, limit=_PAGE)

@@ -85,7 +85,7 @@ def add_advice(member: Member, held: HeldAt, recovery: Recovery) -> None:
         said = f"Its own exception has led to {held.call!r}. If that has compensated, end it"
         ways.insert(0, Action("cancel", workflow, said, dismiss_command(workflow), dismisses=True))
     if held.may_force:
-        said = "Or, if that call is no longer needed, go on without it"
+        said = "Or, if you have removed that call and not renamed it, go on without it"
         command = retry_command(workflow, is_safe=False)
         caveat = effect_of_force(held)
         ways.append(Action("force", workflow, said, command, held.call, caveat=caveat))

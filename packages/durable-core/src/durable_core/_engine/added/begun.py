@@ -97,8 +97,10 @@ class BegunCalls:
             yield key.split(":", 3)[-1]
         elif key.startswith((BEGUN, AWAITS)):  # of a saga's `finish` or `finish_on`
             yield key.removeprefix(BEGUN).removeprefix(AWAITS)
-        else:
-            yield keys.call_of(key.removeprefix(IN_HANDLER))
+        elif key.startswith(IN_HANDLER):
+            yield key.removeprefix(IN_HANDLER)
+        elif key.startswith((keys.AGAIN, keys.START, keys.UNTIL, keys.WAITS_FOR)):
+            yield keys.call_of(key)
 
 
 def _is_between_steps(listed: Listed, called: Collection[str]) -> bool:
