@@ -573,7 +573,8 @@ class LateStep(Held):
 
     _text = (
         "workflow {workflow!r} is held at {key!r}: that call in {line} would begin after the "
-        "return. Before the return, await its task if it has to finish, or cancel the task"
+        "return. Before the return, await its task if it has to finish, or cancel the task. "
+        "A `gather` that has raised leaves its other branches running: use a `TaskGroup`"
     )
 
 

@@ -242,6 +242,20 @@ async def gives_up_in_a_saga(shop, run):
         await a_give_up(shop, run)
 
 
+def adding_finish_on(timeout):
+    async def body(shop, run):
+        async with Saga(run) as saga:
+            saga.undo("release", shop.do, "release")
+            await shop.step(run, "reserve")
+            if shop.is_new:
+                await saga.finish_on("reviewed", bool, timeout=timeout)
+            await shop.step(run, "charge")
+            await run.sleep("packing", HOUR / 2)
+
+    body.__name__ = f"adds_finish_on_for_{timeout}"
+    return body
+
+
 HELD = [
     *(renames_a_step, a_step, a_step_that_is_given_the_run, a_transaction, an_each, a_child),
     *(a_sleep, a_wait, a_wait_whose_signal_has_come, a_wait_with_a_timeout),
@@ -250,7 +264,7 @@ HELD = [
     *(adds_a_wait_in_a_branch, renames_the_first_of_two_branches),
     *(renames_the_second_of_two_branches, lengthens_an_each, gives_up_in_a_saga),
     *(turns_a_step_into_a_child, turns_a_child_into_a_step, turns_a_branch_into_a_child),
-    turns_a_sleep_into_a_step,
+    *(turns_a_sleep_into_a_step, adding_finish_on(None), adding_finish_on(HOUR)),
 ]
 
 
@@ -357,6 +371,23 @@ async def test_a_recorded_cleanup_passes_nothing(shop, raised):
             await shop.step(run, "refund")
 
     assert (await shop.deploy(body), shop.done) == (None, [])
+
+
+async def test_a_block_that_a_held_pass_has_left_is_still_undone_after_the_rollback(shop):
+    """RUN-HISTORY"""
+
+    async def body(shop, run):
+        async with Saga(run) as saga:
+            saga.undo("refund", shop.do, "refund")
+            await shop.step(run, "charge")
+            if not shop.is_new:
+                await shop.step(run, "reserve")
+                await run.sleep("stocking", HOUR / 2)
+                raise GiveUp("not in stock")
+        await shop.step(run, "thank")
+
+    await shop.deploy(body)
+    assert ((await shop.roll_back()).saga, shop.done) == ("undone", ["refund"])
 
 
 async def test_a_step_after_a_removed_last_one_looks_like_a_rename(shop):
@@ -643,14 +674,14 @@ async def test_twin_neither_a_supplied_result_nor_a_stray_signal_lies_ahead(shop
     assert await shop.work(lambda run: shop.step(run, "charge")) == Finished("charge")
 
 
-async def record_passes(shop, *passes):
+async def record_passes(shop, *passes, value="done"):
     """Writes the results of steps, without any marker."""
     checkpointer = shop.store.checkpointer
     await start(shop.store, ORDER)
     for names in passes:
         holder = await checkpointer.claim(ORDER, HOUR, HOUR)
         for name in names:
-            await checkpointer.record(holder, name, name)
+            await checkpointer.record(holder, name, value)
         await checkpointer.release(holder)
 
 
@@ -676,6 +707,19 @@ async def test_a_step_goes_on_whose_inner_step_has_no_marker(shop):
 
     await record_passes(shop, ["charge"])
     assert await shop.work(lambda run: run.step("checkout", checkout, run)) == DONE
+
+
+async def test_a_step_goes_on_whose_tell_has_no_marker(shop):
+    """RUN-HISTORY-UNMARKED"""
+
+    async def order(run):
+        async def export() -> None:
+            await run.tell("progress", "half")
+
+        await run.step("export", export)
+
+    await record_passes(shop, ["progress"], value=None)
+    assert await shop.work(order) == DONE
 
 
 def paying_through_a_helper(shop):

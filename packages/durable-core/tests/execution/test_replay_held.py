@@ -107,6 +107,7 @@ async def verdicts(bench, functions):
         "reserve tell:hello pay wait:packed",
         "reserve now:began pay wait:packed",
         "reserve both:pay+mail wait:packed",
+        "reserve child:charge wait:packed",
         "reserve raise:fraud",
         "reserve",
     ],
@@ -121,7 +122,6 @@ async def test_a_change_that_holds_the_workflow_is_reported(new):
     ("old", "new"),
     [
         ("reserve charge wait:packed", "reserve patched:check charge wait:packed"),
-        ("reserve charge wait:packed", "charge mail wait:packed"),
         ("reserve charge wait:packed", "reserve wait:packed"),
         ("reserve charge wait:packed", "reserve tell:hello charge wait:packed"),
         ("reserve charge wait:packed", "reserve tag:known charge wait:packed"),
@@ -163,6 +163,13 @@ async def test_a_step_after_the_return_is_reported():
         tasks.append(asyncio.create_task(version("mail")["order"](run)))
 
     assert await verdicts(await stored("charge wait:packed"), {"order": order}) == (True, True)
+
+
+async def test_a_step_that_is_left_out_is_reported_although_it_holds_nothing():
+    """RUN-REPLAY-HELD"""
+    bench = await stored("bill0 bill1 wait:packed")
+    replayed = await replay(bench.store, "order/1", version("bill1 bill2 wait:packed")["order"])
+    assert "would go on with 'bill2', and has left out 'bill0'" in str(replayed)
 
 
 async def test_a_renamed_sleep_is_reported_although_it_holds_nothing():

@@ -22,9 +22,8 @@ async def try_again(store: Store, run: HeldRun, *, dry_run: bool) -> None:
     else:
         await operations.retry(store, run.listed)
         soon = await describe_next_pass(store, run.listed)
-        click.echo(
-            one_line(f"it is tried again {soon}, and stays held unless its code has changed")
-        )
+        click.echo(one_line(f"it is tried again {soon}"))
+        click.echo("it stays held unless its code has changed")
     warn(summarize(HeldGroup(run, 1)))
 
 

@@ -11,8 +11,8 @@ Test: `test_a_removed_step_before_a_call_that_has_begun_is_harmless`.
     a `Catalog`, nothing lists those, so a wait without a timeout is never new.
 [RUN-HISTORY-UNMARKED] A step inside a step has a marker, but stored histories may lack it. In a
     history without any such marker, a step is not new if it is given the run, or if its code names
-    `step`, `each` or `transact`. That does not hold if the workflow has paused further on, or was
-    held at its last attempt.
+    `step`, `each`, `transact` or `tell`. That does not hold if the workflow has paused further on,
+    or was held at its last attempt.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from durable_core.history._interruptions import read_interruptions
 from durable_core.history._refusals import IN_HANDLER
 from durable_core.history._sagas import AWAITS
 
-_MAKE_CALLS = frozenset(["step", "each", "transact"])
+_MAKE_CALLS = frozenset(["step", "each", "transact", "tell"])
 
 
 class BegunCalls:
