@@ -78,6 +78,11 @@ CHILDREN = {
             {SHIP}""",
 }
 LEFT_TASKS = {
+    "a gather whose failure is caught": """
+        try:
+            await asyncio.gather(buy("a"), buy("b"))
+        except Exception:
+            return""",
     "variable": 'mail = asyncio.create_task(buy("a"))',
     "child": 'asyncio.ensure_future(run.child("inspect", inspection, 1))',
     "loser": """
@@ -90,6 +95,11 @@ LEFT_TASKS = {
             tasks.append(asyncio.create_task(buy(name)))""",
 }
 RIGHT = {
+    "a gather whose failure fails the workflow": """
+        try:
+            await asyncio.gather(buy("a"), buy("b"))
+        except Exception:
+            raise""",
     "child without a later step": """
         with suppress(TimeoutError):
             await asyncio.wait_for(CHILD, 60)""",

@@ -161,6 +161,13 @@ def _is_same_child(program: Program, scope: Scope, call: ast.Call, child: ast.Ca
 def left_task(program: Program, scope: Scope) -> Iterator[Mistake]:
     """A task with steps or children that is neither awaited nor cancelled."""
     for call in scope.calls if scope in program.holders and _may_return(scope) else ():
+        if _leaves_branch_running(program, scope, call):
+            yield Mistake(
+                scope,
+                call,
+                "the other branches go on after a failure of this `gather`, so the workflow is "
+                "held if one comes to a step after the return: use a `TaskGroup`",
+            )
         if program.name(scope, call.func) not in CREATORS or not call.args:
             continue
         work = call.args[0]
@@ -176,6 +183,36 @@ def left_task(program: Program, scope: Scope) -> Iterator[Mistake]:
                 "nothing awaits or cancels this task, so the workflow is held if the task comes "
                 "to a step after the return: await it, or cancel it",
             )
+
+
+def _leaves_branch_running(program: Program, scope: Scope, call: ast.Call) -> bool:
+    """Returns whether a `gather` has a branch of several steps, and its failure is swallowed."""
+    if program.name(scope, call.func) != "asyncio.gather" or call.keywords:
+        return False
+    has_siblings = len(call.args) > 1 or any(isinstance(one, ast.Starred) for one in call.args)
+    if not has_siblings or not _is_failure_swallowed(program, scope, call):
+        return False
+    helpers = filter(None, (program.helper(scope, inner) for inner in calls_in(*call.args)))
+    return any(_has_several_steps(program, helper) for helper in helpers)
+
+
+def _is_failure_swallowed(program: Program, scope: Scope, inner: ast.AST) -> bool:
+    """Returns whether the function catches a node's failure, before any saga has stopped it."""
+    for node, child in scope.around(inner):
+        if is_saga(program, scope, node):
+            return False
+        if isinstance(node, TRIES) and child in node.body:
+            handlers = (
+                one for one in node.handlers if caught_by(program, scope, one) != {CANCELLED}
+            )
+            if any(not isinstance(one.body[-1], ast.Raise) for one in handlers):
+                return True
+    return False
+
+
+def _has_several_steps(program: Program, function: Scope) -> bool:
+    work = [call for call in function.calls if program.find(WORK, function, call)]
+    return len(work) > 1 or any(function.is_inside(call, LOOPS) for call in work)
 
 
 def _may_return(scope: Scope) -> bool:
