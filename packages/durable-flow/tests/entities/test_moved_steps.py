@@ -382,8 +382,9 @@ async def test_unchanged_code_goes_on(call, ending):
             await run.each("reserve", bench.pay, ["of then"])
         elif call == "step":
             await run.step("reserve", bench.pay, "of then")
-        else:  # whose step begins after the return
+        else:  # whose step ends after the return
             tasks.append(asyncio.create_task(run.step("reserve", bench.pay, "of then")))
+            await asyncio.sleep(0)
 
     unchanged(bench, work)
     await bench.send()
