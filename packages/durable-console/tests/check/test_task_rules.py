@@ -83,6 +83,9 @@ LEFT_TASKS = {
             await asyncio.gather(buy("a"), buy("b"))
         except Exception:
             return""",
+    "a gather whose failure is suppressed": """
+        with suppress(StepFailed):
+            await asyncio.gather(buy("a"), buy("b"), return_exceptions=False)""",
     "variable": 'mail = asyncio.create_task(buy("a"))',
     "child": 'asyncio.ensure_future(run.child("inspect", inspection, 1))',
     "loser": """
@@ -100,6 +103,29 @@ RIGHT = {
             await asyncio.gather(buy("a"), buy("b"))
         except Exception:
             raise""",
+    "a gather under a timeout": """
+        try:
+            await asyncio.wait_for(asyncio.gather(buy("a"), buy("b")), 60)
+        except TimeoutError:
+            return""",
+    "a gather whose timeout is suppressed": """
+        with suppress(TimeoutError):
+            async with asyncio.timeout(60):
+                await asyncio.gather(buy("a"), buy("b"))""",
+    "a gather whose handler cancels the tasks": """
+        try:
+            await asyncio.gather(*(tasks := [asyncio.create_task(buy(name)) for name in "ab"]))
+        except StepFailed:
+            for task in tasks:
+                task.cancel()""",
+    "a gather of single steps": """
+        async def order_one(name):
+            if name == "a":
+                await run.step(f"buy {name}", ship)
+            else:
+                await run.step(f"rent {name}", ship)
+        with suppress(StepFailed):
+            await asyncio.gather(order_one("a"), order_one("b"))""",
     "child without a later step": """
         with suppress(TimeoutError):
             await asyncio.wait_for(CHILD, 60)""",

@@ -2,6 +2,7 @@
 
 import ast
 from collections.abc import Iterator
+from itertools import combinations
 
 from durable_console._check.calls import CHILDREN
 from durable_console._check.program import Mistake, Program, Search
@@ -9,15 +10,17 @@ from durable_console._check.rules.cleanups import WORK, is_timeout
 from durable_console._check.rules.handlers import (
     CANCELLED,
     caught_by,
+    classes,
     is_passed_to,
     is_saga,
     is_shielded,
 )
 from durable_console._check.rules.task_uses import CREATORS, Use, uses_of
 from durable_console._check.scopes import Scope
-from durable_console._check.syntax import LOOPS, TRIES, calls_in, receiver, start
+from durable_console._check.syntax import LOOPS, TRIES, calls_in, contains, receiver, start
 
 _GROUP = "asyncio.TaskGroup()"
+_STOP_ALL_BRANCHES = {CANCELLED, "TimeoutError", "asyncio.TimeoutError"}
 
 
 def _is_undeclared_child(program: Program, scope: Scope, call: ast.Call) -> bool:
@@ -121,15 +124,19 @@ def _is_survived_group(program: Program, scope: Scope, group: ast.AST) -> bool:
 
 def _goes_on_after(program: Program, scope: Scope, node: ast.AST, child: ast.AST) -> bool:
     """Returns whether a statement swallows a failure of its child, or does work for it."""
-    if isinstance(node, ast.With):
-        managers = (item.context_expr for item in node.items)
-        called = (one.func for one in managers if isinstance(one, ast.Call))
-        return any(program.name(scope, one) == "contextlib.suppress" for one in called)
+    if _calls_of_suppress(program, scope, node):
+        return True
     if not isinstance(node, TRIES) or child not in node.body:
         return False
     handlers = [one for one in node.handlers if caught_by(program, scope, one) != {CANCELLED}]
     has_work = any(program.find(WORK, scope, one) for one in calls_in(*handlers, *node.finalbody))
     return has_work or any(not isinstance(one.body[-1], ast.Raise) for one in handlers)
+
+
+def _calls_of_suppress(program: Program, scope: Scope, node: ast.AST) -> list[ast.Call]:
+    items = node.items if isinstance(node, ast.With) else []
+    calls = (item.context_expr for item in items if isinstance(item.context_expr, ast.Call))
+    return [call for call in calls if program.name(scope, call.func) == "contextlib.suppress"]
 
 
 def _has_work_after(program: Program, scope: Scope, stop: ast.AST, child: ast.Call) -> bool:
@@ -187,7 +194,9 @@ def left_task(program: Program, scope: Scope) -> Iterator[Mistake]:
 
 def _leaves_branch_running(program: Program, scope: Scope, call: ast.Call) -> bool:
     """Returns whether a `gather` has a branch of several steps, and its failure is swallowed."""
-    if program.name(scope, call.func) != "asyncio.gather" or call.keywords:
+    if program.name(scope, call.func) != "asyncio.gather":
+        return False
+    if any(ast.unparse(option.value) != "False" for option in call.keywords):
         return False
     has_siblings = len(call.args) > 1 or any(isinstance(one, ast.Starred) for one in call.args)
     if not has_siblings or not _is_failure_swallowed(program, scope, call):
@@ -201,18 +210,34 @@ def _is_failure_swallowed(program: Program, scope: Scope, inner: ast.AST) -> boo
     for node, child in scope.around(inner):
         if is_saga(program, scope, node):
             return False
-        if isinstance(node, TRIES) and child in node.body:
-            handlers = (
-                one for one in node.handlers if caught_by(program, scope, one) != {CANCELLED}
-            )
-            if any(not isinstance(one.body[-1], ast.Raise) for one in handlers):
-                return True
+        if _suppresses(program, scope, node):
+            return True
+        is_tried = isinstance(node, TRIES) and child in node.body
+        if is_tried and any(_swallows_failure(program, scope, one) for one in node.handlers):
+            return True
     return False
+
+
+def _swallows_failure(program: Program, scope: Scope, handler: ast.ExceptHandler) -> bool:
+    cancels_tasks = any(receiver(call, "cancel") for call in calls_in(handler))
+    if cancels_tasks or contains(ast.Raise, handler.body[-1]):
+        return False
+    return not caught_by(program, scope, handler) <= _STOP_ALL_BRANCHES
+
+
+def _suppresses(program: Program, scope: Scope, node: ast.AST) -> bool:
+    """Returns whether a node is a `with suppress(...)` for more than a timeout."""
+    return any(
+        not classes(program, scope, error) <= _STOP_ALL_BRANCHES
+        for call in _calls_of_suppress(program, scope, node)
+        for error in call.args
+    )
 
 
 def _has_several_steps(program: Program, function: Scope) -> bool:
     work = [call for call in function.calls if program.find(WORK, function, call)]
-    return len(work) > 1 or any(function.is_inside(call, LOOPS) for call in work)
+    in_a_row = any(not function.are_alternatives(*pair) for pair in combinations(work, 2))
+    return in_a_row or any(function.is_inside(call, LOOPS) for call in work)
 
 
 def _may_return(scope: Scope) -> bool:
