@@ -88,7 +88,8 @@ async def test_a_call_that_was_dropped_meanwhile_starts_nothing(shop):
 
     @shop.define
     async def order(run):
-        shipping = asyncio.create_task(run.child("deliver", SHIPMENT, returns=object))
+        deliver = run.child("deliver", SHIPMENT, returns=object, cancellable=False)
+        shipping = asyncio.create_task(deliver)
         await run.awaiting("changed my mind", bool)
         shipping.cancel()
         await run.child("post", "shipment/2", returns=object)

@@ -25,7 +25,7 @@ from durable_core import (
     status,
 )
 from durable_core.errors import HistoryLeft
-from durable_flow import BlockingRun, Saga, result_of, workflow
+from durable_flow import BlockingRun, Limit, Saga, result_of, workflow
 from durable_flow.fork import fork
 
 DONE = Finished(None)
@@ -204,6 +204,15 @@ async def turns_a_child_into_a_step(shop, run):
     await (shop.step(run, "charge") if shop.is_new else as_child(run))
 
 
+async def turns_a_declined_step_into_a_child(shop, run):
+    with suppress(StepFailed):
+        await (as_child(run) if shop.is_new else run.step("charge", decline, failures=(KeyError,)))
+
+
+async def decline() -> None:
+    raise KeyError("card")
+
+
 async def turns_a_branch_into_a_child(shop, run):
     charge = as_child(run) if shop.is_new else shop.step(run, "charge")
     await asyncio.gather(charge, shop.step(run, "label"))
@@ -264,7 +273,8 @@ HELD = [
     *(adds_a_wait_in_a_branch, renames_the_first_of_two_branches),
     *(renames_the_second_of_two_branches, lengthens_an_each, gives_up_in_a_saga),
     *(turns_a_step_into_a_child, turns_a_child_into_a_step, turns_a_branch_into_a_child),
-    *(turns_a_sleep_into_a_step, adding_finish_on(None), adding_finish_on(HOUR)),
+    *(turns_a_sleep_into_a_step, turns_a_declined_step_into_a_child),
+    *(adding_finish_on(None), adding_finish_on(HOUR)),
 ]
 
 
@@ -332,6 +342,45 @@ async def test_twin_a_step_may_take_the_name_of_a_child_that_has_timed_out(shop)
 async def test_the_reason_of_a_held_failure_has_its_cause(shop):
     await shop.deploy(a_bug)
     assert "about to fail (KeyError: 'address')" in await shop.held()
+
+
+async def test_a_step_that_was_revived_lies_ahead_too(shop):
+    outages = [ConnectionError()]
+
+    async def charge() -> str:
+        if outages:
+            raise outages.pop()
+        return shop.apply("charge")
+
+    async def order(run):
+        await run.step("charge card" if shop.is_new else "charge", charge, retry=Retry(attempts=1))
+        await shop.pause(run)
+
+    await start(shop.store, ORDER)
+    await shop.work(order)
+    await revive(shop.store, ORDER)
+    await shop.work(order)
+    shop.is_new = True
+    await signal(shop.store, ORDER, "packed", True)
+    assert (await shop.work(order), shop.done) == (None, ["charge"])
+    assert "is held at 'charge'" in await shop.held()
+
+
+async def test_a_held_workflow_takes_no_slot(shop):
+    async def count_stock(run):
+        async with run.hold("stock", Limit("stock", at_once=1)):
+            await shop.step(run, "count")
+
+    async def adds_a_hold(shop, run):
+        if shop.is_new:
+            await count_stock(run)
+        await shop.step(run, "charge")
+
+    await shop.deploy(adds_a_hold)
+    assert "is held at 'charge'" in await shop.held()
+    await start(shop.store, "count/1")
+    await Worker(shop.store).settle({"count": count_stock})
+    assert shop.done == ["count"]
 
 
 async def test_a_def_workflow_is_held_too(shop):
