@@ -164,19 +164,6 @@ async def post(store: Store, user: str, text: str) -> None:
     await relay.send(store, user, text, start=None, tags={"user": user})
 
 
-async def screen() -> None: ...
-
-
-@workflow
-async def hides_its_undo(run: Run) -> None:
-    key = run.idempotency_key("charge")
-    async with Saga(run) as saga:
-        await run.step("screen", screen, failures=(Declined,), retry=Retry())  # wrong: no patch
-        saga.undo("refund", refund, key)
-        await run.step("charge", charge, key, failures=(Declined,), retry=Retry.forever())
-        await run.awaiting("approved", bool)
-
-
 @workflow
 async def rental(run: Run) -> None:
     if await run.patched("welcome"):  # wrong: above the `try`

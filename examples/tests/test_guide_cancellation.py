@@ -109,7 +109,7 @@ async def test_a_bug_beside_a_saga_undoes_nothing(shop, is_caught):
         shop.page["GiveUp"] = KeyError
     await shop.start("screened_order")
     await shop.signal("fraud", True)
-    assert await shop.outcome() == ("finished" if is_caught else "failed", ["charge"])
+    assert await shop.outcome() == ("failed", ["charge"])
 
 
 async def test_a_refusal_leaves_a_group_as_undone(shop, durable):

@@ -212,6 +212,7 @@ async def test_a_collected_item_stays_paid_although_no_worker_runs(shop, skip, e
         for event in events.split():
             if event == "collected":
                 is_handed_over = await shop.pickups.may_hand_over(sim.store, 1)
+                assert await shop.pickups.may_hand_over(sim.store, 1) == is_handed_over
             else:
                 with suppress(NotAsked):
                     await pickup.cancel(sim.store, 1)
@@ -235,6 +236,7 @@ async def test_no_cancellation_refunds_a_collected_item(shop):
         is_handed_over = await shop.pickups.may_hand_over(sim.store, 1)
         await sim.run(until=pickup.id(1))
         assert list(effects) == (["charge ada 400"] if is_handed_over else [])
+        assert await shop.pickups.may_hand_over(sim.store, 1) == is_handed_over
 
     await simulate(scenario, [pickup], fail_on_io=True)
 

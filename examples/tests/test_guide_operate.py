@@ -66,7 +66,7 @@ async def test_a_patch_applies_only_to_new_orders(versions, durable, clock):
     assert "fraud check" not in await durable.checkpointer.load(order.id(42))
 
 
-async def test_an_unpatched_step_is_reported_and_runs(versions, durable, clock, charged):
+async def test_an_unpatched_step_is_reported_and_held(versions, durable, clock, charged):
     @workflow
     async def order(run, customer: str) -> list[str]:
         thanks = await run.step("thank", thank, customer)
@@ -77,7 +77,8 @@ async def test_an_unpatched_step_is_reported_and_runs(versions, durable, clock, 
     replayed = await replay(durable, order.id(42), order)
     assert (replayed.ok, replayed.new, replayed.unread) == (False, ("thank",), ("charge", "pack"))
     await settled(durable, clock, order, hours=25)
-    assert await order.result(durable, 42) == Finished(["receipt", "thanked ada"])
+    assert await order.result(durable, 42) is None
+    assert "is held at 'charge'" in (await order.status(durable, 42)).reason
     assert charged.calls == ["ada"]
 
 

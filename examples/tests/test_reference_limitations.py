@@ -98,22 +98,6 @@ async def test_the_relay_forwards_each_message(shop):
 
 
 @pytest.mark.parametrize(
-    ("condition", "state"), [("True", "failed"), ("await run.patched('screen')", "finished")]
-)
-async def test_an_added_call_hides_an_undo(shop, condition, state):
-    async def refuse() -> None:
-        raise shop.page["Declined"]("suspicious")
-
-    added = 'await run.step("screen"'
-    shop.deploy(added, f"# {added}")
-    await shop.start("hides_its_undo")
-    shop.deploy(added, f"if {condition}: {added}")
-    shop.page["screen"] = refuse
-    await shop.signal("approved", True)
-    assert await shop.outcome() == (state, ["charge"])
-
-
-@pytest.mark.parametrize(
     ("is_inside", "outcome"), [(False, ("failed", [])), (True, ("cancelled", ["closed"]))]
 )
 async def test_an_added_call_ends_a_cleanup(shop, is_inside, outcome):

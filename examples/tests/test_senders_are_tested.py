@@ -28,7 +28,7 @@ TESTED = {
     },
     "test_guide_first_chapters.py": {"04-jobs.md": "<script>", "06-waiting.md": "decide"},
     "test_guide_later_chapters.py": {
-        "08-payments.md": "cancel_order confirm call_off",
+        "08-payments.md": "cancel_order confirm call_off may_hand_over",
         "09-entities.md": "add pay announce collect give_back credit_order",
     },
     "test_guide_production.py": {"11-production.md": "place"},
