@@ -113,11 +113,13 @@ RIGHT = {
             async with asyncio.timeout(60):
                 await asyncio.gather(buy("a"), buy("b"))""",
     "a gather whose handler cancels the tasks": """
-        try:
-            await asyncio.gather(*(tasks := [asyncio.create_task(buy(name)) for name in "ab"]))
-        except StepFailed:
-            for task in tasks:
-                task.cancel()""",
+        with suppress(StepFailed):
+            try:
+                await asyncio.gather(*(tasks := [asyncio.create_task(buy(name)) for name in "ab"]))
+            except StepFailed:
+                for task in tasks:
+                    task.cancel()
+                raise""",
     "a gather of single steps": """
         async def order_one(name):
             if name == "a":

@@ -206,23 +206,23 @@ def _leaves_branch_running(program: Program, scope: Scope, call: ast.Call) -> bo
 
 
 def _is_failure_swallowed(program: Program, scope: Scope, inner: ast.AST) -> bool:
-    """Returns whether the function catches a node's failure, before any saga has stopped it."""
+    """Returns whether the function catches a node's failure, before its branches are stopped."""
     for node, child in scope.around(inner):
         if is_saga(program, scope, node):
             return False
         if _suppresses(program, scope, node):
             return True
-        is_tried = isinstance(node, TRIES) and child in node.body
-        if is_tried and any(_swallows_failure(program, scope, one) for one in node.handlers):
+        handlers = node.handlers if isinstance(node, TRIES) and child in node.body else []
+        if any(receiver(call, "cancel") for call in calls_in(*handlers)):
+            return False
+        if any(_swallows_failure(program, scope, handler) for handler in handlers):
             return True
     return False
 
 
 def _swallows_failure(program: Program, scope: Scope, handler: ast.ExceptHandler) -> bool:
-    cancels_tasks = any(receiver(call, "cancel") for call in calls_in(handler))
-    if cancels_tasks or contains(ast.Raise, handler.body[-1]):
-        return False
-    return not caught_by(program, scope, handler) <= _STOP_ALL_BRANCHES
+    may_raise = contains(ast.Raise, handler.body[-1])
+    return not may_raise and not caught_by(program, scope, handler) <= _STOP_ALL_BRANCHES
 
 
 def _suppresses(program: Program, scope: Scope, node: ast.AST) -> bool:
