@@ -104,7 +104,10 @@ async def a_step(shop, run):
 
 @adding
 async def a_step_that_is_given_the_run(shop, run):
-    await run.step("log", lambda _run: shop.apply("log"), run, returns=str)
+    async def log(_run) -> str:
+        return shop.apply("log")
+
+    await run.step("log", log, run)
 
 
 @adding

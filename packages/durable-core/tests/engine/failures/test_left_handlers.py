@@ -116,6 +116,14 @@ async def beside_a_task(shop, run, what):
     reminding.cancel()
 
 
+async def refunds_without_a_reply(shop, run, what):
+    async def refund() -> None:
+        shop.apply(what)
+        raise ConnectionError("no reply")
+
+    await run.step(what, refund, retry=SLOWLY)
+
+
 async def assert_held(shop, ended):
     assert ended is None
     assert "is held at 'refund'" in await shop.held()
@@ -310,6 +318,13 @@ def gathering(shop, refund=without_policy):
 async def test_a_fix_does_not_ship_after_a_refund_for_a_gathered_bug(shop, form):
     """RUN-RETRY-GATHERED"""
     assert "is held at 'refund" in await wait_and_fix(shop, gathering(shop, form))
+    assert shop.done == ["pack", "label", "refund"]
+
+
+async def test_a_fix_does_not_ship_while_the_refund_for_a_gathered_bug_has_no_result(shop):
+    """RUN-RETRY-GATHERED"""
+    order = gathering(shop, refunds_without_a_reply)
+    assert "is held at 'refund'" in await wait_and_fix(shop, order)
     assert shop.done == ["pack", "label", "refund"]
 
 
@@ -517,8 +532,9 @@ def test_twin_a_worker_may_run_inside_an_except_block(shop):
         assert asyncio.run(remove_the_audits()) == Finished(None)
 
 
+@pytest.mark.parametrize("refund", [without_policy, refunds_without_a_reply])
 @pytest.mark.parametrize("has_failed", [False, True])
-async def test_cancelling_after_the_fix_does_not_refund_again(shop, has_failed):
+async def test_cancelling_after_the_fix_does_not_refund_again(shop, has_failed, refund):
     """RUN-ADDED-HANDLED"""
 
     async def order(run):
@@ -529,7 +545,7 @@ async def test_cancelling_after_the_fix_does_not_refund_again(shop, has_failed):
             await run.awaiting("packed", bool, timeout=9 * HOUR, default=False)
             await shop.step(run, "ship")
         except KeyError:
-            await shop.step(run, "refund")
+            await refund(shop, run, "refund")
             await run.sleep("cool off", HOUR)
             raise
         except Cancelled:
