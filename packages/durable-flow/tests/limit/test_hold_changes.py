@@ -138,6 +138,9 @@ async def test_a_block_whose_key_is_renamed_does_not_wait_for_itself(shop, caplo
     await shop.start("order/1")
     deploy(shop, new=LOCK)
     await shop.go("order/1")
+    assert "is held at 'old'" in caplog.text
+    await revive(shop.store, "order/1", force=True)
+    await shop.settle()
     assert await shop.result("order/1") == Finished(None)
     assert "order/1: run.hold('old') is no longer in the code" in caplog.text
     assert await shop.store.limits() == []

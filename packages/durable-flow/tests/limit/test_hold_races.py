@@ -106,7 +106,8 @@ async def test_a_failing_waiter_whose_block_is_renamed_stays_in_line(shop):
 
     @shop.add
     async def order(run: Run) -> None:
-        await asyncio.gather(locked(run), run.step(f"audit {key}", audit))
+        audits = ["audit"] if key == "old" else ["audit", "audit again"]
+        await asyncio.gather(locked(run), *(run.step(name, audit) for name in audits))
 
     await shop.start("other/1", "order/1")
     key, shop.broken = "new", {"audit"}

@@ -153,9 +153,13 @@ async def pay_two_orders(shop, old, new):
     return [await order.result(shop.store, key) for key in range(2)]
 
 
-async def test_a_deadlock_of_an_added_outer_hold_is_logged_and_a_patch_ends_it(shop, caplog):
+async def test_a_deadlock_of_a_forced_outer_hold_is_logged_and_a_patch_ends_it(shop, caplog):
     """RUN-HOLD-ADDED"""
     assert await pay_two_orders(shop, reserve, with_outer_hold) == [None, None]
+    assert "'order/0' is held at 'stock'" in caplog.text
+    caplog.clear()
+    await revive(shop.store, "order/0", force=True)
+    await shop.settle(workflow(with_outer_hold, name="order"))
     [warning] = caplog.messages
     assert warning.startswith("order/0: keeps the slot of 'stock'")
     await shop.store.scheduler.make_due("order/0")

@@ -117,11 +117,14 @@ async def beside_a_task(shop, run, what):
 
 
 async def refunds_without_a_reply(shop, run, what):
+    """Only its marker shows that this step has begun."""
+
     async def refund() -> None:
-        shop.apply(what)
+        if what not in shop.done:
+            shop.apply(what)
         raise ConnectionError("no reply")
 
-    await run.step(what, refund, retry=SLOWLY)
+    await run.step(what, refund)
 
 
 async def assert_held(shop, ended):
