@@ -2,7 +2,10 @@
 
 from datetime import timedelta
 
+import pytest
+
 from durable_core import Completed, keys
+from durable_core.errors import HistoryLeft
 from probe import Effect
 
 HOUR = timedelta(hours=1)
@@ -36,4 +39,5 @@ async def test_a_sleep_does_not_take_a_step_that_came_after_the_migration(probe)
     """RUN-OLD-KEYS: only what precedes the mark is of the old format."""
     await probe.supply_now(keys.FORMAT, 1)
     await probe.advance(lambda run: run.step("nap", Effect(probe.clock.now().isoformat())))
-    assert (await probe.advance(lambda run: run.sleep("nap", HOUR))).due == probe.clock.now() + HOUR
+    with pytest.raises(HistoryLeft, match="another kind of call named 'nap'"):
+        await probe.advance(lambda run: run.sleep("nap", HOUR))
