@@ -42,7 +42,9 @@ def run_command(on: object, line: str) -> Reply:
     # with this variable, a bug of the CLI does not look like a refusal
     ran = CliRunner(env={"DURABLE_DEBUG": "1"}).invoke(main, words, catch_exceptions=False)
     assert "Usage:" not in ran.output, f"durable {line}: {ran.output}"
-    return Reply(ran.exit_code == 0, ran.output)
+    # `supply` also exits with 1 if it has recorded a result, and a caution remains
+    is_recorded = ran.stdout.startswith("recorded;")
+    return Reply(ran.exit_code == 0 or is_recorded, ran.output)
 
 
 class Desk:
