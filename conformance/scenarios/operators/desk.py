@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 
 from click.testing import CliRunner
 
+from conformance.scenarios.operators import phrases
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_console import console
 from durable_console._cli import main
@@ -43,7 +44,7 @@ def run_command(on: object, line: str) -> Reply:
     ran = CliRunner(env={"DURABLE_DEBUG": "1"}).invoke(main, words, catch_exceptions=False)
     assert "Usage:" not in ran.output, f"durable {line}: {ran.output}"
     # `supply` also exits with 1 if it has recorded a result, and a caution remains
-    is_recorded = ran.stdout.startswith("recorded;")
+    is_recorded = phrases.IS_RECORDED.match(ran.stdout) is not None
     return Reply(ran.exit_code == 0 or is_recorded, ran.output)
 
 
