@@ -12,7 +12,8 @@ import pytest
 
 import durable_core
 from durable_conformance import servers
-from durable_core import Finished, Worker, result, start
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, start
 
 IS_WINDOWS = sys.platform == "win32"
 pytestmark = [] if IS_WINDOWS else [pytest.mark.slow]

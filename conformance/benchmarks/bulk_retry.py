@@ -17,10 +17,12 @@ from collections import defaultdict
 from statistics import median
 
 import durable_core
+import durable_flow.runtime
 from conformance.benchmarks.datastores import KINDS, datastore
-from durable_core import Retry, Run, Worker
+from durable_core import Retry
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker
 
 
 @BlockingClient("memory://").job(name="send", retry=Retry(attempts=1))
@@ -40,7 +42,7 @@ async def let_fail(url: str, size: int, *, as_children: bool) -> None:
             await mailing.start(store, 1, size)
         else:
             inputs: dict[str, object] = {f"send/{number}": {} for number in range(size)}
-            await durable_core.start_many(store, inputs)
+            await durable_flow.runtime.start_many(store, inputs)
         await Worker(store).settle([send.workflow, mailing])
         assert (await store.counts())["failed"] >= size
 

@@ -15,7 +15,8 @@ from tempfile import TemporaryDirectory
 
 IMPORTS = """
 import asyncio, time
-from durable_core import Retry, Run, StepFailed
+from durable_core import Retry, StepFailed
+from durable_flow.runtime import Run
 from durable_flow import workflow
 """
 WORKFLOW = """

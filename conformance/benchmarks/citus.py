@@ -21,8 +21,9 @@ from psycopg.rows import TupleRow
 
 import durable_postgres
 from durable_conformance import servers
-from durable_core import Finished, Run, Worker, joined, result, send, start
+from durable_core import Finished
 from durable_core.contract import Pass, Start
+from durable_flow.runtime import Run, Worker, joined, result, send, start
 from durable_postgres import PostgresDurable, SqlEffect
 from durable_postgres._schema import printed
 

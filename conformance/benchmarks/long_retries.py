@@ -14,6 +14,7 @@ from datetime import timedelta
 from unittest.mock import patch
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance import servers
 from durable_console._service.reading import long_retries
 from durable_core import Store
@@ -27,7 +28,7 @@ async def fill(store: Store, runs: int) -> None:
     """Leaves so many runs retrying."""
     for first in range(0, runs, BATCH):
         ids = (f"name{number % NAMES}/{number}" for number in range(first, first + BATCH))
-        await durable_core.start_many(store, dict.fromkeys(ids))
+        await durable_flow.runtime.start_many(store, dict.fromkeys(ids))
         while turns := await store.begin(timedelta(0), DAY, limit=100):
             await asyncio.gather(*(store.fail(turn, "OSError: refused", DAY) for turn in turns))
 

@@ -22,8 +22,9 @@ import psycopg
 
 import durable_core
 from conformance.benchmarks.datastores import KINDS, datastore
-from durable_core import Run, Store, Worker
+from durable_core import Store
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker
 
 GUIDES = Path(__file__).parents[2] / "docs" / "how-to"
 BATCH = 100

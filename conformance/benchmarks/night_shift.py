@@ -30,10 +30,12 @@ from typing import cast
 import psycopg
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance import servers
 from durable_conformance.servers import Resp
-from durable_core import GiveUp, Retry, Run, Worker, start
+from durable_core import GiveUp, Retry
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, start
 from durable_flow.schedule import schedule
 
 PER_MILLE: Mapping[str, int] = {
@@ -168,7 +170,7 @@ async def time_tag_search(url: str) -> None:
     async with durable_core.open(url) as store:
         for tags in {"customer": "42"}, {"region": "eu"}, {"region": "eu", "customer": "42"}:
             began = time.perf_counter()
-            found = await durable_core.workflows(store, tags=tags, limit=50)
+            found = await durable_flow.runtime.workflows(store, tags=tags, limit=50)
             print(f"    {time.perf_counter() - began:.3f} s for {len(found)} with {tags}")
 
 

@@ -22,8 +22,9 @@ from pathlib import Path
 
 import durable_core
 from conformance.benchmarks.datastores import KINDS, datastore
-from durable_core import Finished, Run, Store, result, start_many
+from durable_core import Finished, Store
 from durable_flow import workflow
+from durable_flow.runtime import Run, result, start_many
 
 _STEPS = 3
 _ITERATIONS = 100_000  # of each step

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import cycle, islice
 
 import durable_core
+import durable_flow.runtime
 from conformance.benchmarks.datastores import KINDS, datastore
 from conformance.benchmarks.processes import PATIENCE, command_with
 from conformance.benchmarks.tables import format_rounds, format_table
@@ -38,7 +39,7 @@ async def enqueue(store: Store, queues: Sequence[str], count: int) -> list[str]:
 
 
 async def cpu_time_of(store: Store, job: str) -> float:
-    outcome = await durable_core.result(store, job, wait=PATIENCE)
+    outcome = await durable_flow.runtime.result(store, job, wait=PATIENCE)
     if not isinstance(outcome, Finished) or not isinstance(outcome.value, float):
         raise RuntimeError(f"{job} has not finished: {outcome}")
     return outcome.value

@@ -17,8 +17,8 @@ from typing import NamedTuple
 import durable_core
 from conformance.benchmarks.citus import STATEMENTS, nothing, number, print_table
 from durable_conformance import servers
-from durable_core import Run, Worker, start, start_many
-from durable_core.events import PassEnded
+from durable_flow.runtime import Run, Worker, start, start_many
+from durable_flow.runtime.events import PassEnded
 from durable_postgres._schema import printed
 
 Node = servers.PostgresServer | servers.RedisServer

@@ -24,8 +24,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Literal
 
-from durable_conformance._passes import resume
-from durable_core import Run
+from durable_flow.runtime import Run
+from durable_flow.testing._passes import resume
 from durable_sqlite import SqliteDurable, SqliteEffect
 
 Level = Literal["FULL", "NORMAL"]

@@ -18,8 +18,9 @@ from pathlib import Path
 import durable_core
 from conformance.benchmarks.datastores import datastore
 from conformance.benchmarks.processes import PATIENCE, command_with
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_flow import workflow
+from durable_flow.runtime import Run
 
 _DURATION = 1  # seconds
 

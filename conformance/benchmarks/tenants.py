@@ -13,6 +13,7 @@ from collections import Counter
 from datetime import timedelta
 
 import durable_core
+import durable_flow.runtime
 from conformance.benchmarks.datastores import KINDS, datastore
 from durable_flow.blocking import BlockingClient
 from durable_flow.limit import Limit
@@ -39,7 +40,7 @@ async def measure(url: str, backlog: int, at_once: int, seconds: float, ahead: t
         )
         await report.workflow.start(store, "single", {"tenant": "small"}, ahead=ahead)
     began = time.perf_counter()
-    async with durable_core.serve(url, report.workflow):
+    async with durable_flow.runtime.serve(url, report.workflow):
         count = await before_single
         waited = time.perf_counter() - began
     print(f"{count:,} of {backlog:,} jobs began before the other tenant's, after {waited:.1f} s")

@@ -20,7 +20,8 @@ import redis
 
 import durable_core
 from conformance.benchmarks.datastores import KINDS, datastore
-from durable_core import Run, Store, Worker, answer, start_many
+from durable_core import Store
+from durable_flow.runtime import Run, Worker, answer, start_many
 
 _BATCH = 10_000
 _ANSWERS = 200

@@ -11,8 +11,9 @@ import durable_core
 from conformance.compatibility import dumps, pickles
 from conformance.compatibility.format1_process import Pickle
 from conformance.compatibility.releases import RELEASES, ROOT
-from durable_core import Finished, Worker, result
+from durable_core import Finished
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker, result
 from durable_flow.schedule import schedules, trigger
 
 # The exceptions that a workflow or a step can raise, as a record names them.

@@ -9,20 +9,11 @@ import durable_core
 from conformance.compatibility import dumps
 from conformance.scenarios.copying.support import copy
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import (
-    Finished,
-    JsonCodec,
-    Run,
-    StepFailed,
-    Worker,
-    delete,
-    keys,
-    result,
-    workflows,
-)
-from durable_core.history.starts import start_note
+from durable_core import Finished, JsonCodec, StepFailed, keys
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Run, Worker, delete, result, workflows
+from durable_flow.runtime.history.starts import start_note
 from durable_flow.schedule import schedule, trigger
 
 pytestmark = pytest.mark.slow

@@ -11,7 +11,8 @@ import pytest
 import durable_core
 from conformance.compatibility import repeated_waits
 from conformance.compatibility.releases import RELEASES, ROOT
-from durable_core import Finished, Worker, result, signal, start
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, signal, start
 
 W = "dunning/1"
 WORKFLOWS = {"dunning": repeated_waits.dunning}

@@ -12,7 +12,8 @@ pytestmark = [each_supported, pytest.mark.slow]
 # Takes its actions in order. Prints each effect, and then the result or why there is none.
 PROGRAM = """
 import asyncio, sys
-from durable_core import Worker, open, result, revive, signal, start, status
+from durable_flow.runtime import Worker, result, revive, signal, start, status
+from durable_core import open
 
 async def do(effect: str) -> None:
     print(effect)

@@ -17,7 +17,7 @@ ACCEPTED = {
     # The default was `False`. A call without the option is now held if it abandons its child.
     "0.16.0.dev0": [
         f"{module}.Run.{method}: parameter default was changed (cancellable)"
-        for module in ("durable_core", "durable_core.run", "durable_flow")
+        for module in ("durable_core", "durable_flow.runtime.run", "durable_flow")
         for method in ("child", "children")
     ],
 }

@@ -5,14 +5,15 @@ import json
 import os
 from datetime import UTC, datetime, timedelta
 
-import durable_core
+import durable_flow.runtime
 from conformance.compatibility import dumps
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.features import TAGS, WAITERS, Features
 from conformance.compatibility.workflows import Workflows
 from conformance.compatibility.write import FINISHED, INPUT, observe
-from durable_core import Finished, Worker, ask, signal
-from durable_core.events import PassBegan
+from durable_core import Finished
+from durable_flow.runtime import Worker, ask, signal
+from durable_flow.runtime.events import PassBegan
 
 MINUTE = timedelta(minutes=1)
 FORMAT_MARK = "life:format"
@@ -134,8 +135,8 @@ async def check_runs_to_the_end(durable, seen):
     ends["waiting/1"] = (["old", began, "yes", "new"], ["last"])
     assert ends.keys() == seen.keys() - {"sleeping/1", "plain/other-queue"}
 
-    assert not (await durable_core.start(durable, FINISHED, "another input")).first
-    assert await durable_core.revive(durable, "failed/1")
+    assert not (await durable_flow.runtime.start(durable, FINISHED, "another input")).first
+    assert await durable_flow.runtime.revive(durable, "failed/1")
     await durable.scheduler.make_due("retrying/1")
     await durable.scheduler.make_due("sleeping/1")
     for workflow, key in ANSWERS:
@@ -145,7 +146,9 @@ async def check_runs_to_the_end(durable, seen):
     async with Worker(durable, observer=note_attempt).running(workflows.bodies()):
         async with asyncio.TaskGroup() as group:
             results = {
-                workflow: group.create_task(durable_core.result(durable, workflow, wait=MINUTE))
+                workflow: group.create_task(
+                    durable_flow.runtime.result(durable, workflow, wait=MINUTE)
+                )
                 for workflow in ends
             }
     await Worker(durable).settle(workflows.bodies())
@@ -218,7 +221,7 @@ async def test_the_features_of_a_release_continue_where_they_were(fixture):
             async with Worker(durable).running(features.bodies()):
                 await check_requests_get_one_reply(durable)
                 for workflow, (value, _) in ENDS_OF_FEATURES.items():
-                    ended = await durable_core.result(durable, workflow, wait=MINUTE)
+                    ended = await durable_flow.runtime.result(durable, workflow, wait=MINUTE)
                     assert isinstance(ended, Finished), f"{workflow}: {ended}"
                     assert ended.value == value, workflow
             assert sorted(features.ran) == sorted(
@@ -239,9 +242,9 @@ async def check_wait_list(durable):
 
 async def check_tags(durable, stage):
     for name, value in {**TAGS, "stage": stage}.items():
-        found = await durable_core.workflows(durable, tags={name: value})
+        found = await durable_flow.runtime.workflows(durable, tags={name: value})
         assert [one.workflow for one in found] == ["tagged/1"], name
-    assert not await durable_core.workflows(durable, tags={"draft": "yes"})
+    assert not await durable_flow.runtime.workflows(durable, tags={"draft": "yes"})
 
 
 async def check_signals_come_once(durable, features):

@@ -11,7 +11,8 @@ from conformance.compatibility.alarms import (
 )
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, result, signal, status
+from durable_core import Finished
+from durable_flow.runtime import result, signal, status
 
 
 @cases_of("alarms")

@@ -6,8 +6,9 @@ from conformance.compatibility import arrivals
 from conformance.compatibility.arrivals import Billing, send_receipt
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, result, send, signal, status
-from durable_core.worker import _throttling
+from durable_core import Finished
+from durable_flow.runtime import result, send, signal, status
+from durable_flow.runtime.worker import _throttling
 
 
 async def check_arrivals_use_no_attempt(store, billing):

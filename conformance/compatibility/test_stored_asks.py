@@ -8,7 +8,8 @@ from conformance.compatibility import asks
 from conformance.compatibility.asks import CENTS, Bank, Booking
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, GiveUp, Worker, result, revive
+from durable_core import Finished, GiveUp
+from durable_flow.runtime import Worker, result, revive
 
 MINUTE = timedelta(minutes=1)
 

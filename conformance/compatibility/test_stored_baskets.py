@@ -8,8 +8,9 @@ from conformance.compatibility import baskets
 from conformance.compatibility.baskets import BEHIND, MANY, STUCK_AT, Add, Remove, Shop
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Failed, Worker, cancel, result, revive
+from durable_core import Failed
 from durable_flow import OnceReused, Refused
+from durable_flow.runtime import Worker, cancel, result, revive
 
 MINUTE = timedelta(minutes=1)
 

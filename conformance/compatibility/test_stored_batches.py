@@ -8,8 +8,9 @@ from conformance.compatibility import batches
 from conformance.compatibility.batches import FIRST, MANY, Till
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, Worker, result, revive, status
+from durable_core import Finished
 from durable_flow import OnceReused, Refused
+from durable_flow.runtime import Worker, result, revive, status
 
 MINUTE = timedelta(minutes=1)
 

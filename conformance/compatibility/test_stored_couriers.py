@@ -11,7 +11,8 @@ from conformance.compatibility.couriers import (
     child_of,
 )
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, cancel, result, revive, signal
+from durable_core import Finished
+from durable_flow.runtime import cancel, result, revive, signal
 
 
 @cases_of("couriers")

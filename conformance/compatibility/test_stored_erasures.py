@@ -6,7 +6,8 @@ from conformance.compatibility import erasures
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.erasures import SECRETS, Club
 from conformance.compatibility.test_stored_in_flight import ends_of, restored
-from durable_core import Finished, Worker, result
+from durable_core import Finished
+from durable_flow.runtime import Worker, result
 
 MINUTE = timedelta(minutes=1)
 

@@ -6,9 +6,10 @@ from conformance.compatibility import families
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.families import Families
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Failed, Finished, Worker, result, revive, send, signal, status, workflows
-from durable_core.history.starts import start_note
+from durable_core import Failed, Finished
 from durable_flow.runs._calls import calls
+from durable_flow.runtime import Worker, result, revive, send, signal, status, workflows
+from durable_flow.runtime.history.starts import start_note
 from durable_flow.schedule import schedules, trigger
 
 

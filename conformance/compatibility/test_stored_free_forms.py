@@ -3,7 +3,8 @@
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.free_forms import FAILED, FORM, UNSEEN, Exports
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, Worker, result, revive
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, revive
 
 
 @cases_of("free_forms")

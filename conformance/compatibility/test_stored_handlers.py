@@ -8,8 +8,9 @@ from conformance.compatibility import handlers
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.handlers import CUT_OFF, FAILED, REFUSED, WAITING, Shop
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Failed, Finished, result, revive, signal, status
+from durable_core import Failed, Finished
 from durable_core.errors import HistoryLeft, RetryRefused
+from durable_flow.runtime import result, revive, signal, status
 
 SHIPPED = Finished("shipped")
 

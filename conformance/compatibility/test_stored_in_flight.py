@@ -5,15 +5,16 @@ import json
 from contextlib import asynccontextmanager
 from datetime import timedelta
 
-import durable_core
+import durable_flow.runtime
 from conformance.compatibility import dumps, recovery, timers
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.jobs import EVERY_MINUTE, INVOICE, WAITERS, Jobs, client_of
 from conformance.compatibility.test_stored import check_unchanged
 from conformance.compatibility.write import observe
-from durable_core import Failed, Finished, Worker
-from durable_core._flow.history import role_of
+from durable_core import Failed, Finished
 from durable_flow.jobs._cron import apply_crons
+from durable_flow.runtime import Worker
+from durable_flow.runtime.history._entities import role_of
 from durable_flow.schedule import schedules
 
 MINUTE = timedelta(minutes=1)
@@ -45,7 +46,7 @@ def is_key_of_entity(seen):
 
 
 async def ends_of(durable, workflows):
-    return {one: await durable_core.result(durable, one, wait=MINUTE) for one in workflows}
+    return {one: await durable_flow.runtime.result(durable, one, wait=MINUTE) for one in workflows}
 
 
 BRANCHES = {
@@ -118,7 +119,7 @@ async def test_the_jobs_of_a_release_run_once(fixture):
             await check_ended_jobs(jobs)
             await jobs.mail.options(key="waiting").adelay("waiting", INVOICE, copies=2)
             await apply_crons(durable, jobs.bodies().values(), "default")
-            assert await durable_core.revive(durable, "charge-once/failed")
+            assert await durable_flow.runtime.revive(durable, "charge-once/failed")
             await durable.scheduler.make_due("mail/distant")
             async with Worker(durable).running(jobs.bodies()):
                 await check_results(jobs)
@@ -136,7 +137,7 @@ async def result_of(job, key):
 async def check_lists(durable):
     (limit,) = await durable.limits()
     assert [workflow for workflow, _ in limit.waiters] == [f"export/{part}" for part in WAITERS]
-    (tagged,) = await durable_core.workflows(durable, tags={"customer": 7})
+    (tagged,) = await durable_flow.runtime.workflows(durable, tags={"customer": 7})
     assert tagged.workflow == "mail/waiting"
     (periodic,) = await schedules(durable)
     assert (periodic.name, periodic.cron, periodic.overlap) == ("tidy", EVERY_MINUTE, "skip")
@@ -165,4 +166,4 @@ async def check_next_periodic_run(durable, fixture):
         while not new:
             await asyncio.sleep(0.01)
             new = {one.workflow for one in await durable.workflows(prefix="tidy/")} - old
-    assert await durable_core.result(durable, min(new), wait=MINUTE) == Finished("new")
+    assert await durable_flow.runtime.result(durable, min(new), wait=MINUTE) == Finished("new")

@@ -4,8 +4,9 @@ from conformance.compatibility import incidents, repeated_waits
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.jobs import client_of
 from conformance.compatibility.test_stored_in_flight import ends_of, restored
-from durable_core import Finished, Worker, revive, signal, status
+from durable_core import Finished
 from durable_flow._timeline.lost_workers import losses
+from durable_flow.runtime import Worker, revive, signal, status
 from durable_flow.schedule import schedules
 from durable_flow.schedule._reading import latest_state
 

@@ -2,13 +2,14 @@
 
 from datetime import datetime
 
-import durable_core
+import durable_flow.runtime
 from conformance.compatibility import contexts, deadlines, shields
 from conformance.compatibility.test_stored_in_flight import CANCELLED, cases_of, ends_of, restored
 from conformance.compatibility.test_stored_waits import steps_by_workflow
 from conformance.compatibility.write import observe
-from durable_core import Finished, Worker, signal
-from durable_core.events import PassBegan
+from durable_core import Finished
+from durable_flow.runtime import Worker, signal
+from durable_flow.runtime.events import PassBegan
 from durable_flow.schedule import schedules
 
 ENDS_OF_DEADLINES = {
@@ -95,12 +96,14 @@ async def test_the_contexts_and_the_interval_of_a_release_reach_later_runs(fixtu
             await signal(store, workflow, "go", "yes")
         await Worker(store, observer=events.append).settle(contexts.BODIES)
         for workflow in contexts.STARTED:
-            assert await durable_core.result(store, workflow) == Finished([contexts.CONTEXT] * 4)
+            assert await durable_flow.runtime.result(store, workflow) == Finished(
+                [contexts.CONTEXT] * 4
+            )
 
         # The schedule has been due since a minute after the release wrote it.
         ran = {event.workflow for event in events if isinstance(event, PassBegan)}
         last_run = max(one for one in ran if one.startswith(contexts.SCHEDULE))
-        assert await durable_core.result(store, last_run) == Finished(contexts.INPUT)
+        assert await durable_flow.runtime.result(store, last_run) == Finished(contexts.INPUT)
         if not fixture.layout.split:  # which lists nothing
             (plan,) = await schedules(store)
             last_due = datetime.fromisoformat(last_run.removeprefix(f"{plan.name}/"))

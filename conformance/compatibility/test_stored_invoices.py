@@ -7,7 +7,8 @@ import pytest
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.invoices import NUMBERS, WITHDRAWN, Office
 from conformance.compatibility.test_stored_in_flight import ends_of, restored
-from durable_core import Finished, Worker, result
+from durable_core import Finished
+from durable_flow.runtime import Worker, result
 
 MINUTE = timedelta(minutes=1)
 

@@ -4,7 +4,8 @@ from conformance.compatibility import links
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.links import child_of, order, shipment
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, Worker, cancel, result, signal, status
+from durable_core import Finished
+from durable_flow.runtime import Worker, cancel, result, signal, status
 
 
 async def settle(store):

@@ -7,7 +7,8 @@ from conformance.compatibility.ages import aged
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.lives import BY_MESSAGE, HALF_DELETED, LOOP, ONCE, OVERDUE, settle
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, delete, result, send, signal, status
+from durable_core import Finished
+from durable_flow.runtime import delete, result, send, signal, status
 
 ALL = (BY_MESSAGE, LOOP, OVERDUE, HALF_DELETED)  # each loses its records
 

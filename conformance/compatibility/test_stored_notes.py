@@ -2,8 +2,9 @@
 
 from conformance.compatibility import notes
 from conformance.compatibility.test_stored_in_flight import MINUTE, cases_of, restored
-from durable_core import Finished, Worker, cancel, result, revive, send, signal, status
+from durable_core import Finished
 from durable_flow.runs._calls import calls
+from durable_flow.runtime import Worker, cancel, result, revive, send, signal, status
 
 
 async def end_of(store, workflow):

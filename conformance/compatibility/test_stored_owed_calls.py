@@ -4,7 +4,7 @@ from conformance.compatibility.cases import cases_of
 from conformance.compatibility.contexts import CONTEXT
 from conformance.compatibility.owed_calls import ENTRIES, MADE, OWED, PARTLY, PRICE, Sales
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import revive
+from durable_flow.runtime import revive
 
 DONE_WORK = f"receipt/customer/{PARTLY}/", f"shipment/customer/{PARTLY}/"
 

@@ -9,7 +9,8 @@ from conformance.compatibility.cases import cases_of
 from conformance.compatibility.parcels import CONTEXT, ERASED, PATIENCE, Depot, with_hiding_codec
 from conformance.compatibility.snoozes import run_now
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, result, revive, signal
+from durable_core import Finished
+from durable_flow.runtime import result, revive, signal
 
 HOUR = timedelta(hours=1)
 

@@ -4,7 +4,8 @@ from conformance.compatibility import pickups
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.pickups import BROKEN, CAUGHT, ESCORTED, GUARD, UNDONE, Shop
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, cancel, result, revive, signal
+from durable_core import Finished
+from durable_flow.runtime import cancel, result, revive, signal
 
 FETCHED, WITHDRAWN = pickups.WAITING
 INVOICED = FETCHED, pickups.SIGNAL_FIRST, pickups.COLLECTED

@@ -7,7 +7,7 @@ from conformance.compatibility.cases import cases_of
 from conformance.compatibility.quotas import MAIL_WAITERS, TEXT_WAITER, Outbox
 from conformance.compatibility.test_stored_in_flight import restored
 from durable_conformance import servers
-from durable_core import start, status
+from durable_flow.runtime import start, status
 
 HOUR = timedelta(hours=1)
 

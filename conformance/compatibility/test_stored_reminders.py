@@ -8,7 +8,7 @@ from conformance.compatibility.cases import cases_of
 from conformance.compatibility.contexts import CONTEXT
 from conformance.compatibility.reminders import Clocks
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import revive, status
+from durable_flow.runtime import revive, status
 
 HOUR = timedelta(hours=1)
 SKIPPED_REQUEST = f"reminder/{reminders.PUT_OFF}/timer@"  # the next firing replaces it

@@ -7,7 +7,8 @@ from conformance.compatibility.cases import cases_of
 from conformance.compatibility.sagas import Shop
 from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_console._service.recovery.supplying import find_target, supply
-from durable_core import Failed, Finished, Worker, cancel, result, revive, signal, status
+from durable_core import Failed, Finished
+from durable_flow.runtime import Worker, cancel, result, revive, signal, status
 
 UNDONE = Finished("undone: not approved")
 

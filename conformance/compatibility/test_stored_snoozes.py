@@ -6,8 +6,9 @@ from conformance.compatibility import snoozes
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.snoozes import DECADES, Polls, run_now
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, Worker, result, revive, status
+from durable_core import Finished
 from durable_flow import Snooze
+from durable_flow.runtime import Worker, result, revive, status
 
 
 async def check_due_jobs_run(store, polls):

@@ -3,7 +3,8 @@
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.stamps import HELD, RELEASED, Depot
 from conformance.compatibility.test_stored_in_flight import ends_of, restored
-from durable_core import Finished, Worker, signal
+from durable_core import Finished
+from durable_flow.runtime import Worker, signal
 
 
 @cases_of("stamps")

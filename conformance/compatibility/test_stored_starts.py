@@ -3,7 +3,8 @@
 from conformance.compatibility import starts
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.test_stored_in_flight import restored
-from durable_core import Finished, Worker, result, start_many, status, workflows
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, start_many, status, workflows
 
 DUE = [
     *(starts.URGENT, *starts.BATCH, *starts.PLAIN),

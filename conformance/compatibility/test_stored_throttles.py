@@ -14,8 +14,9 @@ from conformance.compatibility.throttles import (
     WOKEN,
     Orders,
 )
-from durable_core import Finished, result, signal, status
-from durable_core.worker import _throttling
+from durable_core import Finished
+from durable_flow.runtime import result, signal, status
+from durable_flow.runtime.worker import _throttling
 
 # In place of the minute for which a wakeup waits, so that it has not passed since the release.
 DECADES = timedelta(days=365 * 40)

@@ -7,7 +7,8 @@ from conformance.compatibility import timetables
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.test_stored_in_flight import restored
 from conformance.compatibility.timetables import DAYS, TICK, Reports, declare, run_of
-from durable_core import Finished, result
+from durable_core import Finished
+from durable_flow.runtime import result
 from durable_flow.schedule import pause, schedules, trigger
 
 OFFSET_OF_TICK = timedelta(seconds=10.0363)

@@ -3,8 +3,9 @@
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.test_stored_in_flight import restored
 from conformance.compatibility.transcripts import PAGES, READER, WORKFLOW, Typist, text_of
-from durable_core import Finished, Worker, result, signal, told
-from durable_core.events import ClaimLost, WritesLost
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, signal, told
+from durable_flow.runtime.events import ClaimLost, WritesLost
 
 
 def entries_of(part):

@@ -1,6 +1,6 @@
 """Holds, waiters, protected cleanups and queued runs of jobs continue where a release left them."""
 
-import durable_core
+import durable_flow.runtime
 from conformance.compatibility import cleanups, from_sql, triggers, waiters
 from conformance.compatibility.jobs import INVOICE, Jobs, client_of
 from conformance.compatibility.reruns import Reruns
@@ -12,7 +12,8 @@ from conformance.compatibility.test_stored_in_flight import (
     result_of,
 )
 from conformance.compatibility.write import observe
-from durable_core import Failed, Finished, Worker, signal
+from durable_core import Failed, Finished
+from durable_flow.runtime import Worker, signal
 
 # For each cancelled workflow, the steps that are left for this code, in their order.
 LEFT_OF_CLEANUPS = {
@@ -39,11 +40,13 @@ async def test_a_cancelled_workflow_of_a_release_completes_its_cleanup(fixture):
     workflows = cleanups.Cleanups(old=False)
     async with restored(fixture) as (store, _):
         # A release has either begun the cleanups behind an added step, or has refused both.
-        refused = [cleanups.SKIPPED] if await durable_core.result(store, cleanups.SKIPPED) else []
+        refused = (
+            [cleanups.SKIPPED] if await durable_flow.runtime.result(store, cleanups.SKIPPED) else []
+        )
         if refused:
-            await durable_core.cancel(store, cleanups.UNSEEN, give_up="charge")
+            await durable_flow.runtime.cancel(store, cleanups.UNSEEN, give_up="charge")
         await store.scheduler.make_due(cleanups.RETRYING)
-        assert await durable_core.revive(store, cleanups.EXHAUSTED)
+        assert await durable_flow.runtime.revive(store, cleanups.EXHAUSTED)
         for workflow in cleanups.STARTED:
             await store.arrive(workflow, "refunded", "yes")
         async with Worker(store).running(workflows.bodies()):
@@ -51,9 +54,9 @@ async def test_a_cancelled_workflow_of_a_release_completes_its_cleanup(fixture):
             # Its code has gained a step without a patch. RUN-ADDED-REFUSED
             workflows.is_deployed = False
             for workflow in cleanups.UNNOTICED, *refused:
-                failed = await durable_core.result(store, workflow)
+                failed = await durable_flow.runtime.result(store, workflow)
                 assert "its cleanup would miss 'charge'" in failed.reason
-                assert await durable_core.revive(store, workflow)
+                assert await durable_flow.runtime.revive(store, workflow)
             ends = await ends_of(store, cleanups.STARTED)
     assert ends == dict.fromkeys(cleanups.STARTED, CANCELLED)
     whole_cleanups = {one: ["refund", "close"] for one in refused}
@@ -117,7 +120,9 @@ async def check_each_waiter_gets_the_end(store, other, workflows):
         "impatient/1": None,
     }
     for workflow, end in seen.items():
-        assert await durable_core.result(store, workflow) == Finished([repr(end), "new"]), workflow
+        assert await durable_flow.runtime.result(store, workflow) == Finished([repr(end), "new"]), (
+            workflow
+        )
     assert sorted(workflows.ran) == sorted(f"{workflow} last" for workflow in seen)
 
 
@@ -161,7 +166,7 @@ async def test_what_sql_has_started_under_a_release_runs_once(fixture):
             assert triggers.start_mail(caller, "new")
             caller.execute(triggers.PAY, ("false",))
             caller.execute(triggers.SEND, ('"a repeat"',))
-        (tagged,) = await durable_core.workflows(store, tags={"to": "waiting"})
+        (tagged,) = await durable_flow.runtime.workflows(store, tags={"to": "waiting"})
         assert tagged.workflow == "mail/waiting"
 
         await store.scheduler.make_due("mail/distant")
@@ -173,7 +178,7 @@ async def test_what_sql_has_started_under_a_release_runs_once(fixture):
                 assert await result_of(jobs.mail, key) == Finished(("new", INVOICE, 2))
             cancelled = Failed("sent by mistake", cancelled=True)
             assert await result_of(jobs.mail, "cancelled") == cancelled
-        assert await durable_core.result(store, "order/1") == Finished([7, True, "book"])
+        assert await durable_flow.runtime.result(store, "order/1") == Finished([7, True, "book"])
         records = (await observe(store, "order/1"))["records"]
         assert sum(key.startswith("inbox:") for key, _, _ in records) == 2
     assert sorted(jobs.ran) == ["mail new", "mail overdue", "mail waiting"]

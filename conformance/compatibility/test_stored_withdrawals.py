@@ -17,8 +17,9 @@ from conformance.compatibility.withdrawals import (
     WITHDRAWN,
     Printer,
 )
-from durable_core import Finished, result
+from durable_core import Finished
 from durable_flow.jobs import Withdrawal
+from durable_flow.runtime import result
 
 
 @asynccontextmanager

@@ -7,11 +7,12 @@ import pytest
 from click.testing import CliRunner
 
 import durable_core
+import durable_flow.runtime
 from conformance.compatibility import dumps
 from conformance.compatibility.late_ends import FUNCTIONS, STUCK
 from conformance.compatibility.releases import RELEASES, ROOT
 from durable_console._cli import main
-from durable_core import Worker
+from durable_flow.runtime import Worker
 
 RELEASE = RELEASES["2129ce7d"]
 
@@ -42,6 +43,8 @@ async def test_they_are_named_until_they_are_woken(store, checkout):
             assert (await cli(url, "wake", f"order/{key}")).exit_code == 0
         async with durable_core.open(url) as durable:
             await Worker(durable).settle(FUNCTIONS)
-            states = [(await durable_core.status(durable, f"order/{key}")).state for key in STUCK]
+            states = [
+                (await durable_flow.runtime.status(durable, f"order/{key}")).state for key in STUCK
+            ]
         assert states == ["failed", "failed", "finished", "finished"]
         assert "parent" not in (await cli(url, "doctor")).output

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from conformance.faults.workload import Move
-from durable_core import Failed, Finished, Run
+from durable_core import Failed, Finished
+from durable_flow.runtime import Run
 
 PARTS: Final = 6
 WORK: Final = 0.25  # seconds that a step takes

@@ -36,7 +36,8 @@ from conformance.faults.scene import Door, Scene
 from conformance.faults.worker import Order
 from conformance.faults.workload import FULL_CARD, Ended, planned, stored
 from durable_conformance.servers import disk
-from durable_core import Failed, Finished, keys, result, start
+from durable_core import Failed, Finished, keys
+from durable_flow.runtime import result, start
 from examples.payments.bank import Bank
 from examples.payments.fleet import line_of, program
 from examples.payments.ledger import Ledger

@@ -10,7 +10,8 @@ from typing import Final
 
 import durable_flow
 from conformance.faults.workload import FULL_CARD, NAP
-from durable_core import Failed, Finished, Run
+from durable_core import Failed, Finished
+from durable_flow.runtime import Run
 from examples.payments.bank import Bank, Unavailable
 
 QUEUES: Final = "default", "mail", "reports"

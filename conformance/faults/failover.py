@@ -18,8 +18,9 @@ from typing import Final, Never
 
 import durable_core
 from conformance.faults.exports import QUEUES
-from durable_core import Finished, Run, result, start
+from durable_core import Finished
 from durable_flow import BlockingClient, Limit, Retry, Saga, Store, Undone, Worker
+from durable_flow.runtime import Run, result, start
 from durable_flow.schedule import schedule
 
 SLOTS: Final = 3

@@ -24,8 +24,8 @@ from itertools import count
 from random import Random
 from typing import Final, NoReturn, TypeAlias
 
-from durable_core import start
 from durable_core.contract import Client
+from durable_flow.runtime import start
 from examples.payments.stores import insisted
 
 Start: TypeAlias = Callable[[str], Awaitable[object]]

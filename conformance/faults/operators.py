@@ -20,18 +20,8 @@ from conformance.faults.scene import Door
 from durable_console._service.reading.other_queues import make_due
 from durable_console._service.recovery.reuniting import reunite
 from durable_console._service.recovery.stuck_parents import PartedParent, search_store
-from durable_core import (
-    Durable,
-    Failed,
-    Finished,
-    NotAsked,
-    Store,
-    cancel,
-    result,
-    revive,
-    start,
-    status,
-)
+from durable_core import Durable, Failed, Finished, NotAsked, Store
+from durable_flow.runtime import cancel, result, revive, start, status
 
 _LOOK: Final = timedelta(seconds=2)
 _HESITATIONS: Final = 0, 0, 0.1, 0.5  # seconds before a revival

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from conformance.faults.workload import FULL_CARD, NAP
-from durable_core import Retry, Run
+from durable_core import Retry
+from durable_flow.runtime import Run
 from examples.payments.bank import Bank, Unavailable
 
 ONCE: Final = Retry(attempts=1, count_lost=True)

@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from conformance.faults.workload import FULL_CARD, NAP, Move
-from durable_core import Durable, GiveUp, Retry, Run
+from durable_core import Durable, GiveUp, Retry
+from durable_flow.runtime import Run
 from durable_flow.saga import Saga
 from examples.payments.bank import Bank
 

@@ -14,8 +14,9 @@ from datetime import timedelta
 from typing import Final
 
 from conformance.faults.worker import AT_ONCE, Functions, Order, functions_of, opened
-from durable_core import Durable, Run
+from durable_core import Durable
 from durable_flow import worker
+from durable_flow.runtime import Run
 from examples.payments.fleet import end_with_parent
 
 PROCESSES: Final = 2

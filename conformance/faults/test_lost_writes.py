@@ -20,7 +20,8 @@ from conformance.faults.places import PLACES, RedisPlace
 from conformance.faults.plan import Plan
 from conformance.faults.sagas import Purchase
 from conformance.faults.test_faults import CHARGES, MOVES, PAID, SECOND
-from durable_core import Failed, Finished, Run, Worker, keys, result, start
+from durable_core import Failed, Finished, keys
+from durable_flow.runtime import Run, Worker, result, start
 from examples.payments.ledger import Charge
 
 NOTE, LAST = f"{keys.INBOX}0", f"{keys.INBOX}1"
@@ -188,7 +189,7 @@ async def test_the_operators_free_a_parted_parent_only_if_a_loss_excuses_it(
     async with durable_core.open(f"sqlite:///{tmp_path}/store.db") as store:
         await start(store, workflow)
         with monkeypatch.context() as patch:
-            patch.setattr("durable_core.worker._features.parent.report_end", lose)
+            patch.setattr("durable_flow.runtime.worker._features.parent.report_end", lose)
             await Worker(store).settle(functions)
         assert await free_parted_parents([set_back], store) == ([workflow] if is_freed else [])
         await Worker(store).settle(functions)

@@ -34,10 +34,11 @@ from conformance.faults.forking import Start, fork_on_order, start_in
 from conformance.faults.payouts import PayoutWorkflows
 from conformance.faults.sagas import SagaWorkflows
 from conformance.faults.workload import Bodies, Move
-from durable_core import Durable, Run, WorkflowCache
+from durable_core import Durable
 from durable_core.contract import Affinity, Turn, offers
-from durable_core.events import Event
-from durable_core.worker import Retry, Worker
+from durable_flow.runtime import Run, WorkflowCache
+from durable_flow.runtime.events import Event
+from durable_flow.runtime.worker import Retry, Worker
 from examples.payments.bank import Bank
 from examples.payments.fleet import end_with_parent
 from examples.payments.stores import insisted

@@ -14,8 +14,9 @@ from datetime import timedelta
 from random import Random
 from typing import Final, Generic, TypeAlias, TypeVar
 
-from durable_core import Run, StepFailed
+from durable_core import StepFailed
 from durable_core.errors import OutcomeUnknown
+from durable_flow.runtime import Run
 from examples.payments.bank import Bank, Declined
 
 E = TypeVar("E")

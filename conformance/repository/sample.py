@@ -42,10 +42,10 @@ _ONLY_ON_WINDOWS = ("conformance/test_sqlite.py",)
 
 # Many of these assume Unix or a server.
 _UNTRIED_ON_WINDOWS = (
-    "packages/durable-conformance/tests/testing",
+    "packages/durable-flow/tests/testing",
     "packages/durable-console/tests",
-    "packages/durable-core/tests/engine/cancellation",
-    "packages/durable-core/tests/engine/failures",
+    "packages/durable-flow/tests/runtime/engine/cancellation",
+    "packages/durable-flow/tests/runtime/engine/failures",
     "packages/durable-core/tests/values",
     "packages/durable-flow/tests",
     "packages/durable-postgres/tests",

@@ -34,7 +34,7 @@ def test_the_worker_reaches_into_no_part_of_a_pass():
 
 @pytest.fixture(scope="module")
 def hooks():
-    """What flow imports from `durable_core._flow`, by name."""
+    """What flow imports from `durable_flow.runtime._flow`, by name."""
     pattern = re.compile(r"from durable_core\._flow\S* import (?:\([^)]*\)|.*)")
     found = {}
     for file in files_in(FLOW):
@@ -71,12 +71,12 @@ def test_flow_takes_no_part_of_a_pass_by_itself():
 
 
 def test_flow_reads_neither_locals_nor_bytecode():
-    """Such code belongs in `durable_core._introspection`."""
+    """Such code belongs in `durable_flow.runtime._introspection`."""
     assert files_of_flow_with(r"\b(?:f_locals|f_lasti|cr_frame|import dis|from dis)\b") == []
 
 
 def test_no_layer_stands_on_the_extension_points_that_are_the_engine_itself():
-    """`durable_core.execution` exports them beside other names, so no import contract sees them."""
+    """`runtime.execution` exports them beside other names, so no import contract sees them."""
     names = r"\b(?:ActivePass|GuardedPass|PassResult|ReadAhead|StepInterceptor|execute_pass|Call)\b"
     imports = re.compile(r"from durable_core\.execution\S* import (?:\([^)]*\)|.*)")
     sources = set(ROOT.glob("packages/*/src")) - {ROOT / "packages/durable-core/src"}

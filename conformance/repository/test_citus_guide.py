@@ -14,8 +14,9 @@ import pytest
 import durable_postgres
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import Finished, Worker, answer, result, start
+from durable_core import Finished
 from durable_core.errors import Misconfigured
+from durable_flow.runtime import Worker, answer, result, start
 from durable_postgres._schema import printed
 
 pytestmark = [

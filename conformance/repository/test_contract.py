@@ -33,7 +33,7 @@ def named_by_tests() -> list[tuple[str, str]]:
         *ROOT.glob("packages/durable-core/tests/**/test_*.py"),
         *ROOT.glob("packages/durable-flow/tests/**/test_*.py"),
         *ROOT.glob("packages/durable-flow/tests/django/project/check_*.py"),
-        *ROOT.glob("packages/durable-conformance/tests/testing/test_*.py"),
+        *ROOT.glob("packages/durable-flow/tests/testing/test_*.py"),
     ):
         for node in ast.parse(path.read_text("utf-8")).body:
             if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):

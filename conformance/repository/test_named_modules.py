@@ -93,7 +93,10 @@ def test_each_module_and_name_in_a_string_exists():
 @pytest.mark.parametrize(
     ("code", "missing"),
     [
-        ('"durable_core.keys", "durable_core.errors.GiveUp", "durable_core._engine."', set()),
+        (
+            '"durable_core.keys", "durable_core.errors.GiveUp", "durable_flow.runtime._engine."',
+            set(),
+        ),
         ('"durable_core.gone"', {"durable_core.gone"}),
         ('"durable_core.gone.deeper"', {"durable_core.gone.deeper"}),
         ('"durable_core.keys:gone"', {"durable_core.keys.gone"}),

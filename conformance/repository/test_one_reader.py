@@ -1,4 +1,4 @@
-"""Outside core, only `durable_core.history.reader` says what the engine's records mean."""
+"""Outside core, only `durable_flow.runtime.history.reader` says what the engine's records mean."""
 
 import ast
 from pathlib import Path
@@ -17,14 +17,14 @@ KEYS = {
     *("CANCELLED", "TOLD", "CUT_SHORT", "WENT_ON", "FAILED_AT", "FAILED_SINCE_CANCEL"),
     *("AGAIN", "BACKGROUND", "REVIVABLE", "FAILED", "START", "UNTIL"),
 }
-# The functions of `durable_core.history` that read those records.
+# The functions of `durable_flow.runtime.history` that read those records.
 FUNCTIONS = {
     *("attempt_count", "attempt_key", "attempt_keys", "next_attempt_key", "read_attempt"),
     *("last_attempt", "next_attempt_due", "exhausted_key", "failure_key", "is_outcome_unknown"),
     *("cancellation_point", "cancellation_warnings", "is_cancellation_pending"),
     *("format_1_keys", "truncate_order"),
 }
-# The modules of formats from which `durable_core._flow.history` passes nothing on.
+# The modules of formats from which `durable_flow.runtime._flow.history` passes nothing on.
 FORMATS = {"_order", "_retries", "_revived_children", "_ticks", "_times"}
 
 OF_SAGAS = ("durable_flow/_saga/", "durable_flow/saga.py", "durable_flow/_history/sagas.py")
@@ -68,12 +68,12 @@ def test_no_layer_reads_the_records_of_the_engine_by_itself():
 def test_the_private_names_for_flow_lead_to_no_such_format():
     code = (ROOT / "packages/durable-core/src/durable_core/_flow/history.py").read_text("utf-8")
     modules = {node.module for node in ast.parse(code).body if isinstance(node, ast.ImportFrom)}
-    assert modules.isdisjoint(f"durable_core.history.{name}" for name in FORMATS)
+    assert modules.isdisjoint(f"durable_flow.runtime.history.{name}" for name in FORMATS)
 
 
 def test_each_way_to_read_a_record_is_noticed():
     code = """
-from durable_core.history import read_attempt
+from durable_flow.runtime.history import read_attempt
 from durable_core.keys import TOLD
 keys.ORDER in records or history.failure_key(records, step) or call.last_attempt
 """

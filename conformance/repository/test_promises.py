@@ -60,11 +60,11 @@ def test_the_specification_uses_nothing_private():
 @pytest.mark.parametrize(
     "code",
     [
-        "from durable_core._engine.steps import each",
+        "from durable_flow.runtime._engine.steps import each",
         "from durable_core import _introspection",
-        'monkeypatch.setattr("durable_core._engine.lane.lane._SLICE", 0)',
+        'monkeypatch.setattr("durable_flow.runtime._engine.lane.lane._SLICE", 0)',
         "run._pass.records",
-        "from durable_core.execution import ActivePass",
+        "from durable_flow.runtime.execution import ActivePass",
         "await resume(store, holder, body, interceptor=watcher)",
     ],
 )
@@ -75,9 +75,9 @@ def test_a_use_of_the_engine_is_found(code):
 @pytest.mark.parametrize(
     "code",
     [
-        "from durable_core._claim import Claim",
-        "from durable_core.worker import _lease",
-        "from durable_core.worker import (\n    Worker,\n    _lease,\n)",
+        "from durable_flow.runtime._claim import Claim",
+        "from durable_flow.runtime.worker import _lease",
+        "from durable_flow.runtime.worker import (\n    Worker,\n    _lease,\n)",
         "worker._loop.stop()",
         'monkeypatch.setattr(ends, "_look", watched)',
         "assert keys.UNSEEN not in records",

@@ -10,9 +10,9 @@ import sys
 from uuid import uuid4
 
 from conformance.scenarios.place import Place
-from durable_core import Worker
 from durable_flow import entity
 from durable_flow.entities import CurrentRequest
+from durable_flow.runtime import Worker
 
 POISON = -1
 

@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 from typing import TypeAlias
 
 from conformance.scenarios.place import Place
-from durable_core import Run, Worker
 from durable_flow import current_request, entity
+from durable_flow.runtime import Run, Worker
 
 Entries: TypeAlias = list[tuple[int, datetime]]
 

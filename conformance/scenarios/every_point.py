@@ -16,7 +16,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from conformance.scenarios.place import Place
-from durable_core import Run, Worker, start
+from durable_flow.runtime import Run, Worker, start
 
 
 class Order:

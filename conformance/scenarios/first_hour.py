@@ -21,9 +21,10 @@ from pathlib import Path
 from pydantic import BaseModel
 
 from conformance.scenarios.place import Place
-from durable_core import Again, Cancelled, Retry, Run, StepFailed, Worker, tell
-from durable_core.events import Event, StepRecorded
+from durable_core import Cancelled, Retry, StepFailed
 from durable_flow.limit import Limit
+from durable_flow.runtime import Again, Run, Worker, tell
+from durable_flow.runtime.events import Event, StepRecorded
 
 QUICK = Retry(attempts=3, first=timedelta(milliseconds=10), most=timedelta(milliseconds=20))
 _IS_KILLED = "KILLED"  # set where a worker may be killed

@@ -3,9 +3,9 @@
 import asyncio
 from contextlib import asynccontextmanager
 
-from durable_core import Worker, WorkflowCache
 from durable_core.contract import Turn
-from durable_core.events import PassEnded
+from durable_flow.runtime import Worker, WorkflowCache
+from durable_flow.runtime.events import PassEnded
 
 
 class Paced:

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from durable_conformance import Effects, Harness, Opening
-from durable_conformance._passes import Outcome, resume
 from durable_core.contract import Durable, Pass
 from durable_core.keys import ORDER
-from durable_core.run import Run
+from durable_flow.runtime.run import Run
+from durable_flow.testing._passes import Outcome, resume
 
 T = TypeVar("T")
 

@@ -11,8 +11,9 @@ from datetime import timedelta
 import pytest
 
 import durable_flow
-from durable_core import Retry, Worker, joined, send, start, status
+from durable_core import Retry
 from durable_flow import BlockingClient
+from durable_flow.runtime import Worker, joined, send, start, status
 
 W = "report/1"
 HOUR = timedelta(hours=1)

@@ -3,7 +3,8 @@
 import pytest
 
 from conformance.scenarios.test_signal_costs import note_reads
-from durable_core import Again, Finished, Worker, result, send, signal
+from durable_core import Finished
+from durable_flow.runtime import Again, Worker, result, send, signal
 
 BACKLOG = 200  # more than come with a turn
 BATCH = 20

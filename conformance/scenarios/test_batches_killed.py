@@ -11,8 +11,9 @@ from polling import until
 from conformance.scenarios import batch_worker
 from conformance.scenarios.batch_worker import POISON, audit, ledger
 from conformance.scenarios.place import Place
-from durable_core import Failed, Finished, Worker, result
+from durable_core import Failed, Finished
 from durable_flow.entities import _line
+from durable_flow.runtime import Worker, result
 
 pytestmark = pytest.mark.slow
 

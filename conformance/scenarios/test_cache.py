@@ -12,11 +12,12 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from conformance.scenarios.paced import paced
 from durable_console.telemetry import Telemetry, link_to
-from durable_core import Finished, answer, delete, result, send, signal, start
+from durable_core import Finished
 from durable_core.codec import JsonCodec
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.fork import fork
+from durable_flow.runtime import answer, delete, result, send, signal, start
 
 pytestmark = pytest.mark.slow
 both_loads = pytest.mark.parametrize("lean", [False, True], ids=["with records", "without"])

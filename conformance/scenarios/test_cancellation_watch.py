@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Worker, cancel, result, start_many
+from durable_flow.runtime import Worker, cancel, result, start_many
 
 MINUTE = timedelta(minutes=1)
 RUNNING = 20

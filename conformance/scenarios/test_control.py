@@ -9,12 +9,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from conformance.scenarios.place import MINUTE, Effect, Place, advance, claimed, recorded, same
-from durable_conformance._passes import Completed, Sleeping, Waiting, resume
 from durable_core.contract import Durable, Finished
 from durable_core.errors import DuplicateStep, Fenced, HistoryLeft, NotParsed
 from durable_core.keys import INBOX
-from durable_core.run import Run
-from durable_core.worker import Worker
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.worker import Worker
+from durable_flow.testing._passes import Completed, Sleeping, Waiting, resume
 
 HOUR = timedelta(hours=1)
 NOW = timedelta(0)

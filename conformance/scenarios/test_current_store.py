@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from durable_core import Finished, Worker, result, send, signal, start
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, send, signal, start
 from durable_flow.store import current_store
 
 

@@ -3,7 +3,8 @@
 import pytest
 
 from conformance.scenarios.applications.branches import first_of
-from durable_core import Finished, Worker, result, send, signal, start
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, send, signal, start
 
 
 async def settle(winner: str) -> str:

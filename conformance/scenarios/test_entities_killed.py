@@ -11,8 +11,8 @@ from polling import until
 from conformance.scenarios import entity_worker
 from conformance.scenarios.entity_worker import DELAY, audit, ledger
 from conformance.scenarios.place import Place
-from durable_core import Worker, result
 from durable_flow import entity
+from durable_flow.runtime import Worker, result
 
 pytestmark = pytest.mark.slow
 

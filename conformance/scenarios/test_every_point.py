@@ -9,8 +9,9 @@ import pytest
 
 from conformance.scenarios.every_point import Order
 from conformance.scenarios.place import MINUTE, Place
-from durable_core import Finished, Worker, result
+from durable_core import Finished
 from durable_core.contract import Catalog
+from durable_flow.runtime import Worker, result
 
 pytestmark = [
     pytest.mark.slow,

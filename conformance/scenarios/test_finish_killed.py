@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from conformance.scenarios.place import Place
-from durable_core import Finished, GiveUp, Retry, Run, Worker, cancel, result, start
-from durable_core import signal as send_signal
+from durable_core import Finished, GiveUp, Retry
 from durable_flow import BlockingRun, Saga, workflow
+from durable_flow.runtime import Run, Worker, cancel, result, start
+from durable_flow.runtime import signal as send_signal
 
 pytestmark = pytest.mark.slow
 

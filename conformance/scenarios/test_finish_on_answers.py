@@ -5,9 +5,10 @@ import asyncio
 import pytest
 
 import durable_core
-from durable_core import Finished, NotAsked, Run, Worker
+from durable_core import Finished, NotAsked
 from durable_flow import Saga, workflow
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker
 
 
 async def nothing() -> None:

@@ -20,20 +20,8 @@ from conformance.scenarios import first_hour
 from conformance.scenarios.first_hour import Offer, Order
 from conformance.scenarios.place import Place
 from durable_conformance.testing import crash_everywhere
-from durable_core import (
-    Failed,
-    Finished,
-    NotAsked,
-    Run,
-    Store,
-    Worker,
-    answer,
-    cancel,
-    result,
-    start,
-    status,
-    told,
-)
+from durable_core import Failed, Finished, NotAsked, Store
+from durable_flow.runtime import Run, Worker, answer, cancel, result, start, status, told
 from durable_flow.schedule import Plan, State
 
 BERLIN = ZoneInfo("Europe/Berlin")

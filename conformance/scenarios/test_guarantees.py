@@ -33,10 +33,10 @@ from durable_core import (
     Sleeping,
     Suspended,
     Swallowed,
-    resume,
 )
 from durable_core.errors import Misconfigured
 from durable_flow.graph import Node, run_durably
+from durable_flow.runtime import resume
 from durable_redis import LuaEffect
 from durable_split import SplitDurable
 from durable_sqlite import SqliteCheckpointer, SqliteConnection, SqliteDurable, SqliteScheduler

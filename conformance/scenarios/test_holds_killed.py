@@ -13,10 +13,11 @@ from pathlib import Path
 import pytest
 
 from conformance.scenarios.place import Place
-from durable_core import Cancelled, GiveUp, NotAsked, Run, Worker, cancel, result, revive, start
+from durable_core import Cancelled, GiveUp, NotAsked
 from durable_flow import workflow
 from durable_flow.fork import fork
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, cancel, result, revive, start
 
 pytestmark = pytest.mark.slow
 

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import pytest
 
 import durable_core
+import durable_flow.runtime
 import durable_sqlite
 from conformance.scenarios.conftest import Started
 from conformance.scenarios.place import MINUTE, recorded
@@ -99,7 +100,7 @@ async def test_streams_places_waits_and_new_lives_take_any_text(durable: Durable
         assert await store.enter(turn.holder, text, text, most=1) is None
         await durable.pause(turn, None, waiting=[Wait("value", text, None)])
         assert (await catalog.workflows(prefix=text))[0].waiting == (Wait("value", text, None),)
-        await durable_core.cancel(durable, text, text)
+        await durable_flow.runtime.cancel(durable, text, text)
         (turn,) = await durable.begin(NOW, MINUTE)
         await durable.restart(turn, text)
         assert list((await store.load(text)).values())[:2] == [text, text]

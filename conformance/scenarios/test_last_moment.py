@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from durable_core import Run, Worker, start
+from durable_flow.runtime import Run, Worker, start
 
 LAST = datetime.max.replace(tzinfo=UTC)
 

@@ -10,8 +10,9 @@ import pytest
 
 from conformance.scenarios.place import Place
 from durable_conformance.servers._proxy import Proxy
-from durable_core import Finished, Worker, result, start
+from durable_core import Finished
 from durable_core import open as open_store
+from durable_flow.runtime import Worker, result, start
 from durable_split import SplitDurable
 
 MINUTE = timedelta(minutes=1)

@@ -4,20 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import (
-    Again,
-    Cancelled,
-    Finished,
-    NotAsked,
-    Run,
-    Worker,
-    cancel,
-    result,
-    revive,
-    send,
-    start,
-    status,
-)
+from durable_core import Cancelled, Finished, NotAsked
+from durable_flow.runtime import Again, Run, Worker, cancel, result, revive, send, start, status
 
 
 async def actor(run: Run):

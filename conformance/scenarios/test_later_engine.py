@@ -4,9 +4,10 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Retry, Worker, cancel, result, start, status
+from durable_core import Retry
 from durable_flow import BlockingClient, Run, entity, workflow
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker, cancel, result, start, status
 
 DAY = timedelta(days=1)
 GPU = Limit("gpu", at_once=1)

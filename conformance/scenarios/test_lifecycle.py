@@ -6,12 +6,9 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import (
+from durable_core import Failed, Finished, GiveUp, NotAsked
+from durable_flow.runtime import (
     Again,
-    Failed,
-    Finished,
-    GiveUp,
-    NotAsked,
     Run,
     Worker,
     cancel,
@@ -80,7 +77,7 @@ async def test_a_failed_workflow_is_managed_from_another_queue(place, durable, m
     """RUN-ANY-QUEUE, RUN-CANCEL-FAILED: it is seen, signalled, revived and cancelled with its
     child; a delete ends a reader.
     """
-    monkeypatch.setattr("durable_core.client._result._RECHECK", 0.01)
+    monkeypatch.setattr("durable_flow.runtime.client._result._RECHECK", 0.01)
     bodies = {"render": render, "frame": frame}
     async with replace(place, at=replace(place.at, queue="web")).open() as web:
         await start(durable, "render/1")

@@ -6,9 +6,10 @@ from datetime import timedelta
 import pytest
 
 from conformance.scenarios.place import MINUTE, claimed
-from durable_core import Finished, Run, Worker, result, start
+from durable_core import Finished
 from durable_core.contract import Slot
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, result, start
 
 
 @pytest.mark.slow

@@ -6,10 +6,9 @@ from datetime import timedelta
 import pytest
 
 from conformance.scenarios.place import Place
-from durable_core import (
+from durable_core import Failed, Finished
+from durable_flow.runtime import (
     Again,
-    Failed,
-    Finished,
     Run,
     Worker,
     WorkflowCache,
@@ -19,7 +18,7 @@ from durable_core import (
     start,
     status,
 )
-from durable_core.events import WritesLost
+from durable_flow.runtime.events import WritesLost
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,8 @@ import asyncio
 from datetime import timedelta
 from unittest import mock
 
-from durable_core import Finished, Worker, result, start
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, start
 
 
 async def poll() -> str:

@@ -6,9 +6,10 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Finished, Worker, result, send, start
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Worker, result, send, start
 
 LEASE = timedelta(seconds=3)
 

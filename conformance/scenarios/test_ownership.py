@@ -6,11 +6,12 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import (
+from durable_core import Finished, NoReply, NotAsked
+from durable_flow import workflow
+from durable_flow.blocking import BlockingRun
+from durable_flow.fork import fork
+from durable_flow.runtime import (
     Again,
-    Finished,
-    NoReply,
-    NotAsked,
     Run,
     Worker,
     WorkflowCache,
@@ -23,9 +24,6 @@ from durable_core import (
     start,
     status,
 )
-from durable_flow import workflow
-from durable_flow.blocking import BlockingRun
-from durable_flow.fork import fork
 
 PATIENCE = timedelta(minutes=1)
 

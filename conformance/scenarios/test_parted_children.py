@@ -12,32 +12,19 @@ import pytest
 from click.testing import CliRunner
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_conformance.testing import replay
 from durable_console._cli import main
 from durable_console._service.recovery import parted_children, reuniting
 from durable_console.doctor import examined
-from durable_core import (
-    Again,
-    Cancelled,
-    Finished,
-    GiveUp,
-    JsonCodec,
-    Run,
-    StepFailed,
-    Worker,
-    cancel,
-    keys,
-    result,
-    signal,
-    start,
-    status,
-)
+from durable_core import Cancelled, Finished, GiveUp, JsonCodec, StepFailed, keys
 from durable_core.contract import Footed, offers
-from durable_core.worker._features import parent as _parent
 from durable_flow import BlockingClient, BlockingRun, workflow
 from durable_flow.fork import fork
+from durable_flow.runtime import Again, Run, Worker, cancel, result, signal, start, status
+from durable_flow.runtime.worker._features import parent as _parent
 
 ORDER = "order/1"
 SHIPMENT = "shipment/1"
@@ -92,7 +79,7 @@ class Shop:
 
     async def children(self):
         records = await self.store.checkpointer.load(ORDER)
-        return list(durable_core.history.children(records).values())
+        return list(durable_flow.runtime.history.children(records).values())
 
     @contextmanager
     def losing_reports(self):
@@ -390,7 +377,7 @@ async def test_one_wake_frees_a_fan_out_whose_status_omits_calls(shop, count):
     await shop.begin()
     parent = ORDER if count <= 50 else (await shop.children())[0]
     records = await shop.store.checkpointer.load(parent)
-    *_, reported, started = durable_core.history.children(records).values()
+    *_, reported, started = durable_flow.runtime.history.children(records).values()
     await shop.store.delete(started)
     with shop.losing_reports():
         await shop.go(reported)

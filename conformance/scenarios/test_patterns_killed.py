@@ -12,11 +12,10 @@ from datetime import datetime, timedelta
 import pytest
 
 from conformance.scenarios.place import Place
-from durable_core import (
+from durable_core import Cancelled, Failed, Finished
+from durable_flow.debounce import debounce
+from durable_flow.runtime import (
     Again,
-    Cancelled,
-    Failed,
-    Finished,
     Run,
     Worker,
     answer,
@@ -31,7 +30,6 @@ from durable_core import (
     status,
     workflows,
 )
-from durable_flow.debounce import debounce
 from durable_flow.schedule import backfill, schedule, schedules
 
 pytestmark = pytest.mark.slow

@@ -8,9 +8,10 @@ import pytest
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
-from durable_core import GiveUp, JsonCodec, NotParsed, Run, Worker, result
+from durable_core import GiveUp, JsonCodec, NotParsed
 from durable_flow import Saga, workflow
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker, result
 from durable_flow.waiting import result_of
 from durable_split import SplitDurable
 

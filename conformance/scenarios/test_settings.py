@@ -11,10 +11,10 @@ from click.testing import CliRunner
 import durable_core
 from durable_conformance.memory import MemoryDurable
 from durable_console._cli import main as cli
-from durable_core import Run, Worker, start, status
 from durable_core.errors import Misconfigured
-from durable_core.run.caching import WorkflowCache
 from durable_flow import BlockingClient, workflow
+from durable_flow.runtime import Run, Worker, start, status
+from durable_flow.runtime.run.caching import WorkflowCache
 
 SQLITE = "sqlite:///shop.db"
 POSTGRES = "postgresql:///shop?host=/nowhere"

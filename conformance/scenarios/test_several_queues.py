@@ -7,8 +7,9 @@ from enum import Enum, StrEnum
 
 import pytest
 
-from durable_core import Finished, Run, Worker, result, start, status
+from durable_core import Finished
 from durable_flow import BlockingClient, current_store, workflow
+from durable_flow.runtime import Run, Worker, result, start, status
 from durable_flow.schedule import schedule
 
 WAIT = timedelta(seconds=60)

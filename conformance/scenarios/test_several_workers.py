@@ -7,8 +7,9 @@ from itertools import count
 
 import pytest
 
-from durable_core import Finished, Worker, WorkflowCache, result, send, start
-from durable_core.events import PassEnded
+from durable_core import Finished
+from durable_flow.runtime import Worker, WorkflowCache, result, send, start
+from durable_flow.runtime.events import PassEnded
 
 MESSAGES = 20
 

@@ -4,23 +4,9 @@ import asyncio
 
 import pytest
 
-from durable_core import (
-    Again,
-    Finished,
-    NotAsked,
-    SizeLimits,
-    TooLarge,
-    Worker,
-    answer,
-    cancel,
-    result,
-    send,
-    set_limits,
-    signal,
-    start,
-    status,
-)
+from durable_core import Finished, NotAsked, SizeLimits, TooLarge, set_limits
 from durable_core.contract import Recorded
+from durable_flow.runtime import Again, Worker, answer, cancel, result, send, signal, start, status
 
 STEPS = 40
 

@@ -8,13 +8,12 @@ from datetime import timedelta
 import pytest
 
 from conformance.scenarios.place import Effect
-from durable_core import (
+from durable_core import Failed, Finished, Retry, SizeLimits, TooLarge, set_limits
+from durable_flow import workflow
+from durable_flow._bridge.connection import run_here
+from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import (
     Again,
-    Failed,
-    Finished,
-    Retry,
-    SizeLimits,
-    TooLarge,
     Worker,
     answer,
     ask,
@@ -22,16 +21,12 @@ from durable_core import (
     result,
     revive,
     send,
-    set_limits,
     signal,
     start,
     start_many,
     tell,
 )
-from durable_core.execution.transactional import TransactionalStep
-from durable_flow import workflow
-from durable_flow._bridge.connection import run_here
-from durable_flow.blocking import BlockingRun
+from durable_flow.runtime.execution.transactional import TransactionalStep
 
 pytestmark = pytest.mark.slow
 

@@ -15,8 +15,9 @@ from pathlib import Path
 import pytest
 
 import durable_sqlite
-from durable_core import Finished, Retry, Run, StepFailed, Worker, result, start, tell, told
+from durable_core import Finished, Retry, StepFailed
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, result, start, tell, told
 
 PAGES, KILLS = 40, 8
 LEASE = timedelta(seconds=1)

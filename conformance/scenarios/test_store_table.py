@@ -9,10 +9,11 @@ import pytest
 
 from conformance.harnesses.sqlite import SplitSqliteHarness
 from conformance.scenarios.place import MINUTE, Place
-from durable_core import Run, answer, contract, send, status
+from durable_core import contract
 from durable_core.contract import offers
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow import workflow
+from durable_flow.runtime import Run, answer, send, status
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "stores.md"
 

@@ -10,9 +10,9 @@ from datetime import timedelta
 import pytest
 
 import durable_flow
-from durable_core import start_many, status
 from durable_core.contract import Start
 from durable_flow import BlockingClient, Finished, OtherInput, Run, Worker, workflow
+from durable_flow.runtime import start_many, status
 
 W = "order/1"
 HOUR = timedelta(hours=1)

@@ -9,10 +9,10 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import ask, cancel, result, send, signal, start, status
 from durable_core.keys import inbox_key
-from durable_core.worker import _throttling
 from durable_flow import BlockingClient, GiveUp, Retry, Saga, Worker, WorkflowCache, workflow
+from durable_flow.runtime import ask, cancel, result, send, signal, start, status
+from durable_flow.runtime.worker import _throttling
 
 W = "order/1"
 HOUR = timedelta(hours=1)

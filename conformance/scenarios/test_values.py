@@ -8,11 +8,11 @@ from typing import NamedTuple
 import pytest
 
 from conformance.scenarios.place import Effect, Place, advance, claimed, recorded, same
-from durable_conformance._passes import Completed, Waiting
 from durable_core.contract import Durable, Recorded
 from durable_core.errors import NotEncodable
 from durable_core.keys import MAX_BYTES
-from durable_core.run import Run
+from durable_flow.runtime.run import Run
+from durable_flow.testing._passes import Completed, Waiting
 
 
 class Point(NamedTuple):

@@ -4,7 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Again, Finished, Recorded, Worker, answer, result, signal, start
+from durable_core import Finished, Recorded
+from durable_flow.runtime import Again, Worker, answer, result, signal, start
 
 W = "expense/1"
 

@@ -7,12 +7,9 @@ import pytest
 
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_conformance.testing import ManualClock
-from durable_core import (
+from durable_core import Failed, Finished, GiveUp, Retry
+from durable_flow.runtime import (
     Again,
-    Failed,
-    Finished,
-    GiveUp,
-    Retry,
     Run,
     Worker,
     cancel,

@@ -15,12 +15,13 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Failed, Finished, Retry, Run, Worker, cancel, result, start, status
+from durable_core import Failed, Finished, Retry
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import current_job
 from durable_flow.jobs._waiting_key import enqueue_or_join
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, cancel, result, start, status
 from durable_flow.waiting import result_of
 
 pytestmark = pytest.mark.slow

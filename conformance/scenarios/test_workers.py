@@ -14,8 +14,8 @@ import pytest
 from polling import until
 
 from conformance.scenarios.place import Place
-from durable_core.client import start
 from durable_core.contract import Durable, Failed, Finished
+from durable_flow.runtime.client import start
 
 pytestmark = pytest.mark.skipif(os.name != "posix", reason="needs signals")
 

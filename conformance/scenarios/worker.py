@@ -11,9 +11,9 @@ from datetime import timedelta
 from pathlib import Path
 
 from conformance.scenarios.place import Place
-from durable_core import Run
-from durable_core.events import Event
-from durable_core.worker import Worker
+from durable_flow.runtime import Run
+from durable_flow.runtime.events import Event
+from durable_flow.runtime.worker import Worker
 
 
 class Notes:

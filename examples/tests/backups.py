@@ -10,7 +10,7 @@ import redis
 
 import durable_flow
 from durable_conformance import servers
-from durable_core import Worker
+from durable_flow.runtime import Worker
 
 
 class Restorable:

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 import durable_core
-from durable_core import Worker
+from durable_flow.runtime import Worker
 from examples.agent import support
 from examples.agent.bank import Bank
 

@@ -12,8 +12,8 @@ from datetime import timedelta
 from itertools import count
 
 import durable_flow
-from durable_core.events import Event
 from durable_flow import Worker
+from durable_flow.runtime.events import Event
 from examples.payments.fleet import end_with_parent
 from examples.subscriptions import billing
 from examples.subscriptions.provider import Provider

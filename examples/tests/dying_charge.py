@@ -10,7 +10,7 @@ import signal
 import sys
 
 import durable_core
-from durable_core import Worker
+from durable_flow.runtime import Worker
 from examples.tests.pages import Page
 
 

@@ -8,7 +8,7 @@ import sys
 from datetime import timedelta
 
 import durable_core
-from durable_core import Run, Worker
+from durable_flow.runtime import Run, Worker
 from examples.tests.pages import Page
 
 

@@ -8,7 +8,7 @@ import os
 import signal
 import sys
 
-from durable_core.events import Event, StepRecorded
+from durable_flow.runtime.events import Event, StepRecorded
 from examples.payments.bank import Bank
 from examples.payments.worker import serve_at
 

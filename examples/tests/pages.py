@@ -8,9 +8,10 @@ from typing import Self, cast
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Retry, Run, Worker
+from durable_core import Retry
 from durable_flow import Workflow
 from durable_flow.jobs import Job
+from durable_flow.runtime import Run, Worker
 
 GUIDE = Path(__file__).parents[2] / "docs" / "how-to"
 Body = Callable[[Run], Awaitable[object]]

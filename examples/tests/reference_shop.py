@@ -5,7 +5,8 @@ from datetime import timedelta
 from pathlib import Path
 
 from durable_conformance.testing import skip_time
-from durable_core import Failed, revive
+from durable_core import Failed
+from durable_flow.runtime import revive
 from examples.tests.pages import GUIDE
 
 

@@ -15,7 +15,8 @@ from durable_ai.pydantic_ai import questions
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import Simulation, crash_everywhere, simulate
 from durable_console import console
-from durable_core import Finished, Worker
+from durable_core import Finished
+from durable_flow.runtime import Worker
 from examples.agent import web
 from examples.agent.bank import Bank
 from examples.agent.support import support

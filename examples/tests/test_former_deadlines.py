@@ -7,8 +7,8 @@ import pytest
 from sqlalchemy import create_engine, text
 
 from durable_conformance.testing import crash_everywhere, simulate, skip_time
-from durable_core import delete
 from durable_flow import Again, BlockingClient, Finished, NotAsked, Run, Worker, workflow
+from durable_flow.runtime import delete
 from examples.tests.pages import FormerRecipes
 from examples.tests.redelivery import NO_FAULTS, redeliver
 

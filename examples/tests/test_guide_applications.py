@@ -9,8 +9,8 @@ from types import ModuleType
 import pytest
 
 from durable_conformance.testing import simulate
-from durable_core import delete
 from durable_flow import Finished, NotAsked
+from durable_flow.runtime import delete
 from examples.tests.effects import Effects, strike_calls
 from examples.tests.pages import GUIDE, Page, blocks_of
 from examples.tests.redelivery import NO_FAULTS, redeliver

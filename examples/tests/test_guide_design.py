@@ -10,8 +10,9 @@ from datetime import timedelta
 import pytest
 
 import durable_core
-from durable_core import Completed, cancel, contract, resume, start
+from durable_core import Completed, contract
 from durable_core.errors import Fenced
+from durable_flow.runtime import cancel, resume, start
 from examples.tests.pages import GUIDE, Page, blocks_of, settled
 
 NAME = "../explanation/where-the-guarantee-lives"

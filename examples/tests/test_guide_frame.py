@@ -12,7 +12,8 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Worker, serve
+from durable_core import Finished
+from durable_flow.runtime import Worker, serve
 from examples.tests.pages import GUIDE, Page
 
 MINUTE = timedelta(minutes=1)

@@ -13,6 +13,7 @@ import psycopg
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from examples.payments.approver import decide
 from examples.payments.bank import Bank
 from examples.payments.batch import Batch, closed, ended, opened
@@ -103,7 +104,7 @@ def django_worker(url):
 
 
 async def until(store, state):
-    while (await durable_core.status(store, "subscription/1")).state != state:  # noqa: ASYNC110
+    while (await durable_flow.runtime.status(store, "subscription/1")).state != state:  # noqa: ASYNC110
         await asyncio.sleep(0.05)
 
 
@@ -114,7 +115,7 @@ async def test_a_django_project_changes_its_database(tmp_path, postgres_database
     with closing(sqlite3.connect(file)) as tables, tables:
         tables.execute("INSERT INTO django_shop_account VALUES (1, 'ada@example.com', 1)")
     async with durable_core.open(old) as store:
-        await durable_core.start(store, "subscription/1", 1)
+        await durable_flow.runtime.start(store, "subscription/1", 1)
         with django_worker(old):
             await until(store, "waiting")
 
@@ -125,7 +126,7 @@ async def test_a_django_project_changes_its_database(tmp_path, postgres_database
     python("durable_console", "copy", file, new)
 
     async with durable_core.open(new) as store:
-        await durable_core.signal(store, "subscription/1", "paid 1", True)
+        await durable_flow.runtime.signal(store, "subscription/1", "paid 1", True)
         with django_worker(new):
             await until(store, "sleeping")
     with psycopg.connect(new) as tables:

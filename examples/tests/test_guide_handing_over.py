@@ -11,6 +11,7 @@ from sqlalchemy import NullPool, create_engine
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.testing import simulate
 from durable_flow import Finished, Run, Worker, current_store, joined, workflow
 from durable_flow.sqlalchemy import transactional
@@ -34,8 +35,8 @@ def page_on(url):
 
 async def handed_over(store, page):
     """Returns the results of the documents, and the number of the album's messages."""
-    documents = await durable_core.workflows(store, prefix="document/")
-    results = [await durable_core.result(store, one.workflow) for one in documents]
+    documents = await durable_flow.runtime.workflows(store, prefix="document/")
+    results = [await durable_flow.runtime.result(store, one.workflow) for one in documents]
     records = await store.checkpointer.load("album/7")
     return results, sum(key.startswith("inbox:") for key in records)
 
@@ -73,7 +74,7 @@ def in_async_code(page, url):
     async def hand_over(session: AsyncSession, key: str) -> None:
         client = joined(current_store(), session)
         await page["document"].start(client, key)
-        await durable_core.send(client, "album/7", key)
+        await durable_flow.runtime.send(client, "album/7", key)
 
     return hand_over
 
@@ -88,7 +89,7 @@ def in_a_plain_step(page, url):
 
 async def work_until_ended(store, functions):
     async with asyncio.timeout(60):
-        while not await durable_core.result(store, "caller/1"):
+        while not await durable_flow.runtime.result(store, "caller/1"):
             with suppress(TimeoutError):  # on a busy machine, a request for work can be that slow
                 await Worker(store, limit=1, crashes=100).settle(functions)
             await asyncio.sleep(0.05)  # for a claim that the rollback has brought back

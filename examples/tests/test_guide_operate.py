@@ -10,8 +10,9 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from durable_conformance.testing import replay
 from durable_console.telemetry import Telemetry
-from durable_core import Finished, Worker, serve
+from durable_core import Finished
 from durable_flow import workflow
+from durable_flow.runtime import Worker, serve
 from examples.tests.pages import Flaky, Page, settled
 
 MINUTE = timedelta(minutes=1)

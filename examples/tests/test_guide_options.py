@@ -6,7 +6,8 @@ import pytest
 
 from durable_conformance.memory import Memory
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Finished, Worker, revive, workflows
+from durable_core import Finished
+from durable_flow.runtime import Worker, revive, workflows
 from durable_flow.schedule import trigger
 from examples.tests.pages import Flaky, Page, settled
 

@@ -11,10 +11,12 @@ from functools import partial
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import Cancelled, Failed, Finished, NotAsked, Retry, Run, Worker, WorkflowCache
+from durable_core import Cancelled, Failed, Finished, NotAsked, Retry
 from durable_flow import GiveUp, workflow
+from durable_flow.runtime import Run, Worker, WorkflowCache
 from examples.tests.pages import Page
 
 TICK = timedelta(seconds=0.02)  # in place of a minute or a day of the guide
@@ -189,7 +191,7 @@ class Trial:
                     case Failed(cancelled=False) if self.revivals < 2:
                         self.down.clear()
                         self.revivals += 1
-                        await durable_core.revive(self.client, self.order.id(self.key))
+                        await durable_flow.runtime.revive(self.client, self.order.id(self.key))
                     case _:
                         return ended
 

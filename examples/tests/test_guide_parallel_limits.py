@@ -6,8 +6,9 @@ from contextlib import suppress
 import pytest
 
 from durable_conformance.testing import crash_everywhere
-from durable_core import Cancelled, Failed, Finished, Retry, Run, StepFailed, revive
+from durable_core import Cancelled, Failed, Finished, Retry, StepFailed
 from durable_flow import GiveUp, Saga, workflow
+from durable_flow.runtime import Run, revive
 from examples.tests.pages import Page, settled
 
 ONCE = Retry(attempts=1)

@@ -8,9 +8,10 @@ import psycopg
 import pytest
 
 import durable_core
-from durable_core import Finished, Run, Worker
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker
 from examples.tests.pages import GUIDE
 
 pytestmark = pytest.mark.slow  # it migrates a database of its own

@@ -13,9 +13,10 @@ import pytest
 
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import Finished, Retry, Run, StepFailed, Worker, cancel, result, revive
+from durable_core import Finished, Retry, StepFailed
 from durable_flow import BlockingClient, workflow
 from durable_flow.fork import fork
+from durable_flow.runtime import Run, Worker, cancel, result, revive
 from examples.tests.pages import GUIDE, Page, settled
 
 ONCE = Retry(attempts=1)

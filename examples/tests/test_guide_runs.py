@@ -6,8 +6,8 @@ from datetime import timedelta
 import httpx
 
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Worker
 from durable_flow import open as open_store
+from durable_flow.runtime import Worker
 from examples.tests.pages import Page
 
 

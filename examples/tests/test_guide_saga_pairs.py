@@ -15,8 +15,9 @@ import pytest
 
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, NotAsked, Retry, Worker
+from durable_core import Finished, NotAsked, Retry
 from durable_flow import Saga, workflow
+from durable_flow.runtime import Worker
 from examples.tests.pages import Page
 
 BOOKS = {

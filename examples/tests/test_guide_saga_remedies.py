@@ -3,8 +3,9 @@
 import pytest
 
 from durable_conformance.testing import simulate
-from durable_core import Finished, GiveUp, cancel, delete, revive
+from durable_core import Finished, GiveUp
 from durable_flow import Run, Saga, workflow
+from durable_flow.runtime import cancel, delete, revive
 from examples.tests.pages import Page, settled
 
 

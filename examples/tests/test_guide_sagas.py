@@ -9,8 +9,9 @@ import pytest
 from sqlalchemy import create_engine, text
 
 from durable_conformance.testing import simulate, skip_time
-from durable_core import Finished, cancel
+from durable_core import Finished
 from durable_flow import Workflow
+from durable_flow.runtime import cancel
 from examples.tests.effects import strike_calls
 from examples.tests.pages import GUIDE, Page
 from examples.tests.test_reference_sagas import CONVERSION, with_conversion

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import durable_core
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Worker
+from durable_flow.runtime import Worker
 from examples.tests.pages import Page
 
 

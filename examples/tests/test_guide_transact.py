@@ -15,7 +15,8 @@ import pytest
 
 import durable_core
 from durable_conformance.proxy import Proxy
-from durable_core import Finished, serve
+from durable_core import Finished
+from durable_flow.runtime import serve
 from examples.tests.pages import Page
 
 pytestmark = pytest.mark.slow

@@ -7,8 +7,8 @@ from functools import partial
 import pytest
 
 from durable_conformance.testing import skip_time
-from durable_core import cancel, delete, revive, workflows
 from durable_flow import Run, current_request, entity
+from durable_flow.runtime import cancel, delete, revive, workflows
 from examples.subscriptions import billing
 from examples.subscriptions.provider import Provider
 from examples.tests.backups import SqliteFile

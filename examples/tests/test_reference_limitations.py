@@ -6,7 +6,8 @@ from textwrap import indent
 import pytest
 
 from durable_conformance.testing import simulate
-from durable_core import Finished, RetryRefused, revive, start, workflows
+from durable_core import Finished, RetryRefused
+from durable_flow.runtime import revive, start, workflows
 from examples.tests.effects import Effects
 from examples.tests.pages import Page
 from examples.tests.reference_shop import ReferenceShop

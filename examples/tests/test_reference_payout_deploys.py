@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import skip_time
-from durable_core import Worker, cancel, workflows
+from durable_flow.runtime import Worker, cancel, workflows
 from examples.tests.pages import GUIDE, blocks_of
 
 IMPORTS = "from durable_flow import CurrentRequest, current_job, entity\n"

@@ -14,8 +14,8 @@ from polling import until
 
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
-from durable_core import result
 from durable_flow import Finished, OtherInput, Run, serve, workflow
+from durable_flow.runtime import result
 from examples.tests.backups import postgres_database
 from examples.tests.pages import GUIDE
 

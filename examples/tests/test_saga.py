@@ -11,7 +11,8 @@ import pytest
 
 import durable_core
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Durable, Failed, Finished, Worker
+from durable_core import Durable, Failed, Finished
+from durable_flow.runtime import Worker
 from examples import saga
 from examples.payments.bank import Bank
 from examples.payments.fleet import KILLED, line_of, program

@@ -6,7 +6,7 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import Messages, crash_everywhere
-from durable_core import Run
+from durable_flow.runtime import Run
 from examples.payments.bank import Declined
 from examples.payments.orders import Order
 from examples.payments.shop import CLOSING, SHOP, Shop, customer, payment

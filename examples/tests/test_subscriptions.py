@@ -11,7 +11,7 @@ from fastapi.testclient import TestClient
 
 import durable_flow
 from durable_conformance.testing import simulate
-from durable_core import delete
+from durable_flow.runtime import delete
 from examples.subscriptions import billing, service
 from examples.subscriptions.provider import Provider
 from examples.tests.redelivery import NO_FAULTS

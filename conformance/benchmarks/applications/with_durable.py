@@ -8,9 +8,10 @@ from uuid import uuid4
 from sqlalchemy import Engine, orm
 
 from conformance.benchmarks.applications.workload import add_credit, timed, timed_async
-from durable_core import Finished, Run, Store, Worker, start
+from durable_core import Finished, Store
 from durable_flow import Workflow, workflow
 from durable_flow.blocking import BlockingClient, BlockingRun
+from durable_flow.runtime import Run, Worker, start
 from durable_flow.sqlalchemy import transactional
 
 _QUEUE = "idle"  # no worker serves it, so a start is all that is measured

@@ -17,7 +17,8 @@ from conformance.benchmarks.comparison.workloads import (
     System,
     new_id,
 )
-from durable_core import Finished, Run, Store, Worker, result, start, start_many
+from durable_core import Finished, Store
+from durable_flow.runtime import Run, Worker, result, start, start_many
 
 _PATIENCE = timedelta(minutes=5)
 

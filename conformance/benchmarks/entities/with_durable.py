@@ -9,8 +9,9 @@ from itertools import count
 
 import durable_core
 from conformance.benchmarks.entities.counter import Counter, Progress
-from durable_core import Run, Store, Worker
+from durable_core import Store
 from durable_flow import CurrentRequest, current_request, entity, workflow
+from durable_flow.runtime import Run, Worker
 
 _progress = Progress()
 

@@ -6,7 +6,7 @@ from pydantic_ai.models.function import AgentInfo, FunctionModel
 
 from conformance.benchmarks.fleet.chats import converse
 from durable_ai.pydantic_ai import Durability
-from durable_core import Run
+from durable_flow.runtime import Run
 
 
 async def respond(messages: list[ModelMessage], _: AgentInfo) -> ModelResponse:

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 
 import durable_core
 from conformance.benchmarks.fleet.workers import Fleet, Replies, fleet_of, reply
-from durable_core import Run, Store, send, start, start_many
+from durable_core import Store
+from durable_flow.runtime import Run, send, start, start_many
 
 HISTORY = 60  # steps
 WARM_UP = 2  # messages that do not count

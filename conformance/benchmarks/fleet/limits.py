@@ -8,8 +8,9 @@ from datetime import timedelta
 from typing import NamedTuple
 
 import durable_core
-from durable_core import Finished, Run, Worker, result, start_many
+from durable_core import Finished
 from durable_flow import Limit
+from durable_flow.runtime import Run, Worker, result, start_many
 
 _PATIENCE = timedelta(minutes=1)
 

@@ -10,7 +10,8 @@ from datetime import timedelta
 import durable_core
 from conformance.benchmarks.fleet.chats import build_history
 from conformance.benchmarks.fleet.workers import Replies, fleet_of, reply
-from durable_core import Run, Store, start
+from durable_core import Store
+from durable_flow.runtime import Run, start
 
 SLOTS = 2  # of a worker
 JOBS = 3  # unfinished at any time, for each worker

@@ -18,7 +18,7 @@ from multiprocessing.connection import Connection
 from typing import TypeAlias
 
 import durable_core
-from durable_core import Run, Worker, send, start
+from durable_flow.runtime import Run, Worker, send, start
 
 Workflows: TypeAlias = Mapping[str, Callable[[Run], Awaitable[object]]]
 

@@ -7,9 +7,9 @@ from redis.asyncio import Redis
 
 from conformance.benchmarks.growth.bench import Bench, call_for_each
 from conformance.benchmarks.growth.shapes import quick, same, shape
-from durable_core import Again, Run, Worker, delete, send, start, start_many
 from durable_core.contract import Queues, Slot, WaitList
 from durable_flow.limit import Limit
+from durable_flow.runtime import Again, Run, Worker, delete, send, start, start_many
 
 _WORKFLOWS = 30  # that are measured
 _MINUTE = timedelta(minutes=1)

@@ -12,8 +12,9 @@ from itertools import islice
 from types import FrameType
 from typing import TypeAlias, cast
 
-from durable_core import Finished, Run, Store, Worker, result, start
+from durable_core import Finished, Store
 from durable_core.contract import Pass, Turn
+from durable_flow.runtime import Run, Worker, result, start
 
 Body: TypeAlias = Callable[[Run], Awaitable[object]]
 Method: TypeAlias = Callable[..., Awaitable[object]]

@@ -7,7 +7,7 @@ from datetime import timedelta
 import durable_core
 from conformance.benchmarks.growth.bench import Bench, call_for_each
 from conformance.benchmarks.growth.shapes import quick, same, shape, text
-from durable_core import (
+from durable_flow.runtime import (
     Run,
     Worker,
     WorkflowCache,

@@ -11,8 +11,9 @@ from psycopg.sql import SQL, Identifier
 import durable_core
 from conformance.benchmarks.growth.bench import Bench
 from conformance.benchmarks.growth.shapes import quick, same, shape
-from durable_core import Run, Store, Worker, result, start_many
+from durable_core import Store
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, result, start_many
 
 _UNTIL_KEPT = 12  # executions after which the driver has prepared a plan, and the server keeps it
 _SESSIONS = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend'"

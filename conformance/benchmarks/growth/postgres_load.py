@@ -14,8 +14,9 @@ from psycopg.sql import SQL, Identifier
 import durable_core
 from conformance.benchmarks.growth.bench import Bench, Body
 from conformance.benchmarks.growth.shapes import quick, same, shape
-from durable_core import Run, Store, Worker, result, start
+from durable_core import Store
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, result, start
 
 _WORKFLOWS = 30  # that are measured
 _SESSIONS = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend'"

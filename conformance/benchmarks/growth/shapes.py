@@ -10,8 +10,9 @@ from functools import partial
 from typing import TypeAlias, TypedDict, Unpack
 
 from conformance.benchmarks.growth.bench import Bench, Body, call_for_each
-from durable_core import Again, Retry, Run, answer, send, signal, start, tell, told
+from durable_core import Retry
 from durable_flow.limit import Limit
+from durable_flow.runtime import Again, Run, answer, send, signal, start, tell, told
 from durable_flow.schedule import schedule
 
 Program: TypeAlias = Callable[[Bench, int], Coroutine[object, object, None]]

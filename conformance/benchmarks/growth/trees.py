@@ -5,7 +5,7 @@ from typing import Literal
 
 from conformance.benchmarks.growth.bench import Bench
 from conformance.benchmarks.growth.shapes import shape
-from durable_core import Run
+from durable_flow.runtime import Run
 
 _WORKFLOWS = 100  # so that the time is above the benchmark's floor
 

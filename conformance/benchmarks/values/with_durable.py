@@ -4,9 +4,9 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Never, TypeVar
 
-from durable_core import Run, Worker
 from durable_core.contract import Durable
 from durable_flow import BlockingClient, workflow
+from durable_flow.runtime import Run, Worker
 
 F = TypeVar("F", bound=Callable[..., object])
 

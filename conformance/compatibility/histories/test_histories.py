@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from conformance.compatibility import dumps
 from conformance.compatibility.histories import corpus, real_stores, release
 from conformance.compatibility.histories.comparison import differences, differences_of_seeds
@@ -133,7 +134,7 @@ class TestTheComparison:
     def test_notices_another_idempotency_key(self, monkeypatch):
         script, history = scripts_of("basics")["order"], corpus.read("basics")["order"]
         unrecorded = next(stop for stop, _ in history if stop.outside)
-        monkeypatch.setattr(durable_core.Run, "idempotency_key", lambda *_: "another")
+        monkeypatch.setattr(durable_flow.runtime.Run, "idempotency_key", lambda *_: "another")
         assert "charge, with a new key" in play(script, unrecorded).effects
 
     def test_notices_a_step_that_a_racy_program_repeats(self):

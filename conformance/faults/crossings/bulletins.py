@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from conformance.faults.crossings.draws import draw
-from durable_core import Run
+from durable_flow.runtime import Run
 
 BULLETIN: Final = "bulletin"
 EVERY: Final = timedelta(seconds=1)

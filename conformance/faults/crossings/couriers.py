@@ -5,8 +5,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, NamedTuple
 
 from conformance.faults.crossings.draws import draw
-from durable_core import Run, keys
+from durable_core import keys
 from durable_flow import BlockingClient, JobFailed, Retry
+from durable_flow.runtime import Run
 
 COURIER: Final = "courier"
 HANDLER: Final = f"{COURIER}:on_failure"

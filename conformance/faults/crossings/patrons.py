@@ -16,7 +16,8 @@ from conformance.faults.crossings.gifts import JAR, WALLET, Gifts
 from conformance.faults.crossings.raffles import RAFFLE
 from conformance.faults.crossings.rest import listed_at_rest
 from conformance.faults.scene import Door
-from durable_core import Durable, Store, result, start
+from durable_core import Durable, Store
+from durable_flow.runtime import result, start
 from durable_flow.schedule import backfill, pause, schedule, schedules
 
 _AT_ONCE: Final = 3  # patrons of each kind, and wallets of one jar

@@ -6,7 +6,7 @@ The rounds start one after the other. Of starts in parallel, a failover may stil
 from typing import Final
 
 from conformance.faults.crossings.draws import draw
-from durable_core import Run
+from durable_flow.runtime import Run
 
 RAFFLE: Final = "raffle"
 ROUND: Final = "round"

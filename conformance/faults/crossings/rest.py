@@ -11,7 +11,8 @@ from conformance.faults.crossings.couriers import COURIER, HANDLER
 from conformance.faults.crossings.gifts import JAR, THANKS, WALLET
 from conformance.faults.crossings.raffles import RAFFLE, ROUND
 from conformance.faults.scene import Door
-from durable_core import Catalog, Durable, Listed, keys, workflows
+from durable_core import Catalog, Durable, Listed, keys
+from durable_flow.runtime import workflows
 
 _NAMES: Final = WALLET, JAR, THANKS, RAFFLE, ROUND, COURIER, HANDLER, BULLETIN
 _PREFIXES: Final = keys.SCHEDULE, *(f"{name}/" for name in _NAMES)

@@ -4,8 +4,8 @@ import asyncio
 from datetime import timedelta
 
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Run, Worker, start
 from durable_core.contract import Turn, Wait
+from durable_flow.runtime import Run, Worker, start
 
 _LEASE = timedelta(seconds=30)
 _RENEWALS = 10

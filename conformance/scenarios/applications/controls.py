@@ -14,7 +14,8 @@ from conformance.scenarios.applications.application import (
 )
 from conformance.scenarios.applications.branches import NOT_HEARD, beside, do, first_of, messages
 from conformance.scenarios.applications.world import service
-from durable_core import Again, StepFailed
+from durable_core import StepFailed
+from durable_flow.runtime import Again
 
 APPLICATIONS = Applications()
 application = APPLICATIONS.add

@@ -5,9 +5,9 @@ from collections.abc import Callable
 from functools import partial
 
 from conformance.scenarios.applications.world import current, service
-from durable_core import Run
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Run
 
 ADDED = "audit"
 _CALLS = ("step", "each", "sleep", "awaiting", "receive", "child", "children")

@@ -8,7 +8,8 @@ from conformance.scenarios.applications.application import (
     Story,
 )
 from conformance.scenarios.applications.world import Refused, service
-from durable_core import Again, Cancelled, StepFailed
+from durable_core import Cancelled, StepFailed
+from durable_flow.runtime import Again
 
 APPLICATIONS = Applications()
 application = APPLICATIONS.add

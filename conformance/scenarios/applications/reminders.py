@@ -13,7 +13,7 @@ from conformance.scenarios.applications.application import (
 )
 from conformance.scenarios.applications.branches import beside, do
 from conformance.scenarios.applications.world import Refused, service
-from durable_core import Again
+from durable_flow.runtime import Again
 
 APPLICATIONS = Applications()
 application = APPLICATIONS.add

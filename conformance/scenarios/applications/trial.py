@@ -23,19 +23,8 @@ from conformance.scenarios.applications.world import (
 )
 from conformance.scenarios.programs.virtual_time import VirtualClock
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import (
-    Failed,
-    NotAsked,
-    Retry,
-    Worker,
-    WorkflowCache,
-    cancel,
-    result,
-    revive,
-    send,
-    signal,
-    start,
-)
+from durable_core import Failed, NotAsked, Retry
+from durable_flow.runtime import Worker, WorkflowCache, cancel, result, revive, send, signal, start
 
 _RETRY = Retry(first=timedelta(seconds=10), attempts=4)
 _CACHE = WorkflowCache(min_records=0, max_idle=1000 * DAY)

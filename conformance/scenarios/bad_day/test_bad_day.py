@@ -13,7 +13,8 @@ import durable_core
 from conformance.scenarios.bad_day import app
 from conformance.scenarios.bad_day.day import LEASE, Day, until
 from durable_conformance import servers
-from durable_core import Failed, Finished, cancel, result
+from durable_core import Failed, Finished
+from durable_flow.runtime import cancel, result
 
 pytestmark = [
     pytest.mark.slow,

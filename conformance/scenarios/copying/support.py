@@ -9,8 +9,9 @@ import pytest
 from click.testing import CliRunner
 
 import durable_core
+import durable_flow.runtime
 from durable_console._cli import main
-from durable_core import status
+from durable_flow.runtime import status
 
 NOW, MINUTE, HOUR = timedelta(0), timedelta(minutes=1), timedelta(hours=1)
 
@@ -36,7 +37,7 @@ async def refusal(*arguments):
 
 async def fill(url, **options):
     async with durable_core.open(url, **options) as store:
-        await durable_core.start(store, "order/1", "book", tags={"shop": 1}, ahead=HOUR)
+        await durable_flow.runtime.start(store, "order/1", "book", tags={"shop": 1}, ahead=HOUR)
 
 
 def sql(url, statement):

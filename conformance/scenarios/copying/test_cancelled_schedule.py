@@ -3,6 +3,7 @@
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from conformance.scenarios.copying.support import copy, from_each_store
 from durable_flow.schedule import schedule, schedules
 from durable_flow.schedule._memo import note_cancellation
@@ -17,7 +18,7 @@ async def test_it_is_created_again_paused_in_the_target(old, new):
         # as a worker and retention do, but the copy refuses a source that has just had a worker
         await note_cancellation(source, "schedule:report")
         await source.delete("schedule:report")
-        await durable_core.start(source, "order/1")
+        await durable_flow.runtime.start(source, "order/1")
 
     await copy(old, new)
 

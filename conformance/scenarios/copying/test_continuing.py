@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from conformance.scenarios.copying.support import (
     HOUR,
     MINUTE,
@@ -21,10 +22,11 @@ from conformance.scenarios.copying.support import (
     from_redis,
     sql,
 )
-from durable_core import Again, Finished, GiveUp, JsonCodec, Retry, Run, Worker
+from durable_core import Finished, GiveUp, JsonCodec, Retry
 from durable_core.contract import Slot
 from durable_flow import workflow
 from durable_flow.logs import log_once
+from durable_flow.runtime import Again, Run, Worker
 from durable_redis._server import Server
 from durable_sqlite._open import path_of
 
@@ -32,7 +34,7 @@ pytestmark = pytest.mark.slow
 
 
 async def until(store, workflow_id, *states):
-    while (await durable_core.status(store, workflow_id)).state not in states:  # noqa: ASYNC110
+    while (await durable_flow.runtime.status(store, workflow_id)).state not in states:  # noqa: ASYNC110
         await asyncio.sleep(0.01)
 
 
@@ -73,9 +75,11 @@ async def test_a_loop_with_a_codec_counts_no_message_twice(old, new):
 async def test_a_backlog_keeps_its_queue_its_order_and_its_priorities(old, new):
     async with durable_core.open(old) as store:
         for name in "c", "a", "b":
-            await durable_core.start(store, name, queue="gpu")
-        await durable_core.start(store, "urgent", queue="gpu", ahead=HOUR)
-        await durable_core.start(store, "delayed", queue="gpu", ahead=999 * HOUR, delay=HOUR)
+            await durable_flow.runtime.start(store, name, queue="gpu")
+        await durable_flow.runtime.start(store, "urgent", queue="gpu", ahead=HOUR)
+        await durable_flow.runtime.start(
+            store, "delayed", queue="gpu", ahead=999 * HOUR, delay=HOUR
+        )
     await copy(old, new)
     async with durable_core.open(new) as store, durable_core.open(new, queue="gpu") as gpu:
 
@@ -91,12 +95,12 @@ async def test_a_backlog_keeps_its_queue_its_order_and_its_priorities(old, new):
 @from_each_store
 async def test_the_last_possible_time_is_copied(old, new):
     async with durable_core.open(old) as store:
-        await durable_core.start(store, "never", ahead=HOUR)
+        await durable_flow.runtime.start(store, "never", ahead=HOUR)
         delivery = await store.scheduler.next_delivery(NOW)
         await store.scheduler.wake_at(delivery, datetime.max.replace(tzinfo=UTC))
     await copy(old, new)
     async with durable_core.open(new) as store:
-        assert (await durable_core.status(store, "never")).due.year == 9999
+        assert (await durable_flow.runtime.status(store, "never")).due.year == 9999
 
 
 @from_each_store
@@ -145,7 +149,7 @@ async def test_more_than_a_page_is_copied_once_although_scan_repeats_keys(old, n
 
     monkeypatch.setattr(Server, "scan_page", repeating)
     async with durable_core.open(old) as store:
-        await durable_core.start_many(store, {f"order/{n}": n for n in range(1_001)})
+        await durable_flow.runtime.start_many(store, {f"order/{n}": n for n in range(1_001)})
     await copy(old, new)
     assert sql(new, "SELECT count(*) FROM workflow_queue") == [(1_001,)]
 
@@ -182,13 +186,13 @@ async def test_a_parent_that_has_started_a_child_gets_its_result(old, new):
         return await run.awaiting("carrier", str)
 
     async with durable_core.open(old) as store, Worker(store).running([order, shipment]):
-        await durable_core.start(store, "order/1")
+        await durable_flow.runtime.start(store, "order/1")
         await began.wait()
     await copy(old, new)
     async with durable_core.open(new) as store:
-        await durable_core.signal(store, "shipment/1", "carrier", "by sea")
+        await durable_flow.runtime.signal(store, "shipment/1", "carrier", "by sea")
         await Worker(store).settle([order, shipment])
-        assert await durable_core.result(store, "order/1") == Finished("by sea")
+        assert await durable_flow.runtime.result(store, "order/1") == Finished("by sea")
 
 
 @from_each_store
@@ -204,11 +208,14 @@ async def test_a_lost_attempt_still_counts(old, new):
         await run.step("send", send, retry=Retry(attempts=1, count_lost=True))
 
     async with durable_core.open(old) as store, Worker(store, grace=NOW).running(payout):
-        await durable_core.start(store, "payout/1")
+        await durable_flow.runtime.start(store, "payout/1")
         await began.wait()
     await copy(old, new)
     async with durable_core.open(new) as store, Worker(store).running(payout):
-        assert "AttemptLost" in (await durable_core.result(store, "payout/1", wait=MINUTE)).reason
+        assert (
+            "AttemptLost"
+            in (await durable_flow.runtime.result(store, "payout/1", wait=MINUTE)).reason
+        )
 
 
 @from_each_store
@@ -224,15 +231,15 @@ async def test_a_logged_line_is_not_repeated_and_a_failure_keeps_its_details(old
 
     async with durable_core.open(old) as store, Worker(store).running(trial):
         for one in "trial/1", "trial/2":
-            await durable_core.start(store, one)
+            await durable_flow.runtime.start(store, one)
             await until(store, one, "waiting")
-        await durable_core.signal(store, "trial/1", "missing", 1)
+        await durable_flow.runtime.signal(store, "trial/1", "missing", 1)
         await until(store, "trial/1", "failed")
     await copy(old, new)
     async with durable_core.open(new) as store, Worker(store).running(trial):
-        await durable_core.signal(store, "trial/2", "missing", 2)
+        await durable_flow.runtime.signal(store, "trial/2", "missing", 2)
         for number in 1, 2:
-            failed = await durable_core.result(store, f"trial/{number}", wait=MINUTE)
+            failed = await durable_flow.runtime.result(store, f"trial/{number}", wait=MINUTE)
             assert failed.details_as(dict[str, int]) == {"missing": number}
     lines = [one.getMessage() for one in caplog.records if one.name == "trials"]
     assert lines == ["trial/1 begins", "trial/2 begins"]

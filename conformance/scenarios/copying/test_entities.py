@@ -7,9 +7,9 @@ from polling import until
 
 import durable_core
 from conformance.scenarios.copying.support import copy, from_each_store
-from durable_core import Worker, result, revive, status
 from durable_core.errors import Misconfigured
 from durable_flow import current_request, entity
+from durable_flow.runtime import Worker, result, revive, status
 
 pytestmark = pytest.mark.slow
 

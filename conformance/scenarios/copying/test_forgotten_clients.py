@@ -8,6 +8,7 @@ import psycopg
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from conformance.compatibility import dumps
 from conformance.scenarios.copying.support import copy, fill, from_each_store
 from durable_conformance import servers
@@ -52,21 +53,21 @@ def invoice(order: int) -> None: ...
 async def test_a_connected_client_and_a_restarted_one_get_errors(old, new, kind):
     await fill(old)
     async with durable_core.open(old) as connected:
-        await durable_core.start(connected, "order/2")
+        await durable_flow.runtime.start(connected, "order/2")
         heading = re.search('see "(.*)" in the manual', await copy(old, new))[1]
         assert f"# {heading}\n" in (GUIDE / "growing.md").read_text("utf-8")
         lock_out(kind, old)
         with refused():
-            await durable_core.start(connected, "order/3")
+            await durable_flow.runtime.start(connected, "order/3")
         with refused():
-            await durable_core.signal(connected, "order/1", "paid", True)
+            await durable_flow.runtime.signal(connected, "order/1", "paid", True)
         with refused():
-            await durable_core.send(connected, "order/1", "hello")
+            await durable_flow.runtime.send(connected, "order/1", "hello")
         with refused():
-            await durable_core.cancel(connected, "order/1")
+            await durable_flow.runtime.cancel(connected, "order/1")
     with refused():
         async with durable_core.open(old) as restarted:
-            await durable_core.start(restarted, "order/3")
+            await durable_flow.runtime.start(restarted, "order/3")
 
 
 @from_each_store
@@ -104,11 +105,11 @@ async def test_only_a_finished_workflow_can_be_deleted(old, kind):
         pass
 
     async with durable_core.open(old) as connected:
-        await durable_core.start(connected, "order/1")
-        await durable_core.Worker(connected).settle({"order": order})
-        await durable_core.start(connected, "order/2")
+        await durable_flow.runtime.start(connected, "order/1")
+        await durable_flow.runtime.Worker(connected).settle({"order": order})
+        await durable_flow.runtime.start(connected, "order/2")
         lock_out(kind, old)
-        await durable_core.delete(connected, "order/1")
+        await durable_flow.runtime.delete(connected, "order/1")
         with refused():
-            await durable_core.delete(connected, "order/2")
+            await durable_flow.runtime.delete(connected, "order/2")
         assert [one.workflow for one in await connected.workflows()] == ["order/2"]

@@ -20,10 +20,11 @@ from conformance.scenarios.copying.support import (
 )
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import Finished, Run, Worker
+from durable_core import Finished
 from durable_core.errors import SchemaMismatch
 from durable_flow import workflow
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker
 
 pytestmark = pytest.mark.slow
 

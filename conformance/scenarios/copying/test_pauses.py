@@ -9,6 +9,7 @@ import sys
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from conformance.compatibility import dumps
 from conformance.scenarios.copying.support import (
     HOUR,
@@ -23,8 +24,9 @@ from conformance.scenarios.copying.support import (
     paused_in,
     refusal,
 )
-from durable_core import GiveUp, Run, Worker
+from durable_core import GiveUp
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker
 
 pytestmark = pytest.mark.slow
 
@@ -49,7 +51,7 @@ async def fill_queues(old):
     for state in "sleeping", "waiting", "failed", "finished":
         async with durable_core.open(old, queue=state) as store, Worker(store).running([task]):
             await task.start(store, state, state)
-            while (await durable_core.status(store, task.id(state))).state != state:  # noqa: ASYNC110
+            while (await durable_flow.runtime.status(store, task.id(state))).state != state:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
     async with durable_core.open(old) as store:
         await task.start(store, 1, "", queue="-it's: later", delay=HOUR)

@@ -11,6 +11,7 @@ from functools import partial
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from conformance.compatibility.fixture import Fixture
 from conformance.compatibility.layouts import LAYOUTS
 from conformance.compatibility.releases import RELEASES
@@ -256,7 +257,7 @@ def comparable(answers, unreported):
 async def wake_stranded(store, mail):
     """A copy refuses a workflow that nothing would resume, and advises this."""
     for one in await store.workflows(state="waiting", limit=1_000):
-        listed = await durable_core.status(store, one.workflow)
+        listed = await durable_flow.runtime.status(store, one.workflow)
         if listed.state == "waiting" and not listed.waiting:
             await (mail if listed.other_queue else store).scheduler.make_due(one.workflow)
 

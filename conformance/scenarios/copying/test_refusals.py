@@ -13,6 +13,7 @@ import psycopg
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from conformance.compatibility import dumps
 from conformance.scenarios.copying.support import (
     HOUR,
@@ -31,7 +32,8 @@ from conformance.scenarios.copying.support import (
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_console._cli import copying as command
-from durable_core import JsonCodec, Worker
+from durable_core import JsonCodec
+from durable_flow.runtime import Worker
 from durable_redis import LuaEffect
 
 pytestmark = pytest.mark.slow
@@ -193,7 +195,7 @@ async def test_a_row_that_the_server_refuses_is_named(old, new):
 async def test_a_value_that_postgres_cannot_store_is_named(old, new):
     await fill(old)
     async with durable_core.open(old, codec=BytesCodec()) as store:
-        await durable_core.start(store, "order/2", "pen")
+        await durable_flow.runtime.start(store, "order/2", "pen")
         assert "workflow 'order/2', key 'input' cannot be copied" in await refusal(old, new)
         assert not has_workflows(new)
         await store.delete("order/2")

@@ -9,20 +9,10 @@ from polling import until
 
 import durable_core
 from conformance.scenarios.copying.support import MINUTE, NOW, copy, from_each_store
-from durable_core import (
-    Finished,
-    GiveUp,
-    Retry,
-    Worker,
-    cancel,
-    result,
-    revive,
-    signal,
-    start,
-    status,
-)
+from durable_core import Finished, GiveUp, Retry
 from durable_flow._history.finishes import finishes_in
 from durable_flow._history.sagas import decisions_in, left_out_in, open_undos
+from durable_flow.runtime import Worker, cancel, result, revive, signal, start, status
 from durable_flow.saga import Saga, Undone
 
 pytestmark = pytest.mark.slow

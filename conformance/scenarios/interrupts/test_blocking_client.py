@@ -8,7 +8,7 @@ from sqlalchemy import create_engine, text
 from sqlalchemy.exc import SQLAlchemyError
 from sqlalchemy.orm import Session
 
-import durable_core
+import durable_flow.runtime
 from conformance.scenarios.interrupts.checks import new_key, trial
 from conformance.scenarios.interrupts.client_calls import order
 from conformance.scenarios.interrupts.databases import STORES, insert
@@ -76,6 +76,6 @@ async def test_a_commit_keeps_the_rows_and_no_half_start(error, engine, client, 
             key = new_key()
             is_committed = await asyncio.to_thread(request_commits, key, signal)
             assert database.has_row(key) == is_committed
-            if listed := await durable_core.status(observer, key):
+            if listed := await durable_flow.runtime.status(observer, key):
                 assert is_committed
                 assert listed.state == "due"

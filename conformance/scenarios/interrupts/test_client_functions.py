@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-import durable_core
+import durable_flow.runtime
 from conformance.scenarios.interrupts.checks import check_later_writes, new_key, trial, until_gone
 from conformance.scenarios.interrupts.client_calls import CALLS
 from conformance.scenarios.interrupts.databases import POSTGRES_SETTINGS, STORES
@@ -45,7 +45,7 @@ async def test_later_writes_are_stored(name, database, store, observer):
 async def test_concurrent_calls_return_and_are_stored(name, store, observer):
     async def send():
         workflow = f"order/{new_key()}"
-        await durable_core.send(store, workflow, "hello", start="book")
+        await durable_flow.runtime.send(store, workflow, "hello", start="book")
         assert await observer.checkpointer.load(workflow)
 
     call = CALLS[name]

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-import durable_core
+import durable_flow.runtime
 from conformance.scenarios.interrupts.checks import new_key, trial
 from conformance.scenarios.interrupts.databases import STORES
 from conformance.scenarios.interrupts.interrupting import all_cancellations
@@ -20,4 +20,4 @@ async def test_the_repeat_is_stored(option, job, observer):
             enqueue = partial(job.options(**{option: new_key()}).adelay, "ada")
             await cancellation.interrupt(enqueue)
             handle = await enqueue()
-            assert (await durable_core.status(observer, handle.id)).state == "due"
+            assert (await durable_flow.runtime.status(observer, handle.id)).state == "due"

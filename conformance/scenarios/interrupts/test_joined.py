@@ -8,7 +8,7 @@ from sqlalchemy import text
 from sqlalchemy.exc import SQLAlchemyError
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
-import durable_core
+import durable_flow.runtime
 from conformance.scenarios.interrupts.checks import new_key, trial
 from conformance.scenarios.interrupts.databases import insert
 from conformance.scenarios.interrupts.interrupting import all_cancellations
@@ -35,10 +35,12 @@ def write(request, store, job):
     """A function that starts the workflow `mail/<key>` in a session."""
 
     async def start(session, key):
-        await durable_core.start(durable_core.joined(store, session), f"mail/{key}")
+        await durable_flow.runtime.start(durable_flow.runtime.joined(store, session), f"mail/{key}")
 
     async def send(session, key):
-        await durable_core.send(durable_core.joined(store, session), f"mail/{key}", 1, start=None)
+        await durable_flow.runtime.send(
+            durable_flow.runtime.joined(store, session), f"mail/{key}", 1, start=None
+        )
 
     async def adelay(session, key):
         await job.options(key=key, connection=session).adelay("ada")
@@ -47,7 +49,7 @@ def write(request, store, job):
 
 
 async def state_of(observer, key):
-    listed = await durable_core.status(observer, f"mail/{key}")
+    listed = await durable_flow.runtime.status(observer, f"mail/{key}")
     return listed.state if listed else None
 
 

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-import durable_core
+import durable_flow.runtime
 from conformance.scenarios.interrupts.checks import new_key, trial, until_gone
 from conformance.scenarios.interrupts.client_calls import BRIEF
 from conformance.scenarios.interrupts.databases import STORES
@@ -40,11 +40,11 @@ async def test_a_cancelled_opening_leaves_nothing(database):
 async def test_a_cancelled_last_call_or_closing_leaves_nothing(database):
     async def use_and_close(store, exits):
         async with exits:
-            await durable_core.start(store, new_key())
+            await durable_flow.runtime.start(store, new_key())
 
     for cancellation in all_cancellations():
         async with trial(cancellation), leaving_nothing(database):
             exits = AsyncExitStack()
             store = await exits.enter_async_context(database.open())
-            await durable_core.result(store, new_key(), wait=BRIEF)  # starts its listener
+            await durable_flow.runtime.result(store, new_key(), wait=BRIEF)  # starts its listener
             await cancellation.interrupt(partial(use_and_close, store, exits))

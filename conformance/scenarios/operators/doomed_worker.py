@@ -10,8 +10,9 @@ import sys
 
 from conformance.scenarios.place import MINUTE, Place
 from conformance.scenarios.stories.world import do, world
-from durable_core import GiveUp, Run, Worker, result
+from durable_core import GiveUp
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker, result
 
 
 async def ship() -> None:

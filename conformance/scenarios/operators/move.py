@@ -22,7 +22,7 @@ from conformance.scenarios.operators.world import Attempt, World, kind_of
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_conformance.testing import ManualClock
-from durable_core import start
+from durable_flow.runtime import start
 
 BACKOFF = timedelta(hours=1)  # for a step that is retried: the operator acts in the meantime
 _SECOND = timedelta(seconds=1)

@@ -15,9 +15,10 @@ from conformance.scenarios.operators.world import Attempt, World
 from conformance.scenarios.stories.calls import Connection, Point
 from conformance.scenarios.stories.world import beat
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import Retry, Worker, workflows
+from durable_core import Retry
 from durable_core._log import log, logged
 from durable_core.contract import Listed
+from durable_flow.runtime import Worker, workflows
 
 PAST_THE_LEASE = timedelta(seconds=61)
 _SOON = timedelta(seconds=20)  # a family does not rest before such a timer

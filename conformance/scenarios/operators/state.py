@@ -11,9 +11,10 @@ from conformance.scenarios.operators.stage import has_timer
 from conformance.scenarios.operators.world import World
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_conformance.testing import ManualClock
-from durable_core import history, keys, workflows
+from durable_core import keys
 from durable_core.contract import Listed
 from durable_flow._history.sagas import STOPPING, UNDONE
+from durable_flow.runtime import history, workflows
 
 _VARYING = re.compile(r"[0-9a-f]{16,}|(?<=[:/])\d+|(?<=pass )\d+")
 _BOOKKEEPING = keys.ORDER, "began:", "life:revives:", f"{keys.ENDED}durable:waiter"

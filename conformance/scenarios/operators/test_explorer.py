@@ -15,8 +15,9 @@ from conformance.scenarios.operators.offers import commands_for, forms_in, print
 from conformance.scenarios.operators.search import Search
 from conformance.scenarios.operators.services import step
 from conformance.scenarios.stories.library.shared import ONCE
-from durable_core import Run, StepFailed
+from durable_core import StepFailed
 from durable_flow import workflow
+from durable_flow.runtime import Run
 
 
 def test_the_log_and_show_and_the_console_are_each_understood():

@@ -20,8 +20,9 @@ from conformance.scenarios.stories.library.shared import ONCE, arrange_failure, 
 from conformance.scenarios.stories.real_stage import PATIENCE, RealStage
 from conformance.scenarios.stories.stage import CANCELLED, FAILED
 from conformance.scenarios.stories.world import do, world
-from durable_core import Cancelled, Failed, Run, StepFailed, Worker
+from durable_core import Cancelled, Failed, StepFailed
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker
 
 pytestmark = pytest.mark.slow
 

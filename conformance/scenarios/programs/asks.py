@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from conformance.scenarios.programs.play import Play
 from conformance.scenarios.programs.program import Node, Program
 from conformance.scenarios.programs.world import Call, Path, World
-from durable_core import GiveUp, Run
+from durable_core import GiveUp
 from durable_flow import CurrentRequest, Refused, entity
+from durable_flow.runtime import Run
 
 KINDS = ("ask", "ask_without_steps", "ask_refused")
 SENDING_KINDS = ("send", "send_without_steps")

@@ -4,7 +4,8 @@ from conformance.scenarios.programs.jobs import JOB
 from conformance.scenarios.programs.play import Play
 from conformance.scenarios.programs.program import Node
 from conformance.scenarios.programs.world import Call
-from durable_core import Finished, start
+from durable_core import Finished
+from durable_flow.runtime import start
 from durable_flow.waiting import result_of
 
 

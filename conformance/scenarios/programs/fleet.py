@@ -10,8 +10,8 @@ from itertools import count
 from conformance.scenarios.programs.interpreter import async_functions, plain_functions
 from conformance.scenarios.programs.play import QUICKLY
 from conformance.scenarios.programs.world import World
-from durable_core import Worker, WorkflowCache
 from durable_core.contract import Durable, Turn
+from durable_flow.runtime import Worker, WorkflowCache
 
 _CACHE = WorkflowCache(min_records=0, max_idle=timedelta(days=30_000))
 

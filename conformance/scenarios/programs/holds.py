@@ -7,10 +7,10 @@ from datetime import datetime
 
 from conformance.scenarios.programs.fleet import Fleet
 from conformance.scenarios.programs.world import World
-from durable_core import revive
-from durable_core._flow.history import held_at
 from durable_core.contract import Listed
 from durable_core.errors import HistoryLeft
+from durable_flow.runtime import revive
+from durable_flow.runtime.history._held import held_at
 
 
 class Holds:

@@ -8,9 +8,10 @@ from conformance.scenarios.programs import asks, awaited, calls, groups, jobs, s
 from conformance.scenarios.programs.play import ONE_AT_A_TIME, QUICKLY, Play
 from conformance.scenarios.programs.program import Node
 from conformance.scenarios.programs.world import CHANGED, World
-from durable_core import Again, Cancelled, Run, Suspended
+from durable_core import Cancelled, Suspended
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Again, Run
 
 MAIN = "main"
 NAMES = (MAIN, "child")

@@ -9,8 +9,9 @@ from datetime import timedelta
 from conformance.scenarios.programs import steps
 from conformance.scenarios.programs.program import Node
 from conformance.scenarios.programs.world import Call, Progress, Visit, World
-from durable_core import Cancelled, Retry, Run, Suspended
+from durable_core import Cancelled, Retry, Suspended
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run
 
 QUICKLY = Retry(timedelta(milliseconds=1), timedelta(milliseconds=2), attempts=30)
 ONE_AT_A_TIME = Limit("one", at_once=1)

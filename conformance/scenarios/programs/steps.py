@@ -3,7 +3,7 @@
 import asyncio
 
 from conformance.scenarios.programs.world import Visit
-from durable_core import checkpoint, last_checkpoint
+from durable_flow.runtime import checkpoint, last_checkpoint
 
 
 class Declined(Exception):

@@ -5,7 +5,8 @@ import time
 
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.testing import MemoryDurable
-from durable_core import Finished, Run, Worker, result, start
+from durable_core import Finished
+from durable_flow.runtime import Run, Worker, result, start
 
 
 def test_no_time_passes_while_a_plain_step_runs():

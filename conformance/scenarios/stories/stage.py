@@ -10,17 +10,8 @@ from datetime import timedelta
 from conformance.scenarios.stories.calls import CLIENT
 from conformance.scenarios.stories.story import DEF_WORKFLOWS, WORKFLOWS, Setup, Story
 from conformance.scenarios.stories.world import beat, world
-from durable_core import (
-    Failed,
-    Finished,
-    Store,
-    Worker,
-    WorkflowCache,
-    result,
-    set_limits,
-    status,
-    workflows,
-)
+from durable_core import Failed, Finished, Store, set_limits
+from durable_flow.runtime import Worker, WorkflowCache, result, status, workflows
 
 CANCELLED, FAILED = "cancelled", "failed"
 DEFAULT_QUEUE, SECOND_QUEUE = "default", "second"

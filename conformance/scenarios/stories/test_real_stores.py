@@ -8,8 +8,8 @@ from conformance.scenarios.stories.library import STORIES
 from conformance.scenarios.stories.real_stage import RealStage
 from conformance.scenarios.stories.stage import FAILED, Stage
 from conformance.scenarios.stories.story import Story
-from durable_core import Run, revive
 from durable_flow import workflow
+from durable_flow.runtime import Run, revive
 from durable_redis import LuaEffect
 
 pytestmark = pytest.mark.slow

@@ -5,9 +5,9 @@ from contextlib import suppress
 from functools import partial
 
 from conformance.scenarios.times.trial import BACKOFFS, POLICY, SECOND, Catalogue, take
-from durable_core import result
 from durable_flow import GiveUp, Limit, Retry, Saga, Snooze, StepFailed, Undone
 from durable_flow.debounce import debounce
+from durable_flow.runtime import result
 
 PROMISES = promise = Catalogue()
 

@@ -9,6 +9,7 @@ from django.core.management import call_command
 from django.db import models, transaction
 
 import durable_core
+import durable_flow.runtime
 
 
 def main(port, schema, far):
@@ -46,7 +47,7 @@ def main(port, schema, far):
 
     async def work():
         async with durable_core.open(store_url(), **store_options()) as store:
-            worker = durable_core.Worker(store, retry=durable_core.Retry(attempts=1))
+            worker = durable_flow.runtime.Worker(store, retry=durable_core.Retry(attempts=1))
             await worker.settle({"django": order})
 
     call_command("migrate", verbosity=0)

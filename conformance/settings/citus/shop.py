@@ -9,11 +9,7 @@ from datetime import UTC, datetime, timedelta
 import psycopg
 
 import durable_postgres
-from durable_core import (
-    Worker,
-    send,
-    start,
-)
+from durable_flow.runtime import Worker, send, start
 
 MINUTE = timedelta(minutes=1)
 NOW = timedelta(0)

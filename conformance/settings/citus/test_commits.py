@@ -8,17 +8,10 @@ import psycopg
 import pytest
 
 from conformance.settings.citus.shop import MINUTE, NOW, begun, every_call, orm_step, working
-from durable_core import (
-    Again,
-    Finished,
-    cancel,
-    result,
-    signal,
-    start,
-    start_many,
-)
+from durable_core import Finished
 from durable_core.contract import Slot, Start
 from durable_core.errors import Misconfigured
+from durable_flow.runtime import Again, cancel, result, signal, start, start_many
 
 pytestmark = pytest.mark.nightly
 

@@ -7,9 +7,10 @@ import pytest
 import durable_core
 from conformance.compatibility import dumps
 from conformance.scenarios.copying.support import HOUR, MINUTE, answers_of, copy, fill, refusal
-from durable_core import Finished, Run, Worker
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker
 from durable_postgres._schema import printed
 
 pytestmark = pytest.mark.nightly

@@ -8,7 +8,7 @@ import pytest
 
 from conformance.settings.citus.shop import MINUTE, NOW, begun
 from durable_console._service.reading.encoded import revealing
-from durable_core import cancel, result, revive, send, signal, start, start_many, status
+from durable_flow.runtime import cancel, result, revive, send, signal, start, start_many, status
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 

@@ -9,8 +9,8 @@ from wallets import Expire, Forward, Pay, wallet
 from without_steps import declare_without_steps
 
 from conformance.settings.citus.shop import working
-from durable_core import Worker, joined
 from durable_flow import Refused
+from durable_flow.runtime import Worker, joined
 
 pytestmark = pytest.mark.nightly
 

@@ -10,8 +10,8 @@ from conformance.settings.citus.shop import MINUTE, Shop, every_call, orm_step
 from conformance.settings.citus.test_opening import two_phases_of_each_effect
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import start
 from durable_core.errors import Misconfigured, SchemaMismatch
+from durable_flow.runtime import start
 from durable_postgres._schema import printed, printed_for_coordinator
 
 pytestmark = pytest.mark.nightly

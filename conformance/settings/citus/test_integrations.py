@@ -8,14 +8,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from durable_core import (
-    Finished,
-    Retry,
-    Worker,
-    start,
-    start_many,
-)
+from durable_core import Finished, Retry
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker, start, start_many
 
 pytestmark = pytest.mark.nightly
 

@@ -5,8 +5,8 @@ from datetime import timedelta
 import pytest
 
 from conformance.settings.citus.shop import begun
-from durable_core import start
 from durable_core.errors import Fenced
+from durable_flow.runtime import start
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 

@@ -19,12 +19,9 @@ from conformance.compatibility.test_rolling_deploy import (
     workers_of,
 )
 from conformance.settings.citus.shop import MINUTE, NOW, begun, working
-from durable_core import (
-    Finished,
-    result,
-    start,
-)
+from durable_core import Finished
 from durable_core.errors import SchemaMismatch
+from durable_flow.runtime import result, start
 from durable_postgres._schema import printed
 
 pytestmark = pytest.mark.nightly
@@ -82,11 +79,12 @@ FORMAT_2 = [release for release in RELEASES.values() if release.format == 2]
 FIRST_ROUND = """
 import asyncio, sys
 import durable_core
+import durable_flow.runtime
 
 async def main(url, *workflows):
     async with durable_core.open(url) as store:
         for workflow in workflows:
-            await durable_core.start(store, workflow)
+            await durable_flow.runtime.start(store, workflow)
             await store.deliver(workflow, 0)
         for workflow in workflows:
             while f"ended:part/{workflow}/0" not in await store.checkpointer.load(workflow):

@@ -9,8 +9,8 @@ import durable_core
 import durable_postgres
 from conformance.settings.citus.shop import MINUTE, begun, every_call, orm_step
 from durable_conformance.servers import QueryError
-from durable_core import start
 from durable_core.errors import Misconfigured, SchemaMismatch
+from durable_flow.runtime import start
 from durable_postgres._schema import printed, printed_for_coordinator
 
 pytestmark = pytest.mark.nightly

@@ -5,7 +5,7 @@ import re
 import psycopg
 import pytest
 
-from durable_core import start, start_many, status
+from durable_flow.runtime import start, start_many, status
 from durable_postgres import _migrations, _schema
 
 pytestmark = pytest.mark.nightly

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from durable_core import GiveUp, Run, Worker
+from durable_core import GiveUp
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker
 from durable_postgres import _catalog
 
 pytestmark = pytest.mark.nightly

@@ -30,13 +30,13 @@ import msgspec
 import pydantic
 import pytest
 
-from durable_core import in_thread
 from durable_core._values.readers import moment
 from durable_core.codec import JsonCodec
 from durable_core.contract import Entry
 from durable_core.errors import DurableError, GiveUp, Misconfigured, NotEncodable, NotParsed
 from durable_core.parsing import Parser, check_parser, optional, parsed, returned_by
-from durable_core.run import Run
+from durable_flow.runtime import in_thread
+from durable_flow.runtime.run import Run
 
 if TYPE_CHECKING:
     from fractions import Fraction

@@ -4,8 +4,8 @@ import pytest
 from shop import SECOND, Shop
 
 from durable_conformance.testing import Messages, crash_everywhere
-from durable_core import Run, send
 from durable_flow.debounce import debounce
+from durable_flow.runtime import Run, send
 
 
 @pytest.mark.parametrize(

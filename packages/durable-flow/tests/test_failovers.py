@@ -13,7 +13,7 @@ from rollbacks import PostgresBackup, RedisBackup, Rollback
 
 import durable_core
 from durable_conformance.servers.fixtures import shared_redis  # noqa: F401
-from durable_core import Worker
+from durable_flow.runtime import Worker
 
 pytestmark = pytest.mark.slow
 LEASE = timedelta(seconds=0.5)

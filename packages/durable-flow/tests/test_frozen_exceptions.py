@@ -10,8 +10,6 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable, skip_time
-from durable_core import send, start
-from durable_core.execution import step_context
 from durable_flow import (
     BlockingClient,
     Finished,
@@ -23,6 +21,8 @@ from durable_flow import (
     current_job,
     eager,
 )
+from durable_flow.runtime import send, start
+from durable_flow.runtime.execution import step_context
 
 client = BlockingClient("no-such-store://")
 

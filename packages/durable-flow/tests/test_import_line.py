@@ -11,8 +11,8 @@ from unittest import mock
 
 import pytest
 
-import durable_core
 import durable_flow
+import durable_flow.runtime
 
 PAGE = Path(__file__).parents[3] / "docs/reference/api.md"
 
@@ -59,9 +59,9 @@ def test_twin_importing_the_package_loads_no_other_module():
     assert [name for name in loaded if name.startswith("durable")] == ["durable_flow"]
 
 
-@pytest.mark.parametrize("target", ["durable_core.serve", "durable_flow.serve"])
+@pytest.mark.parametrize("target", ["durable_flow.runtime.serve", "durable_flow.serve"])
 def test_a_patch_applies_and_ends(target):
-    real = durable_core.serve
+    real = durable_flow.runtime.serve
     with mock.patch(target) as replacement:
         assert durable_flow.serve is replacement
     assert durable_flow.serve is real

@@ -8,7 +8,8 @@ import pytest
 
 import durable_flow
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import StepFailed, Worker, cancel, start
+from durable_core import StepFailed
+from durable_flow.runtime import Worker, cancel, start
 
 DAY = timedelta(days=1)
 

@@ -9,8 +9,8 @@ from sqlalchemy import make_url
 
 import durable_core
 import durable_postgres
-from durable_core import start
 from durable_core.errors import Misconfigured
+from durable_flow.runtime import start
 from durable_postgres._urls import for_libpq
 
 

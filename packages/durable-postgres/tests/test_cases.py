@@ -12,12 +12,12 @@ from psycopg import AsyncConnection, AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
-from durable_conformance._passes import Completed, resume
 from durable_core.codec import JsonCodec
 from durable_core.contract import Entry, Recorded
 from durable_core.errors import NotEncodable, NotParsed
 from durable_core.keys import MAX_BYTES, inbox_key
-from durable_core.run import Run
+from durable_flow.runtime.run import Run
+from durable_flow.testing._passes import Completed, resume
 from durable_postgres import PostgresDurable, SqlEffect
 
 pytestmark = pytest.mark.slow

@@ -7,9 +7,9 @@ import psycopg
 import pytest
 
 import durable_postgres
-from durable_core import start
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.keys import MAX_DURATION as LONG
+from durable_flow.runtime import start
 from durable_postgres._migrations import migrations
 from durable_postgres._schema import printed
 

@@ -7,10 +7,10 @@ from uuid import uuid4
 import psycopg
 import pytest
 
-from durable_core import start
 from durable_core.backend.crossings import on_behalf_of
 from durable_core.contract import Start
 from durable_core.errors import Fenced
+from durable_flow.runtime import start
 from durable_postgres import PostgresDurable, _crossings
 from durable_postgres._connection import Connections
 from durable_postgres._migrations import made

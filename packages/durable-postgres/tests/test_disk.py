@@ -17,10 +17,10 @@ from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from durable_conformance import servers
-from durable_core.client import result, start
 from durable_core.contract import Finished
-from durable_core.run import Run
-from durable_core.worker import Worker
+from durable_flow.runtime.client import result, start
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.worker import Worker
 from durable_postgres import PostgresDurable, SqlEffect
 
 NOW = timedelta(0)

@@ -18,11 +18,11 @@ from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
-from durable_core.client import result, start
 from durable_core.contract import Finished, Pass, Recorded
 from durable_core.errors import Fenced
-from durable_core.run import Run
-from durable_core.worker import Worker
+from durable_flow.runtime.client import result, start
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.worker import Worker
 from durable_postgres import PostgresDurable, SqlEffect
 
 pytestmark = pytest.mark.slow

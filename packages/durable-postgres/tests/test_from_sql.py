@@ -8,13 +8,17 @@ from zoneinfo import ZoneInfo
 import psycopg
 import pytest
 
-from durable_core import (
+from durable_core import SizeLimits, keys
+from durable_core.contract import Failed, Finished
+from durable_core.errors import NotAsked
+from durable_flow import workflow
+from durable_flow.blocking import BlockingClient
+from durable_flow.jobs._waiting_key import enqueue_or_join
+from durable_flow.runtime import (
     Again,
     Run,
-    SizeLimits,
     Worker,
     cancel,
-    keys,
     result,
     revive,
     send,
@@ -22,11 +26,6 @@ from durable_core import (
     start,
     status,
 )
-from durable_core.contract import Failed, Finished
-from durable_core.errors import NotAsked
-from durable_flow import workflow
-from durable_flow.blocking import BlockingClient
-from durable_flow.jobs._waiting_key import enqueue_or_join
 from durable_postgres import PostgresDurable
 from durable_postgres._idle_workers import rotation_name
 

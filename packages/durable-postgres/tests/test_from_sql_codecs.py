@@ -10,7 +10,8 @@ import psycopg
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import JsonCodec, Worker, result, start
+from durable_core import JsonCodec
+from durable_flow.runtime import Worker, result, start
 from durable_postgres import PostgresCheckpointer, PostgresDurable, _sql
 from durable_postgres._connection import Connections
 from durable_split import SplitDurable

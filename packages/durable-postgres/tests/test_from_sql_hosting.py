@@ -13,8 +13,9 @@ import pytest
 import durable_postgres
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import SizeLimits, Worker, result, start
+from durable_core import SizeLimits
 from durable_core.contract import Finished
+from durable_flow.runtime import Worker, result, start
 from durable_postgres._migrations import migrations
 from durable_postgres._schema import printed
 

@@ -10,10 +10,10 @@ from psycopg import AsyncConnection, IsolationLevel
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
-from durable_core import joined, send
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured, NotEncodable, ReservedKey
 from durable_core.keys import inbox_key
+from durable_flow.runtime import joined, send
 from durable_postgres import PostgresDurable, _notifications
 
 NOW = timedelta(0)

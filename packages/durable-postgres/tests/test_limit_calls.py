@@ -10,10 +10,10 @@ from psycopg.types.json import Jsonb
 
 import durable_postgres
 from durable_conformance.proxy import Proxy
-from durable_core import Worker, start_many
 from durable_core.contract import Slot
 from durable_core.errors import Fenced
 from durable_flow import Limit
+from durable_flow.runtime import Worker, start_many
 from durable_postgres import _limit_calls
 
 NOW = timedelta(0)

@@ -7,8 +7,8 @@ from uuid import uuid4
 import psycopg
 import pytest
 
-from durable_core import start
 from durable_core.errors import Fenced
+from durable_flow.runtime import start
 from durable_postgres import PostgresDurable, _marks
 from durable_postgres._migrations import made
 

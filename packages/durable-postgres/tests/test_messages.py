@@ -6,12 +6,12 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import send
 from durable_core.contract import Start
 from durable_core.errors import NotAsked
-from durable_core.history._calls import cancel_marks
-from durable_core.history._deadlines import OVERDUE
 from durable_core.keys import ENTITY_TURN, inbox_key
+from durable_flow.runtime import send
+from durable_flow.runtime.history._calls import cancel_marks
+from durable_flow.runtime.history._deadlines import OVERDUE
 from durable_postgres import _sql
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)

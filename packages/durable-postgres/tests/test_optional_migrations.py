@@ -5,8 +5,8 @@ from uuid import uuid4
 
 import pytest
 
-from durable_core import start_many
 from durable_core.contract import Start
+from durable_flow.runtime import start_many
 from durable_postgres import PostgresDurable, _schema
 from durable_postgres._migrations import expected_version, latest_version, made
 

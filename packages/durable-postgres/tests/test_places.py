@@ -6,9 +6,10 @@ from datetime import timedelta
 import psycopg
 from psycopg.rows import TupleRow
 
-from durable_core import Finished, Run, result, start
-from durable_core.worker import Worker
+from durable_core import Finished
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, result, start
+from durable_flow.runtime.worker import Worker
 from durable_postgres import PostgresDurable, SqlEffect
 
 MINUTE = timedelta(minutes=1)

@@ -14,10 +14,10 @@ from psycopg_pool import AsyncConnectionPool, PoolClosed
 
 import durable_postgres
 from durable_conformance import servers
-from durable_conformance._passes import resume
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured
-from durable_core.run import Run
+from durable_flow.runtime.run import Run
+from durable_flow.testing._passes import resume
 from durable_postgres import PostgresCheckpointer, PostgresDurable, PostgresScheduler, SqlEffect
 
 pytestmark = pytest.mark.slow

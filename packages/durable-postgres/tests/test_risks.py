@@ -10,8 +10,8 @@ from psycopg.errors import LockNotAvailable
 import durable_postgres
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import start
 from durable_core.errors import DurableError, Misconfigured, SchemaMismatch
+from durable_flow.runtime import start
 from durable_postgres import (
     PostgresCheckpointer,
     PostgresDurable,

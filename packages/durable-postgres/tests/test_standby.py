@@ -16,11 +16,11 @@ from psycopg_pool import AsyncConnectionPool, PoolTimeout
 import durable_postgres
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
-from durable_core.client import result, start
 from durable_core.contract import Finished, Turn
 from durable_core.errors import Fenced
-from durable_core.run import Run
-from durable_core.worker import Worker
+from durable_flow.runtime.client import result, start
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.worker import Worker
 from durable_postgres import PostgresDurable, SqlEffect, _lost_server
 
 NOW = timedelta(0)

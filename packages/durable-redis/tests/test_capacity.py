@@ -7,8 +7,9 @@ from datetime import timedelta
 import pytest
 
 import durable_redis
-from durable_core import Run, StepFailed, TooLarge, result, serve, start
+from durable_core import StepFailed, TooLarge
 from durable_core.contract import Finished, Start
+from durable_flow.runtime import Run, result, serve, start
 from durable_redis import LuaEffect
 
 HOUR = timedelta(hours=1)

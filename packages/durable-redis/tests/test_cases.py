@@ -9,11 +9,11 @@ from datetime import timedelta
 import pytest
 from redis.asyncio import Redis
 
-from durable_conformance._passes import resume
 from durable_conformance.servers import Address, RedisServer
-from durable_core import Run
 from durable_core.codec import JsonCodec
 from durable_core.errors import Misconfigured, NotEncodable, NotParsed
+from durable_flow.runtime import Run
+from durable_flow.testing._passes import resume
 from durable_redis import LuaEffect, RedisDurable, RedisScheduler, RedisStreamScheduler, open
 
 HOUR = timedelta(hours=1)

@@ -6,8 +6,8 @@ import pytest
 from wallets import Expire, Forward, Pay, wallet
 from without_steps import declare_without_steps
 
-from durable_core import Worker
 from durable_flow import Refused
+from durable_flow.runtime import Worker
 from durable_redis import open
 
 pytestmark = pytest.mark.slow

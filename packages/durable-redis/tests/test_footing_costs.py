@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Run, Worker
+from durable_flow.runtime import Run, Worker
 from durable_redis import LuaEffect
 
 HOUR = timedelta(hours=1)

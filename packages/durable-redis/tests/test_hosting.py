@@ -11,6 +11,7 @@ from redis.asyncio.connection import Connection
 from redis.exceptions import AuthenticationError, OutOfMemoryError, ReadOnlyError
 
 import durable_core
+import durable_flow.runtime
 import durable_redis
 from durable_conformance import servers
 from durable_core.errors import Misconfigured
@@ -102,7 +103,7 @@ async def test_sentinels_with_a_password():
             "sentinel_username=default&sentinel_password=p%40ss",
         ):
             async with durable_core.open(f"{url}?{options}") as store:
-                assert (await durable_core.start(store, "order/1", "piano")).first
+                assert (await durable_flow.runtime.start(store, "order/1", "piano")).first
         for options in ("", "?sentinel_password=wrong"):
             with pytest.raises(AuthenticationError, match="sentinel_password=") as refused:
                 async with durable_core.open(url + options):
@@ -120,7 +121,7 @@ async def test_a_socket_and_other_spellings(tmp_path_factory):
     socket = tmp_path_factory.mktemp("s") / "redis.sock"
     with servers.redis(config={"unixsocket": str(socket)}) as server:
         async with durable_core.open(f"unix://{socket}") as store:
-            await durable_core.start(store, "order/1", "piano")
+            await durable_flow.runtime.start(store, "order/1", "piano")
         for url in (f" REDIS://127.0.0.1:{server.port}/0 \n", f"redis+unix://{socket} "):
             async with durable_redis.open(url) as store:
                 assert len(await store.workflows()) == 1

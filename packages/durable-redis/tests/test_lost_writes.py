@@ -10,10 +10,10 @@ import durable_redis
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import Run, Worker
 from durable_core.contract import Finished
 from durable_core.errors import Fenced
-from durable_core.events import WritesLost
+from durable_flow.runtime import Run, Worker
+from durable_flow.runtime.events import WritesLost
 from durable_redis import LuaEffect
 
 NOW, MINUTE, HOUR = timedelta(0), timedelta(minutes=1), timedelta(hours=1)

@@ -14,9 +14,9 @@ from redis.exceptions import ResponseError
 import durable_redis
 from durable_conformance.servers import Address, RedisServer, redis
 from durable_conformance.servers._redis import Fsync
-from durable_core.client import open as open_any
-from durable_core.client import start
 from durable_core.errors import Misconfigured
+from durable_flow.runtime.client import open as open_any
+from durable_flow.runtime.client import start
 from durable_redis import RedisDurable, RedisScheduler, RedisStreamScheduler
 
 HOUR = timedelta(hours=1)
@@ -35,7 +35,7 @@ async def test_a_url_is_enough(shared_redis: Address, namespace: str) -> None:
 
 
 async def test_core_finds_it_by_its_scheme(shared_redis: Address, namespace: str) -> None:
-    """`durable_core.client.open` knows redis:// once the distribution is installed."""
+    """`durable_flow.runtime.client.open` knows redis:// once the distribution is installed."""
     async with open_any(shared_redis.url, namespace=namespace) as durable:
         assert (await start(durable, "w", 1)).first
 

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import status
+from durable_flow.runtime import status
 from durable_redis import RedisDurable
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)

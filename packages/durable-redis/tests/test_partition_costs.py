@@ -9,7 +9,7 @@ from datetime import timedelta
 import pytest
 
 import durable_redis
-from durable_core import cancel, send, signal, start, status
+from durable_flow.runtime import cancel, send, signal, start, status
 from durable_redis import _notifications
 
 MOMENT, HOUR = timedelta(microseconds=1), timedelta(hours=1)

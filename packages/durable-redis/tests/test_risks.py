@@ -13,9 +13,9 @@ from redis.exceptions import ConnectionError as RedisConnectionError
 import durable_redis
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import Worker, start, status
 from durable_core.contract import Finished
 from durable_core.errors import Misconfigured
+from durable_flow.runtime import Worker, start, status
 from durable_redis import RedisCheckpointer, RedisDurable, RedisScheduler, _risks
 
 SETTINGS = {

@@ -10,9 +10,9 @@ from polling import until
 from redis.asyncio import Redis
 from redis.exceptions import ConnectionError as RedisConnectionError
 
-from durable_core import result, start
 from durable_core.contract import Failed, Finished
 from durable_core.errors import Misconfigured
+from durable_flow.runtime import result, start
 from durable_redis import RedisDurable, _readers, _watchers
 from durable_redis._server import Server
 

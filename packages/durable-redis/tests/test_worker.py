@@ -17,10 +17,10 @@ from redis.exceptions import RedisError
 import durable_redis
 from durable_conformance.proxy import Proxy
 from durable_conformance.servers import Address, redis
-from durable_core import Run
-from durable_core.client import result, start
 from durable_core.contract import Finished
-from durable_core.worker import Worker
+from durable_flow.runtime import Run
+from durable_flow.runtime.client import result, start
+from durable_flow.runtime.worker import Worker
 
 CHILD = Path(__file__).with_name("worker_child.py")
 

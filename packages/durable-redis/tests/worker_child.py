@@ -7,8 +7,8 @@ import sys
 from datetime import timedelta
 
 import durable_redis
-from durable_core import Run
-from durable_core.worker import Worker
+from durable_flow.runtime import Run
+from durable_flow.runtime.worker import Worker
 from durable_redis import LuaEffect
 
 RESERVE = """

@@ -6,8 +6,8 @@ import pytest
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import Worker, cancel, send, signal, start, status
 from durable_core.errors import Misconfigured
+from durable_flow.runtime import Worker, cancel, send, signal, start, status
 from durable_split import SplitDurable
 
 HOUR = timedelta(hours=1)

@@ -9,9 +9,9 @@ from redis.asyncio import Redis
 from durable_conformance import servers
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import Run, Worker
 from durable_core.errors import Fenced
-from durable_core.events import WritesLost
+from durable_flow.runtime import Run, Worker
+from durable_flow.runtime.events import WritesLost
 from durable_redis import RedisCheckpointer
 from durable_split import SplitDurable
 

@@ -11,7 +11,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryDurable, MemoryEffect
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_conformance.memory._scheduler import MemoryScheduler
-from durable_core import Retry, Run, Worker
+from durable_core import Retry
 from durable_core.codec import JsonCodec
 from durable_core.contract import (
     Catalog,
@@ -26,6 +26,7 @@ from durable_core.contract import (
     WaitList,
 )
 from durable_core.errors import Fenced, NotEncodable, NotParsed, ReservedKey
+from durable_flow.runtime import Run, Worker
 from durable_split import SplitDurable
 
 LEASE = timedelta(seconds=10)

@@ -8,7 +8,8 @@ import asyncio
 import os
 import sys
 
-from durable_core import Again, Cancelled, Run, serve
+from durable_core import Cancelled
+from durable_flow.runtime import Again, Run, serve
 
 
 async def note(line: str) -> str:

@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from durable_core import Worker, start
 from durable_core.backend.microseconds import micros
+from durable_flow.runtime import Worker, start
 from durable_sqlite import _transaction, open
 
 HOUR = timedelta(hours=1)

@@ -9,9 +9,9 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed, resume
-from durable_core import Run, start
 from durable_core.contract import Pass, Turn
+from durable_flow.runtime import Run, start
+from durable_flow.testing._passes import Completed, resume
 from durable_sqlite import SqliteDurable
 
 LONG = timedelta(hours=1)

@@ -9,10 +9,11 @@ from typing import Literal
 
 import pytest
 
-from durable_core import Finished, Worker, answer, joined, signal, start
+from durable_core import Finished
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured, NotEncodable, ReservedKey
 from durable_core.keys import inbox_key
+from durable_flow.runtime import Worker, answer, joined, signal, start
 from durable_sqlite import SqliteDurable
 
 NOW = timedelta(0)

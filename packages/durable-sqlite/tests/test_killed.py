@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from durable_core import Failed, Finished, cancel, open, result, start
+from durable_core import Failed, Finished, open
+from durable_flow.runtime import cancel, result, start
 
 KILLS = 8
 MINUTE = timedelta(minutes=1)

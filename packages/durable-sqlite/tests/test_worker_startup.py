@@ -3,9 +3,9 @@
 import asyncio
 from datetime import timedelta
 
-from durable_core import Run, Worker, result, start
 from durable_core.contract import Finished
-from durable_core.worker import _routing, _startup
+from durable_flow.runtime import Run, Worker, result, start
+from durable_flow.runtime.worker import _routing, _startup
 from durable_sqlite import SqliteDurable
 
 HOUR = timedelta(hours=1)

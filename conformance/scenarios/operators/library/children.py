@@ -7,8 +7,9 @@ from conformance.scenarios.operators.family import family
 from conformance.scenarios.operators.fates import DIES, DOWN, SLOW
 from conformance.scenarios.operators.services import step
 from conformance.scenarios.stories.library.shared import NEVER_TWICE, ONCE
-from durable_core import Cancelled, Run
+from durable_core import Cancelled
 from durable_flow import BlockingRun, workflow
+from durable_flow.runtime import Run
 
 
 @workflow

@@ -6,8 +6,9 @@ from conformance.scenarios.operators.family import family
 from conformance.scenarios.operators.fates import DIES, DOWN, SLOW
 from conformance.scenarios.operators.services import step
 from conformance.scenarios.stories.library.shared import NEVER_TWICE, ONCE
-from durable_core import Cancelled, Run, StepFailed
+from durable_core import Cancelled, StepFailed
 from durable_flow import workflow
+from durable_flow.runtime import Run
 
 
 @workflow

@@ -12,8 +12,9 @@ from conformance.scenarios.operators.offers import printed_in
 from conformance.scenarios.operators.services import call, mistake, step
 from conformance.scenarios.operators.world import Attempt, kind_of
 from conformance.scenarios.stories.library.shared import ONCE
-from durable_core import Failed, GiveUp, Run, history, keys
+from durable_core import Failed, GiveUp, keys
 from durable_flow import BlockingRun, workflow
+from durable_flow.runtime import Run, history
 from durable_flow.saga import Saga, Undone
 
 EVERY = {**FATES, "refund": DOWN | GIVES_UP | SLOW | DIES}

@@ -12,8 +12,9 @@ from conformance.scenarios.operators.fates import DIES, DOWN, GIVES_UP, SLOW
 from conformance.scenarios.operators.move import BACKOFF
 from conformance.scenarios.operators.services import step
 from conformance.scenarios.stories.library.shared import ONCE
-from durable_core import Cancelled, GiveUp, Retry, Run, StepFailed
+from durable_core import Cancelled, GiveUp, Retry, StepFailed
 from durable_flow import workflow
+from durable_flow.runtime import Run
 
 FOREVER = Retry(attempts=sys.maxsize, first=BACKOFF, most=BACKOFF)
 ENDS = StepFailed, GiveUp, Cancelled

@@ -4,9 +4,10 @@ from conformance.scenarios.operators.family import ROOT, family
 from conformance.scenarios.operators.fates import DIES, DOWN, SLOW
 from conformance.scenarios.operators.services import Declined, call, mistake, step
 from conformance.scenarios.stories.library.shared import NEVER_TWICE, ONCE
-from durable_core import Cancelled, GiveUp, Run, StepFailed
+from durable_core import Cancelled, GiveUp, StepFailed
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run
 
 NO_CARRIER = "no carrier takes it"
 

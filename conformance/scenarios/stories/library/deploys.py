@@ -16,15 +16,9 @@ from conformance.scenarios.stories.story import (
     served,
 )
 from conformance.scenarios.stories.world import beat, world
-from durable_core import (
-    GiveUp,
-    JsonCodec,
-    Run,
-    SizeLimits,
-    revive,
-    signal,
-)
+from durable_core import GiveUp, JsonCodec, SizeLimits
 from durable_flow import workflow
+from durable_flow.runtime import Run, revive, signal
 
 
 @served

@@ -7,8 +7,9 @@ from conformance.scenarios.stories.library.shared import ONCE, arrange_failure
 from conformance.scenarios.stories.stage import CANCELLED, FAILED, Stage
 from conformance.scenarios.stories.story import ANY_STORE, ONE_STORE, recovery, served
 from conformance.scenarios.stories.world import beat, do, do_until_released, world
-from durable_core import Cancelled, Run, cancel, revive, signal
+from durable_core import Cancelled
 from durable_flow import workflow
+from durable_flow.runtime import Run, cancel, revive, signal
 
 # The child of a cleanup
 

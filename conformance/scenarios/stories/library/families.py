@@ -33,16 +33,9 @@ from conformance.scenarios.stories.story import (
     story,
 )
 from conformance.scenarios.stories.world import beat, hang_while_down, world
-from durable_core import (
-    Again,
-    NotAsked,
-    Run,
-    cancel,
-    delete,
-    revive,
-    signal,
-)
+from durable_core import NotAsked
 from durable_flow import workflow
+from durable_flow.runtime import Again, Run, cancel, delete, revive, signal
 
 
 @recovery(EVERY_SETUP)

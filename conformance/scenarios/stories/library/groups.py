@@ -12,9 +12,9 @@ from conformance.scenarios.stories.story import (
     story,
 )
 from conformance.scenarios.stories.world import beat, do, world
-from durable_core import Run, cancel, revive
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Run, cancel, revive
 
 MANY = 51
 

@@ -20,13 +20,9 @@ from conformance.scenarios.stories.story import (
     story,
 )
 from conformance.scenarios.stories.world import after, beat, do, world
-from durable_core import (
-    cancel,
-    delete,
-    revive,
-)
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs._waiting_key import enqueue_or_join
+from durable_flow.runtime import cancel, delete, revive
 
 client = BlockingClient("sqlite:///never-opened.db")  # its thread would run in real time
 

@@ -22,17 +22,11 @@ from conformance.scenarios.stories.story import (
     story,
 )
 from conformance.scenarios.stories.world import beat, do, do_slowly, world
-from durable_core import (
-    NotAsked,
-    Run,
-    cancel,
-    delete,
-    revive,
-    signal,
-)
+from durable_core import NotAsked
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, cancel, delete, revive, signal
 
 LOCK = Limit("lock", at_once=1)
 SETUPS = *ANY_STORE, Setup.DEF

@@ -22,17 +22,12 @@ from conformance.scenarios.stories.story import (
     story,
 )
 from conformance.scenarios.stories.world import after, beat, do, do_slowly
-from durable_core import (
-    Again,
-    NotAsked,
-    Run,
-    cancel,
-    signal,
-)
+from durable_core import NotAsked
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.debounce import debounce
 from durable_flow.inbox import Inbox
+from durable_flow.runtime import Again, Run, cancel, signal
 
 
 @served

@@ -20,20 +20,10 @@ from conformance.scenarios.stories.story import (
 )
 from conformance.scenarios.stories.world import beat, do, hang_while_down, world
 from durable_console._service.actions import operations
-from durable_core import (
-    Cancelled,
-    GiveUp,
-    Retry,
-    Run,
-    StepFailed,
-    cancel,
-    delete,
-    revive,
-    start,
-    status,
-)
+from durable_core import Cancelled, GiveUp, Retry, StepFailed
 from durable_flow import workflow
 from durable_flow.fork import fork
+from durable_flow.runtime import Run, cancel, delete, revive, start, status
 
 
 async def fail_shipment(stage: Stage) -> None:

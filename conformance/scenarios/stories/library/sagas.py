@@ -13,8 +13,9 @@ from conformance.scenarios.stories.story import (
     served,
 )
 from conformance.scenarios.stories.world import do, world
-from durable_core import Retry, Run, cancel, revive
+from durable_core import Retry
 from durable_flow import BlockingRun, workflow
+from durable_flow.runtime import Run, cancel, revive
 from durable_flow.saga import Saga
 
 HOURLY = Retry(first=timedelta(hours=1), most=timedelta(hours=1))

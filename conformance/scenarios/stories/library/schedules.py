@@ -5,8 +5,8 @@ from datetime import timedelta
 from conformance.scenarios.stories.stage import CANCELLED, Stage
 from conformance.scenarios.stories.story import ONE_STORE, recovery, served, story
 from conformance.scenarios.stories.world import beat, do, world
-from durable_core import Run, cancel, delete
 from durable_flow import workflow
+from durable_flow.runtime import Run, cancel, delete
 from durable_flow.schedule import pause, resume, schedule, trigger
 
 

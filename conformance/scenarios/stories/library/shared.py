@@ -3,9 +3,10 @@
 from conformance.scenarios.stories.stage import FAILED, Stage
 from conformance.scenarios.stories.story import def_version_of, served
 from conformance.scenarios.stories.world import do, world
-from durable_core import Cancelled, Retry, Run, StepFailed
+from durable_core import Cancelled, Retry, StepFailed
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Run
 
 ONCE = Retry(attempts=1)
 NEVER_TWICE = Retry(attempts=1, count_lost=True)

@@ -24,15 +24,9 @@ from conformance.scenarios.stories.story import (
     story,
 )
 from conformance.scenarios.stories.world import after, beat, do, world
-from durable_core import (
-    Run,
-    cancel,
-    delete,
-    revive,
-    signal,
-)
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Run, cancel, delete, revive, signal
 from durable_flow.waiting import result_of
 
 

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Never
 
 from durable_core.errors import DurableError
-from durable_core.run import Run
+from durable_flow.runtime.run import Run
 
 
 class CutOff(ConnectionError):

@@ -56,7 +56,9 @@ def is_plain_class(kind: type[Any]) -> bool:
 
     Connections, files and functions are not.
     """
-    if package_of(kind) in sys.stdlib_module_names or package_of(kind) == "durable_core":
+    if package_of(kind) in sys.stdlib_module_names or kind.__module__.startswith(
+        ("durable_core.", "durable_flow.runtime.")
+    ):
         return False
     if cast("object", kind.__new__) is not object.__new__:
         return False

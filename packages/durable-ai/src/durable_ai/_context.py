@@ -28,9 +28,9 @@ from durable_ai._snapshots import (
 )
 from durable_core import Retry
 from durable_core.errors import DurableError
-from durable_core.events import log
-from durable_core.hooks.attempt import internal_step
-from durable_core.run import Run
+from durable_flow.runtime.events import log
+from durable_flow.runtime.hooks.attempt import internal_step
+from durable_flow.runtime.run import Run
 
 T = TypeVar("T")
 

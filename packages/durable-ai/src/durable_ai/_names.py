@@ -19,9 +19,9 @@ from typing import Never, TypeAlias, TypedDict, cast
 from weakref import WeakKeyDictionary, ref
 
 from durable_core.errors import Misconfigured
-from durable_core.events import log
-from durable_core.run import Run
-from durable_core.run.current import running
+from durable_flow.runtime.events import log
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.run.current import running
 
 Task: TypeAlias = "asyncio.Task[object]"
 

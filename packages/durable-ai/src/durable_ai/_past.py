@@ -17,10 +17,10 @@ from typing import Literal, Never, TypeAlias
 
 from durable_ai._names import names_of
 from durable_ai._questions import ASKED
-from durable_core.history.reader import Reader
-from durable_core.hooks.attempt import internal_step
-from durable_core.run import Run
-from durable_core.run.current import history_of, is_recorded
+from durable_flow.runtime.history.reader import Reader
+from durable_flow.runtime.hooks.attempt import internal_step
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.run.current import history_of, is_recorded
 
 Note: TypeAlias = Literal["needed", "waived", "denied"]
 

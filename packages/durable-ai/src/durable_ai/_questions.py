@@ -11,12 +11,13 @@ from datetime import timedelta
 from typing import Any, Literal, Never, cast  # noqa: TID251 # a record is what `ask` put there
 
 from durable_ai._names import names_of
-from durable_core import Store, status, tell
-from durable_core.history.reader import Reader
-from durable_core.hooks.attempt import internal_step
+from durable_core import Store
 from durable_core.keys import check_duration
 from durable_core.parsing import Parser
-from durable_core.run import Run
+from durable_flow.runtime import status, tell
+from durable_flow.runtime.history.reader import Reader
+from durable_flow.runtime.hooks.attempt import internal_step
+from durable_flow.runtime.run import Run
 
 # nobody refuses a tool for the reason "yes"
 _WORDS = {"yes": True, "true": True, "no": False, "false": False}

@@ -49,8 +49,8 @@ from durable_ai._openai.stand_ins import restore_agents, with_original_agent
 from durable_ai._provider_errors import classified
 from durable_ai._questions import Question, questions
 from durable_ai._replaced import replace_methods
-from durable_core.run import register_framework
-from durable_core.run.current import current_run
+from durable_flow.runtime.run import register_framework
+from durable_flow.runtime.run.current import current_run
 
 __all__ = [
     "NON_RETRYABLE_ERRORS",

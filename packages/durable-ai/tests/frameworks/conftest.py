@@ -13,7 +13,7 @@ from openai import AsyncOpenAI
 
 from durable_ai.langgraph import questions
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, Worker, answer, start, status
+from durable_flow.runtime import Run, Worker, answer, start, status
 
 
 class Provider(BaseHTTPRequestHandler):

@@ -25,8 +25,8 @@ from durable_ai import openai_agents
 from durable_ai.openai_agents import Runner
 from durable_ai.pydantic_ai import Durability, questions
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, Worker, answer, result, start, status
-from durable_core.run.current import current_run
+from durable_flow.runtime import Run, Worker, answer, result, start, status
+from durable_flow.runtime.run.current import current_run
 
 DESK = "desk/1"
 

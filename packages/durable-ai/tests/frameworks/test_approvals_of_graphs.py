@@ -22,8 +22,9 @@ from pydantic import ValidationError
 from durable_ai.langgraph import questions, run_graph
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Run, Worker, answer, result, start, status
+from durable_core import Finished
 from durable_core.errors import Misconfigured
+from durable_flow.runtime import Run, Worker, answer, result, start, status
 
 DESK = "desk/1"
 

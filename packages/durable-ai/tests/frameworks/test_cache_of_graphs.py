@@ -11,7 +11,8 @@ from langgraph.types import CachePolicy, Send, interrupt
 
 from durable_ai.langgraph import questions, run_graph
 from durable_conformance.memory import MemoryDurable
-from durable_core import Cancelled, Run, Worker, answer, cancel, result, revive, start
+from durable_core import Cancelled
+from durable_flow.runtime import Run, Worker, answer, cancel, result, revive, start
 
 MINUTE = timedelta(minutes=1)
 

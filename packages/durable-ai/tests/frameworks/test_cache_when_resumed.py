@@ -13,9 +13,10 @@ from timed_world import in_virtual_time, seconds, until
 from conformance.scenarios.programs.virtual_time import VirtualClock
 from durable_ai.langgraph import run_graph
 from durable_conformance.testing import MemoryDurable, crash_everywhere, simulate
-from durable_core import Cancelled, Finished, Retry, Worker, cancel, result, signal, start
+from durable_core import Cancelled, Finished, Retry
 from durable_flow import workflow
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker, cancel, result, signal, start
 
 PRICES = Limit("prices", per_minute=1)
 PATIENCE = 70  # seconds: the wait for the limit ends after 60

@@ -12,9 +12,10 @@ from langgraph.types import CachePolicy, Send, interrupt
 from durable_ai._langgraph.cache import CachedSteps
 from durable_ai.langgraph import questions, run_graph
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Failed, Finished, Retry, Run, Worker, answer, cancel, result, start
+from durable_core import Failed, Finished, Retry
 from durable_flow import workflow
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, answer, cancel, result, start
 
 HOUR = timedelta(hours=1)
 HOURLY = Limit("prices", per_hour=1)

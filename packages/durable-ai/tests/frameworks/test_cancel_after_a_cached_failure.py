@@ -13,7 +13,8 @@ from langgraph.types import CachePolicy
 from durable_ai._exact import METADATA
 from durable_ai.langgraph import run_graph
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Cancelled, Retry, StepFailed, Worker, cancel, result, revive, start
+from durable_core import Cancelled, Retry, StepFailed
+from durable_flow.runtime import Worker, cancel, result, revive, start
 
 MINUTE = timedelta(minutes=1)
 TIMEOUT = 10

@@ -13,7 +13,7 @@ from durable_ai.langgraph import run_graph
 from durable_ai.openai_agents import Runner
 from durable_ai.pydantic_ai import Durability
 from durable_conformance.testing import crash_everywhere
-from durable_core import Run
+from durable_flow.runtime import Run
 
 
 def with_pydantic_ai(tool, callback):

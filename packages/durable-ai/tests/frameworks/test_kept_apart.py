@@ -31,9 +31,9 @@ import durable_ai.pydantic_ai as pydantic_ai
 from durable_ai.openai_agents import Durability, Runner
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Run, Worker, answer, start
 from durable_core.errors import Misconfigured
-from durable_core.events import Event, Retried
+from durable_flow.runtime import Run, Worker, answer, start
+from durable_flow.runtime.events import Event, Retried
 
 
 class Streaming(Model):

@@ -27,8 +27,9 @@ from langgraph.types import Command, RetryPolicy, Send, interrupt
 from durable_ai.langgraph import questions, run_graph
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Retry, Run, Worker, answer, cancel, result, start, told
+from durable_core import Finished, Retry
 from durable_core.errors import DuplicateStep, Misconfigured, NotAsked
+from durable_flow.runtime import Run, Worker, answer, cancel, result, start, told
 
 
 class Subject(TypedDict):

@@ -43,8 +43,9 @@ from durable_ai.openai_agents import (
 )
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import Messages, crash_everywhere
-from durable_core import Failed, Finished, Retry, Run, Worker, answer, result, start, told
+from durable_core import Failed, Finished, Retry
 from durable_core.errors import Misconfigured, NotAsked
+from durable_flow.runtime import Run, Worker, answer, result, start, told
 
 
 class Recorder(TracingProcessor):

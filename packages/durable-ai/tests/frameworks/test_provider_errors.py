@@ -23,7 +23,8 @@ from durable_ai import openai_agents
 from durable_ai.langgraph import run_graph
 from durable_ai.pydantic_ai import Durability
 from durable_conformance.memory import MemoryDurable
-from durable_core import Failed, Finished, Retry, Run, Worker, answer, result, revive, start, status
+from durable_core import Failed, Finished, Retry
+from durable_flow.runtime import Run, Worker, answer, result, revive, start, status
 
 LONG = timedelta(minutes=1)
 SOON = timedelta(milliseconds=1)

@@ -27,10 +27,11 @@ from pydantic_ai.models.test import TestModel
 from durable_ai.pydantic_ai import Durability, fail, idempotency_key, questions, resolve
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Retry, Run, Worker, answer, result, start, told
+from durable_core import Finished, Retry
 from durable_core.errors import Misconfigured, NotAsked
-from durable_core.run.current import current_run
 from durable_flow.fork import fork
+from durable_flow.runtime import Run, Worker, answer, result, start, told
+from durable_flow.runtime.run.current import current_run
 
 
 def texts(message: ModelMessage) -> list[str]:

@@ -10,7 +10,7 @@ from pydantic_ai.models.function import AgentInfo, FunctionModel
 
 from durable_ai.pydantic_ai import Durability
 from durable_conformance.testing import crash_everywhere
-from durable_core import Run
+from durable_flow.runtime import Run
 
 SERVER = Path(__file__).parent / "support" / "price_server.py"
 

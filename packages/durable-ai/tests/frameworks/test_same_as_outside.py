@@ -38,8 +38,9 @@ from durable_ai.openai_agents import Runner
 from durable_ai.pydantic_ai import Durability
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Retry, Run, Worker, result, start
-from durable_core.run.current import current_run
+from durable_core import Finished, Retry
+from durable_flow.runtime import Run, Worker, result, start
+from durable_flow.runtime.run.current import current_run
 
 T = TypeVar("T")
 

@@ -9,8 +9,8 @@ from langgraph.types import interrupt
 
 from durable_ai import langgraph
 from durable_ai.openai_agents import Runner
-from durable_core.execution import step_context
 from durable_flow.context import current_step
+from durable_flow.runtime.execution import step_context
 
 
 async def surrounded_in(passes, function):

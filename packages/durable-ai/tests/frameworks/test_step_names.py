@@ -8,7 +8,8 @@ from agents.testing import ScriptedModel, assistant_message, function_call
 
 from durable_ai.openai_agents import Durability, Runner, StepOptions
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker, result, signal, start, status
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, signal, start, status
 
 ONCE = StepOptions(at_most_once=True)
 

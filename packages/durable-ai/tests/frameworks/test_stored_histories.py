@@ -26,7 +26,8 @@ from durable_ai.langgraph import questions, run_graph
 from durable_ai.openai_agents import Runner
 from durable_ai.pydantic_ai import Durability
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Run, Worker, answer, result, start
+from durable_core import Finished
+from durable_flow.runtime import Run, Worker, answer, result, start
 
 HISTORIES = Path(__file__).with_name("histories")
 DESK, MINUTE = "desk/1", timedelta(minutes=1)

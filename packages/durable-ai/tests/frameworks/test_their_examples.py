@@ -10,8 +10,8 @@ from pydantic_ai.models.function import AgentInfo, FunctionModel
 
 from durable_ai.pydantic_ai import Durability, StepOptions
 from durable_conformance.testing import Messages, crash_everywhere
-from durable_core import Run
-from durable_core.run.current import current_run
+from durable_flow.runtime import Run
+from durable_flow.runtime.run.current import current_run
 
 pytestmark = pytest.mark.slow
 

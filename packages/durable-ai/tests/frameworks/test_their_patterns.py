@@ -21,7 +21,7 @@ from pydantic import BaseModel
 from durable_ai.langgraph import run_graph
 from durable_ai.openai_agents import Durability, Runner
 from durable_conformance.testing import crash_everywhere
-from durable_core import Run
+from durable_flow.runtime import Run
 
 pytestmark = pytest.mark.slow
 

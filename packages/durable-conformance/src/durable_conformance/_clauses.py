@@ -12,7 +12,7 @@ from durable_conformance._store_clauses import CONTRACT, Clause, stated_in, stor
 
 __all__ = ["ENGINE", "Clause", "clause", "clauses", "stated_in"]
 
-_TESTING = "durable_conformance.testing"
+_TESTING = "durable_flow.testing"
 
 
 def _modules_with_clauses() -> Iterator[str]:
@@ -23,6 +23,12 @@ def _modules_with_clauses() -> Iterator[str]:
         module = ".".join(parts).removesuffix(".__init__")
         if module != CONTRACT:
             yield module
+    if (flow := find_spec("durable_flow")) is None:
+        return
+    source = Path(str(flow.origin)).parent
+    for file in sorted((source / "runtime").rglob("*.py")):
+        parts = file.relative_to(source.parent).with_suffix("").parts
+        yield ".".join(parts).removesuffix(".__init__")
     if find_spec(_TESTING) is not None:  # a vendored copy lacks it
         yield _TESTING
 

@@ -15,10 +15,10 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_conformance.memory._scheduler import MemoryScheduler
-from durable_core import Run, Worker, send
 from durable_core.codec import JsonCodec
 from durable_core.contract import Delivery, Finished, Pass, Recorded, Start, Turn
 from durable_core.errors import Fenced, Misconfigured, NotEncodable
+from durable_flow.runtime import Run, Worker, send
 
 LEASE = timedelta(seconds=10)
 BUDGET = timedelta(seconds=60)

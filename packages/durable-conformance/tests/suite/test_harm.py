@@ -14,7 +14,7 @@ from durable_conformance._support.cancelling import Cancellation
 from durable_conformance._support.suspensions import interpose
 from durable_conformance.clock import ManualClock
 from durable_console._service.reading.queries import all_in
-from durable_core import Worker, last_told, send, start
+from durable_flow.runtime import Worker, last_told, send, start
 from mutants.harness import SplitHarness
 from mutants.tables import MUTANTS
 

@@ -8,8 +8,9 @@ from desk import text_of
 from outage import Outage
 
 from asking import ask
-from durable_core import Cancelled, Worker, cancel, start
+from durable_core import Cancelled
 from durable_flow import Saga
+from durable_flow.runtime import Worker, cancel, start
 
 PAGE = "workflow?id=order/1"
 

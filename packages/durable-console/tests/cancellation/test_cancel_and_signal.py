@@ -9,8 +9,9 @@ import durable_core
 from asking import ask, console
 from durable_conformance.testing import MemoryDurable
 from durable_console._cli import main
-from durable_core import Cancelled, Failed, GiveUp, Run, Worker, result, signal, start, status
+from durable_core import Cancelled, Failed, GiveUp
 from durable_flow._timeline.timeline import build_timeline
+from durable_flow.runtime import Run, Worker, result, signal, start, status
 
 
 async def decline() -> None:

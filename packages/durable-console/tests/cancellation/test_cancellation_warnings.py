@@ -10,7 +10,8 @@ from click.testing import CliRunner
 import durable_core
 from asking import ask, console
 from durable_console._cli import main
-from durable_core import Run, Worker, cancel, keys, start
+from durable_core import keys
+from durable_flow.runtime import Run, Worker, cancel, start
 
 
 async def cut_short(run: Run) -> None:

@@ -10,7 +10,8 @@ from click.testing import CliRunner
 import durable_core
 from asking import ask, console
 from durable_console._cli import main
-from durable_core import Cancelled, Retry, Run, Worker, cancel, result, start
+from durable_core import Cancelled, Retry
+from durable_flow.runtime import Run, Worker, cancel, result, start
 
 
 class Shop:

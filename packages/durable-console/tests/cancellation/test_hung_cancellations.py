@@ -8,8 +8,9 @@ from datetime import timedelta
 import pytest
 from desk import text_of
 
-from durable_core import Cancelled, Run, Worker, cancel, start
+from durable_core import Cancelled
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, cancel, start
 
 MINUTE = timedelta(minutes=1)
 HOUR = timedelta(hours=1)

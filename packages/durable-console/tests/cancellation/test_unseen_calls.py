@@ -8,7 +8,7 @@ from click.testing import CliRunner
 import durable_core
 from asking import ask, console
 from durable_console._cli import main
-from durable_core import Run, Worker, cancel, start
+from durable_flow.runtime import Run, Worker, cancel, start
 
 
 async def look_up() -> int:

@@ -9,7 +9,8 @@ import pytest
 
 from checked_shop import PAGE, check, codes
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Retry, Worker, status
+from durable_core import Retry
+from durable_flow.runtime import Worker, status
 
 HEAD = """
 import asyncio, uuid

@@ -178,7 +178,7 @@ def test_imports_are_followed_in_a_src_layout(statement, step):
             "api/src/shop/__init__.py": "from .steps import ship as send",
             "api/src/shop/steps.py": "def ship(): ...",
             "api/src/shop/flows/order.py": f"""
-                from durable_core import Run
+                from durable_flow.runtime import Run
                 {statement}
                 async def order(run: Run):
                     await run.step("ship", {step})

@@ -7,7 +7,8 @@ import pytest
 
 from checked_shop import codes, write_shop
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Finished, Retry, Worker
+from durable_core import Finished, Retry
+from durable_flow.runtime import Worker
 
 SIGNS_OFF = """
         async def remind():

@@ -9,7 +9,8 @@ import pytest
 
 from checked_shop import PAGE, codes, write_shop
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Finished, Worker
+from durable_core import Finished
+from durable_flow.runtime import Worker
 
 PRELUDE = """
 from contextlib import suppress

@@ -12,8 +12,9 @@ from pasting import AWKWARD, between_backticks, each_awkward_name, pasted, paste
 import durable_core
 from asking import ask, console
 from durable_console._cli import main
-from durable_core import GiveUp, Retry, Run, Worker, start
+from durable_core import GiveUp, Retry
 from durable_flow import entity
+from durable_flow.runtime import Run, Worker, start
 
 
 def after(text, words):

@@ -16,8 +16,9 @@ import durable_core
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_console._cli import main
-from durable_core import Retry, Run, StepFailed, Worker, result, start, tell
+from durable_core import Retry, StepFailed
 from durable_core.parsing import Parser
+from durable_flow.runtime import Run, Worker, result, start, tell
 from little_shop import HIDDEN, HOSTILE, filled
 
 

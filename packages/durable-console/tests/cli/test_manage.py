@@ -12,7 +12,8 @@ from click.testing import CliRunner
 
 import durable_core
 from durable_console._cli import main
-from durable_core import GiveUp, Retry, StepFailed, Worker, result, revive, start, status
+from durable_core import GiveUp, Retry, StepFailed
+from durable_flow.runtime import Worker, result, revive, start, status
 
 pytestmark = pytest.mark.slow
 

@@ -5,11 +5,12 @@ from dataclasses import dataclass
 import pytest
 
 from asking import ask
-from durable_core import Again, NotParsed, Run, Worker, answer, result, send, start, status
+from durable_core import NotParsed
 from durable_core.contract import Finished
 from durable_flow import BlockingClient, workflow
 from durable_flow.fork import fork
 from durable_flow.inbox import Inbox
+from durable_flow.runtime import Again, Run, Worker, answer, result, send, start, status
 
 TYPO = '{"plan": "pro", "seat": 20}'
 REFUSAL = "'seat', which is not a field of Upgrade, so 'seats' would get its default: write 'seats'"

@@ -9,6 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 import durable_core
+import durable_flow.runtime
 from durable_console._cli import main
 
 CODE = """
@@ -45,9 +46,9 @@ def durable(tmp_path, monkeypatch):
     async def fill():
         async with durable_core.open(url) as store:
             for workflow in "order/1", "order/10", "order/done", "refund/1":
-                await durable_core.start(store, workflow)
+                await durable_flow.runtime.start(store, workflow)
             await store.arrive("order/done", "packed", True)
-            await durable_core.Worker(store).settle(shop.order)
+            await durable_flow.runtime.Worker(store).settle(shop.order)
 
     asyncio.run(fill())
     shop.ran.clear()

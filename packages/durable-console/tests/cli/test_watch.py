@@ -2,7 +2,8 @@
 
 import re
 
-from durable_core import Finished, Retry, Worker, cancel, result, revive, send, start
+from durable_core import Finished, Retry
+from durable_flow.runtime import Worker, cancel, result, revive, send, start
 
 
 async def labels_of(desk):

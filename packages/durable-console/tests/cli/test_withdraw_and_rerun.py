@@ -4,8 +4,9 @@ import pytest
 from click.testing import CliRunner
 
 from durable_console._cli import main
-from durable_core import Finished, Retry, Worker
+from durable_core import Finished, Retry
 from durable_flow import BlockingClient
+from durable_flow.runtime import Worker
 
 
 class Shop:

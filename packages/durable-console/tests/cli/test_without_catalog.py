@@ -11,7 +11,8 @@ from click.testing import CliRunner
 
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_console._cli import main
-from durable_core import Finished, Retry, StepFailed, Worker, result, revive, start
+from durable_core import Finished, Retry, StepFailed
+from durable_flow.runtime import Worker, result, revive, start
 from durable_split import SplitDurable
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)

@@ -10,7 +10,7 @@ from desk import text_of
 from asking import ask
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.reading.search import WorkflowFilter
-from durable_core import Worker, start
+from durable_flow.runtime import Worker, start
 
 
 async def ids(desk):

@@ -8,8 +8,8 @@ from bank import HOUR
 from desk import text_of
 
 from durable_console._service.run_history import runs
-from durable_core import Worker
 from durable_flow import workflow
+from durable_flow.runtime import Worker
 
 
 async def figures(desk, name):

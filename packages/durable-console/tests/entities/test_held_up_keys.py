@@ -5,8 +5,9 @@ from desk import text_of
 
 from durable_console._service.reading import held_up_keys, queries
 from durable_console.doctor import examined
-from durable_core import GiveUp, Run, start
+from durable_core import GiveUp
 from durable_flow import entity
+from durable_flow.runtime import Run, start
 
 
 async def test_the_overview_and_the_doctor_name_a_key_and_count_the_others(desk, bank):

@@ -3,7 +3,7 @@
 import pytest
 from desk import text_of
 
-from durable_core import start
+from durable_flow.runtime import start
 
 
 async def fill(bank, *keys):

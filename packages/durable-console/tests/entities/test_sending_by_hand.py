@@ -5,8 +5,9 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import GiveUp, Retry, Run, Worker, cancel, delete, keys, revive
+from durable_core import GiveUp, Retry, keys
 from durable_flow import CurrentRequest, entity
+from durable_flow.runtime import Run, Worker, cancel, delete, revive
 
 
 @dataclass

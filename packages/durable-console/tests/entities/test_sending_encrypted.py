@@ -9,7 +9,7 @@ from vault import codec
 from durable_conformance.memory import MemoryDurable
 from durable_console._service.actions import entity_messages
 from durable_console._service.reading.encoded import revealing
-from durable_core import cancel, delete
+from durable_flow.runtime import cancel, delete
 
 
 async def open_bank():

@@ -12,7 +12,7 @@ from desk import text_of
 
 import durable_core
 from durable_console._cli import main
-from durable_core import cancel
+from durable_flow.runtime import cancel
 
 
 async def test_a_key_shows_its_state_timers_backlog_and_open_request(desk, bank):

@@ -4,8 +4,9 @@ import pytest
 from bank import HOUR
 from desk import text_of
 
-from durable_core import Retry, Run, Worker
+from durable_core import Retry
 from durable_flow import entity
+from durable_flow.runtime import Run, Worker
 
 
 async def test_an_entity_whose_keys_are_idle_is_listed_as_an_entity(desk, bank):

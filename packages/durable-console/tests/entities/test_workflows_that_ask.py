@@ -8,8 +8,8 @@ import pytest
 from bank import HOUR, Deposit
 from desk import text_of
 
-from durable_core import Run, status
 from durable_flow import Refused, entity, result_of, workflow
+from durable_flow.runtime import Run, status
 
 
 @pytest.fixture

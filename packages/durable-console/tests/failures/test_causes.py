@@ -7,7 +7,8 @@ import pytest
 from polling import until
 
 from durable_console._service.text import causes
-from durable_core import GiveUp, Run, Worker, start_many, status
+from durable_core import GiveUp
+from durable_flow.runtime import Run, Worker, start_many, status
 
 MINUTE = timedelta(minutes=1)
 

@@ -14,10 +14,11 @@ from asking import ask, console
 from durable_console._cli import workflow_text
 from durable_console._service.run_history.run_times import times_of
 from durable_console._service.run_view import RunView
-from durable_core import GiveUp, Retry, Run, Worker, cancel, raise_if_cancelled, revive, status
+from durable_core import GiveUp, Retry
 from durable_flow import workflow
 from durable_flow._timeline.timeline import build_timeline
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker, cancel, raise_if_cancelled, revive, status
 from durable_flow.worker._processes.messages import Overdue
 from durable_flow.worker._processes.time_limit import _error_of
 from durable_split import SplitDurable

@@ -9,10 +9,11 @@ from workbench import Workbench
 from asking import ask, console
 from durable_console._cli import workflow_text
 from durable_console._service.run_view import RunView
-from durable_core import Retry, Run, start, status
+from durable_core import Retry
 from durable_flow._timeline.timeline import build_timeline
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import current_job
+from durable_flow.runtime import Run, start, status
 
 HOUR = timedelta(hours=1)
 LOST = "its worker crashed, was killed or stalled"

@@ -5,8 +5,8 @@ from datetime import timedelta
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console.doctor import Finding, examined
-from durable_core import Run, Worker, start
 from durable_flow import schedule
+from durable_flow.runtime import Run, Worker, start
 
 NOW, LONG = timedelta(0), timedelta(hours=1)
 

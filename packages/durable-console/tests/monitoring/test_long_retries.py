@@ -8,12 +8,14 @@ import pytest
 from desk import text_of
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_console._service.reading import long_retries
 from durable_console._store_gauges import StoreGauges
 from durable_console.doctor import examined
-from durable_core import GiveUp, Retry, Worker, revive, start
+from durable_core import GiveUp, Retry
 from durable_flow import BlockingClient, Saga, Snooze
+from durable_flow.runtime import Worker, revive, start
 
 MINUTE, HOUR = timedelta(minutes=1), timedelta(hours=1)
 FOREVER = Retry.forever()
@@ -139,7 +141,7 @@ async def test_errors_with_snoozes_between_them_are_not_in_a_row(desk, calls, fo
 
     await poll.workflow.start(desk.store, 1, {})
     for _ in calls:
-        due = (await durable_core.status(desk.store, "poll/1")).due
+        due = (await durable_flow.runtime.status(desk.store, "poll/1")).due
         await desk.settle([poll.workflow], due - desk.clock.now())
     assert await named(desk.store) == found
 

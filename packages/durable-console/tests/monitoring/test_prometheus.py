@@ -21,7 +21,8 @@ from prometheus_client import start_http_server
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console.telemetry import Telemetry
-from durable_core import GiveUp, Worker, start
+from durable_core import GiveUp
+from durable_flow.runtime import Worker, start
 
 PAGE = Path(__file__).parents[4] / "docs" / "how-to" / "monitoring.md"
 PROMETHEUS = shutil.which("prometheus")

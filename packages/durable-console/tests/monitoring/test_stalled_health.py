@@ -2,7 +2,7 @@
 
 from durable_conformance.memory import MemoryDurable
 from durable_console.telemetry import Telemetry
-from durable_core.events import Stalled, StoreLost, Unstalled
+from durable_flow.runtime.events import Stalled, StoreLost, Unstalled
 
 
 async def test_a_stalled_worker_is_unhealthy_and_names_the_workflows():

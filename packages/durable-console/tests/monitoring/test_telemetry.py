@@ -20,9 +20,10 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console._metrics import MAX_NAMES, MAX_STEPS, Instruments
 from durable_console.telemetry import Health, Telemetry, link_to
-from durable_core import Retry, Run, Worker, cancel, start
-from durable_core.events import WritesLost
+from durable_core import Retry
 from durable_flow import BlockingClient, Snooze, entity
+from durable_flow.runtime import Run, Worker, cancel, start
+from durable_flow.runtime.events import WritesLost
 
 
 @dataclass

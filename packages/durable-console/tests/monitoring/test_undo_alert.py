@@ -14,8 +14,9 @@ from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_console.telemetry import Telemetry
-from durable_core import GiveUp, Worker, start
+from durable_core import GiveUp
 from durable_flow import Saga
+from durable_flow.runtime import Worker, start
 
 PAGE = Path(__file__).parents[4] / "docs" / "how-to" / "monitoring.md"
 PROMTOOL = shutil.which("promtool")

@@ -16,10 +16,11 @@ from office_views import (
 from troubles import HOUR, MINUTE, Office
 
 import durable_core
+import durable_flow.runtime
 from asking import ask
 from durable_conformance.memory import MemoryDurable
 from durable_console._service.summaries import schedules
-from durable_core import cancel, start, start_many, status
+from durable_flow.runtime import cancel, start, start_many, status
 from durable_flow.schedule import schedule
 
 pytestmark = pytest.mark.slow
@@ -154,7 +155,7 @@ async def test_names_of_users_stay_text(office, cli):
     text = '<img src=x>"`\u202e\x1b[31m'
     store = MemoryDurable(lease=HOUR, queue=text, memory=office.store.memory)
     await schedule(store, text, "* * * * *")
-    await durable_core.Worker(store, name="", budget=HOUR).settle(office.functions)
+    await durable_flow.runtime.Worker(store, name="", budget=HOUR).settle(office.functions)
     office.clock.advance(5 * MINUTE)
     await start(store, f"{text}/1", ahead=HOUR)
     await store.announce(text, 1, [f"{text}s"], HOUR)

@@ -17,8 +17,9 @@ import durable_flow
 from durable_console._service.reading import idle_keys, search, spellings
 from durable_console._service.reading.shared_errors import MANY
 from durable_console._service.summaries import listing
-from durable_core import GiveUp, Retry, Run, Worker, cancel, start
+from durable_core import GiveUp, Retry
 from durable_flow import Saga, entity
+from durable_flow.runtime import Run, Worker, cancel, start
 
 
 def title_of(page):

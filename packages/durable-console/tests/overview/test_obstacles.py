@@ -14,9 +14,9 @@ from polling import until
 from troubles import HOUR, MINUTE, SCANNER
 
 from durable_console.doctor import examined
-from durable_core import Run, cancel, start
 from durable_flow import workflow as declare
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, cancel, start
 
 pytestmark = pytest.mark.slow
 

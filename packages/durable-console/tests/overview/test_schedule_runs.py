@@ -9,7 +9,7 @@ from troubles import HOUR, MINUTE
 
 from durable_console._service.summaries import schedules
 from durable_console.doctor import examined
-from durable_core import start_many
+from durable_flow.runtime import start_many
 from durable_flow.schedule import backfill, pause, schedule, trigger
 
 pytestmark = pytest.mark.slow

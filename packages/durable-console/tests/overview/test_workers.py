@@ -11,7 +11,7 @@ from office_views import (
 )
 from troubles import HOUR
 
-from durable_core import Worker
+from durable_flow.runtime import Worker
 
 pytestmark = pytest.mark.slow
 

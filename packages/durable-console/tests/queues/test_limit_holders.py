@@ -4,8 +4,8 @@ from datetime import timedelta
 
 from desk import text_of
 
-from durable_core import Run, Worker, start
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, start
 
 MINUTE = timedelta(minutes=1)
 HOUR = timedelta(hours=1)

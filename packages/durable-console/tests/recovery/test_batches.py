@@ -12,8 +12,10 @@ from desk import text_of
 from outage import Outage, commands_in
 
 import durable_core
-from durable_core import Finished, GiveUp, StepFailed, result, start
+import durable_flow.runtime
+from durable_core import Finished, GiveUp, StepFailed
 from durable_flow import Saga
+from durable_flow.runtime import result, start
 
 
 @dataclass
@@ -87,7 +89,7 @@ async def fail_in_turn(billing, top, size, invoice=None):
     shop.functions["invoice"] = held_back
     await shop.fail(top, size)
     for number in range(1, size):
-        await durable_core.answer(shop.store, f"invoice/{number}", "go", True)
+        await durable_flow.runtime.answer(shop.store, f"invoice/{number}", "go", True)
     await shop.work()
     billing.down.clear()
 
@@ -306,7 +308,10 @@ async def test_a_sibling_whose_start_is_recorded_after_a_failure_is_no_caution(o
 
     monkeypatch.setattr(checkpointer, "supply", slow_supply)
     await start(outage.store, "gathered/1", 3)
-    async with asyncio.timeout(30), durable_core.Worker(outage.store).running(outage.functions):
+    async with (
+        asyncio.timeout(30),
+        durable_flow.runtime.Worker(outage.store).running(outage.functions),
+    ):
         for failed in 2, 4:
             while (await outage.store.counts())["failed"] < failed:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)

@@ -7,8 +7,9 @@ import pytest
 
 from asking import ask
 from durable_console._service.reading import former_children
-from durable_core import Again, Run, StepFailed, Worker, delete, signal, start
+from durable_core import StepFailed
 from durable_flow import entity
+from durable_flow.runtime import Again, Run, Worker, delete, signal, start
 
 
 async def ids(outage):

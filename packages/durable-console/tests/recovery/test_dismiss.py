@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from asking import ask
-from durable_core import Cancelled, GiveUp, Retry, StepFailed, Worker, result
+from durable_core import Cancelled, GiveUp, Retry, StepFailed
+from durable_flow.runtime import Worker, result
 from durable_flow.saga import Saga
 
 ORDER = "order/1"

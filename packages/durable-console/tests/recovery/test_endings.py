@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 from desk import text_of
 
-from durable_core import Worker
+from durable_flow.runtime import Worker
 
 ORDER = "cancellable_order/1"
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from durable_core import Finished, Retry, StepFailed, result
+from durable_core import Finished, Retry, StepFailed
+from durable_flow.runtime import result
 
 ONCE = Retry(attempts=1)
 

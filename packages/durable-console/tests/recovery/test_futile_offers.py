@@ -3,7 +3,8 @@
 import pytest
 from desk import Desk
 
-from durable_core import Cancelled, Retry, Worker, cancel, result, start
+from durable_core import Cancelled, Retry
+from durable_flow.runtime import Worker, cancel, result, start
 
 ONCE = Retry(attempts=1)
 

@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 from batch_shop import Billing
 
-from durable_core import Finished, result
+from durable_core import Finished
 from durable_flow import Saga
+from durable_flow.runtime import result
 
 GUIDE = Path(__file__).parents[4] / "docs/how-to/recovery.md"
 TIME = r"\bnow\b|[\d.]+ (?:ms|s|min)\b(?: ago)?"

@@ -12,8 +12,8 @@ from outage import Outage, commands_in
 import durable_core
 from asking import ask
 from durable_console._store_gauges import StoreGauges
-from durable_core import revive, start_many, status
 from durable_flow import entity
+from durable_flow.runtime import revive, start_many, status
 
 WAYS_ON = ("Roll back", "run.patched", "durable retry order/1 --force")
 HOUR = timedelta(hours=1)

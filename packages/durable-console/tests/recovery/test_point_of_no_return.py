@@ -10,8 +10,9 @@ from desk import Desk, text_of
 from outage import ONCE, Outage, commands_in
 
 from asking import ask
-from durable_core import Finished, result, signal, start
+from durable_core import Finished
 from durable_flow import Retry, Saga, StepFailed, workflow
+from durable_flow.runtime import result, signal, start
 
 HOUR = timedelta(hours=1)
 HOURLY = Retry.forever(first=HOUR, most=HOUR)

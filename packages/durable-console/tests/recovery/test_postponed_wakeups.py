@@ -5,7 +5,8 @@ from datetime import timedelta
 import pytest
 from desk import text_of
 
-from durable_core import Retry, Worker, send, start
+from durable_core import Retry
+from durable_flow.runtime import Worker, send, start
 
 W = "feed/1"
 HOUR = timedelta(hours=1)

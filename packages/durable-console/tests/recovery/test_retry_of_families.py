@@ -10,7 +10,8 @@ from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_console._service.actions import operations
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.reading.search import WorkflowFilter
-from durable_core import GiveUp, Retry, Worker, start, status
+from durable_core import GiveUp, Retry
+from durable_flow.runtime import Worker, start, status
 
 SECOND = timedelta(seconds=1)
 

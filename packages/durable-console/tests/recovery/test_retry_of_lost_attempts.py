@@ -10,8 +10,9 @@ from desk import Desk, text_of
 
 from durable_console._service.recovery.families import Families
 from durable_console._service.recovery.surveys import survey_of
-from durable_core import Cancelled, GiveUp, Retry, Run, StepFailed, Worker, cancel, result, start
+from durable_core import Cancelled, GiveUp, Retry, StepFailed
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker, cancel, result, start
 
 ONCE = Retry(attempts=1, count_lost=True)
 CAUTION = "may have had its effect. Check that"

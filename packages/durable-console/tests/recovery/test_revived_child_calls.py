@@ -3,8 +3,9 @@
 import pytest
 from desk import Desk, text_of
 
-from durable_core import GiveUp, Retry, Run, Worker, revive
+from durable_core import GiveUp, Retry
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker, revive
 
 
 @pytest.mark.parametrize("is_delivered", [True, False])

@@ -10,6 +10,7 @@ from desk import Desk, text_of
 from outage import Outage
 
 import durable_core
+import durable_flow.runtime
 from asking import ask
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.reading.search import WorkflowFilter
@@ -160,7 +161,9 @@ async def test_a_refund_while_the_question_is_open_counts(outage, root, child):
 async def test_the_child_of_an_overdue_parent_does_not_ship(monkeypatch):
     desk = Desk(monkeypatch)
     outage = Outage(desk.store, "--app", "desk_store:opened")
-    await durable_core.start(desk.store, "order/1", "shipment/1", deadline=timedelta(hours=1))
+    await durable_flow.runtime.start(
+        desk.store, "order/1", "shipment/1", deadline=timedelta(hours=1)
+    )
     await outage.work()
     await outage.cli("retry --all --dry-run")
     desk.clock.advance(timedelta(hours=2))

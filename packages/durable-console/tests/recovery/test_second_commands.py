@@ -8,7 +8,8 @@ import pytest
 from desk import Desk
 from outage import Outage
 
-from durable_core import Cancelled, StepFailed, start
+from durable_core import Cancelled, StepFailed
+from durable_flow.runtime import start
 
 
 @pytest.mark.parametrize("child", ["refunding/1", "refunding_order/1", "grouped/1"])

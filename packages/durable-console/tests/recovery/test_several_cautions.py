@@ -11,7 +11,8 @@ from outage import Outage
 from asking import ask
 from durable_console._service.recovery.cautions import find_cautions
 from durable_console._service.recovery.families import Families
-from durable_core import Cancelled, StepFailed, start, status
+from durable_core import Cancelled, StepFailed
+from durable_flow.runtime import start, status
 
 
 async def test_the_refund_of_a_grandparent_is_named(outage):

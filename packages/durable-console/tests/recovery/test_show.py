@@ -11,7 +11,8 @@ import pytest
 from desk import Desk, text_of
 from outage import COUNTED, ONCE, commands_in
 
-from durable_core import Cancelled, Finished, GiveUp, Worker, result, start
+from durable_core import Cancelled, Finished, GiveUp
+from durable_flow.runtime import Worker, result, start
 
 
 @pytest.mark.parametrize(

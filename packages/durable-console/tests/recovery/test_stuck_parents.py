@@ -8,7 +8,8 @@ from desk import Desk, text_of
 
 from durable_console._service.recovery import stuck_parents
 from durable_console.doctor import examined
-from durable_core import Retry, Run, cancel, revive, signal, start, status
+from durable_core import Retry
+from durable_flow.runtime import Run, cancel, revive, signal, start, status
 
 HOUR = timedelta(hours=1)
 

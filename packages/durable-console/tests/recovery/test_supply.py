@@ -4,7 +4,8 @@ import pytest
 
 from asking import ask, console
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, result, revive
+from durable_core import Finished
+from durable_flow.runtime import result, revive
 from durable_redis import LuaEffect
 from durable_split import SplitDurable
 

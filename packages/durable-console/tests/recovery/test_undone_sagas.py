@@ -10,7 +10,8 @@ import pytest
 from conformance.scenarios.operators.desk import Desk
 from conformance.scenarios.operators.offers import forms_in, printed_in
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import GiveUp, Retry, Worker, signal, start
+from durable_core import GiveUp, Retry
+from durable_flow.runtime import Worker, signal, start
 from durable_flow.saga import Saga, Undone
 
 ONCE = Retry(attempts=1)

@@ -6,18 +6,9 @@ from datetime import timedelta
 import pytest
 from desk import text_of
 
-from durable_core import (
-    Finished,
-    GiveUp,
-    Retry,
-    SizeLimits,
-    StepFailed,
-    Worker,
-    set_limits,
-    signal,
-    start,
-)
+from durable_core import Finished, GiveUp, Retry, SizeLimits, StepFailed, set_limits
 from durable_flow import Saga, Undone
+from durable_flow.runtime import Worker, signal, start
 
 HOUR = timedelta(hours=1)
 SAID = "It has begun a saga, with undos such as 'undo: refund'"

@@ -13,8 +13,9 @@ import durable_core
 from durable_console._cli import main
 from durable_console._service.run_history.differences import tell_apart
 from durable_console._web.pages import breakable
-from durable_core import Retry, Run, Worker, start, tell
+from durable_core import Retry
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker, start, tell
 from durable_flow.schedule import schedule
 
 SECOND = timedelta(seconds=1)

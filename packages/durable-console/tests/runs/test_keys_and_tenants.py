@@ -4,8 +4,9 @@ import json
 
 import pytest
 
-from durable_core import GiveUp, Run, Worker, delete
+from durable_core import GiveUp
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker, delete
 
 
 async def build(version: str) -> None:

@@ -10,13 +10,15 @@ import pytest
 from desk import text_of
 
 import durable_core
+import durable_flow.runtime
 from asking import ask, console
 from durable_console._service.reading.known_names import known_names
 from durable_console._service.run_history import runs
 from durable_console._service.run_history.runs import read_name_history
-from durable_core import GiveUp, Run, Worker, cancel, start
+from durable_core import GiveUp
 from durable_flow._history.ids import new_key
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker, cancel, start
 from durable_flow.schedule import schedule
 
 SECOND, HOUR = timedelta(seconds=1), timedelta(hours=1)
@@ -131,7 +133,9 @@ async def test_other_keys_are_found_behind_a_short_backlog(desk, few, backlog, c
     ids = await run_all(desk, "mail", 20, random_key)
     ids = await run_all(desk, "mail", 1, str, value="bad") + ids
     await run_all(desk, "other", 10)
-    await durable_core.start_many(desk.store, {f"mail/new {key}": 0 for key in range(backlog)})
+    await durable_flow.runtime.start_many(
+        desk.store, {f"mail/new {key}": 0 for key in range(backlog)}
+    )
     said, found = await shown(desk.store, "mail")
     assert (said, found == ids[:4]) == (coverage, coverage != "sample")
 
@@ -200,7 +204,7 @@ async def test_a_name_links_to_its_page_wherever_it_stands(desk):
 
 async def test_a_name_costs_one_read_however_many_workflows_it_has(desk):
     ids = [f"{name}/{key}" for name in ("a", "a.b", "c") for key in range(25)]
-    await durable_core.start_many(desk.store, dict.fromkeys([*ids, "b"]))
+    await durable_flow.runtime.start_many(desk.store, dict.fromkeys([*ids, "b"]))
     assert await known_names(desk.store, 4) == (["a.b", "a", "c"], True, [])
     assert await known_names(desk.store, 1) == (["a.b"], False, [])
 

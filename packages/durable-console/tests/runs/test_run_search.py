@@ -18,14 +18,15 @@ from desk import text_of
 from pydantic import BaseModel
 
 import durable_core
+import durable_flow.runtime
 from asking import ask, console
 from durable_console._service.run_history import latest_first, run_search
 from durable_console._service.run_history.run_search import search_runs
 from durable_console._service.run_history.search_text import SearchText
-from durable_core import Worker, start
-from durable_core.history.reasons import JOB_STEP
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker, start
+from durable_flow.runtime.history.reasons import JOB_STEP
 
 OWNER = UUID("6f1c0b52-8f0e-4d3a-9a57-0c1d2e3f4a5b")
 STORED = {
@@ -102,7 +103,7 @@ async def test_going_on_has_each_run_once_and_the_latest_first(desk, monkeypatch
 async def test_very_many_own_keys_are_searched_in_parts(desk, monkeypatch):
     monkeypatch.setattr(latest_first, "_MOST_SORTED", 5)
     keys = [generated(desk, 1), "018 among generated ones", "ü\n", *map(str, range(12))]
-    await durable_core.start_many(desk.store, {f"scan/{key}": "a.pdf" for key in keys})
+    await durable_flow.runtime.start_many(desk.store, {f"scan/{key}": "a.pdf" for key in keys})
     assert "Later ones may be left" in await desk.cli("runs", "scan", "--search=pdf", "--limit=1")
     assert sorted(await in_stretches(desk, 2)) == sorted(f"scan/{key}" for key in keys)
 

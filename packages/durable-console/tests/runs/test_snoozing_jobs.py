@@ -8,6 +8,7 @@ from click.testing import CliRunner
 from desk import text_of
 
 import durable_core
+import durable_flow.runtime
 from durable_console._cli import main
 from durable_flow import BlockingClient, Retry, Snooze, Worker, current_job
 
@@ -42,7 +43,7 @@ async def snoozing(desk, request):
 
 
 async def test_each_view_says_until_when(desk, snoozing):
-    due = (await durable_core.status(desk.store, "poll/1")).due
+    due = (await durable_flow.runtime.status(desk.store, "poll/1")).due
     for said in await desk.cli("show", "poll/1"), await desk.cli("list"):
         assert f"{due:%H:%M}" in said.partition("snoozes until")[2].splitlines()[0]
     for path in "workflow?id=poll/1", "list":

@@ -7,7 +7,8 @@ import pytest
 from desk import Desk, text_of
 
 from asking import ask
-from durable_core import GiveUp, Run, Worker, workflows
+from durable_core import GiveUp
+from durable_flow.runtime import Run, Worker, workflows
 from durable_flow.schedule import schedule, schedules, trigger
 
 MINUTE = timedelta(minutes=1)

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from desk import text_of
 
-from durable_core import Run, Worker, cancel
+from durable_flow.runtime import Run, Worker, cancel
 from durable_flow.schedule import schedule
 
 HOUR = timedelta(hours=1)

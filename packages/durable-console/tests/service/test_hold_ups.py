@@ -3,7 +3,7 @@
 import pytest
 
 from durable_core import keys
-from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
+from durable_flow.runtime.history._cancellation import GIVE_UP, HoldUp, open_hold_up
 
 NOTED = {
     GIVE_UP + "1": "refund",  # the pass had seen this request

@@ -8,8 +8,8 @@ import pytest
 import durable_core
 from durable_console._service.reading.encoded import revealing
 from durable_console._service.reading.search import WorkflowFilter
-from durable_core import start_many
 from durable_core.contract import QueueCatalog
+from durable_flow.runtime import start_many
 from durable_sqlite import _catalog
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)

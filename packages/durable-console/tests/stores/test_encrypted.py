@@ -25,7 +25,8 @@ from asking import ask, console
 from durable_console._cli import main
 from durable_console._service.reading.encoded import revealing
 from durable_console.telemetry import Telemetry
-from durable_core import Failed, Finished, result, start, status
+from durable_core import Failed, Finished
+from durable_flow.runtime import result, start, status
 
 REASON = f"LookupError: no such account: {SECRET}"
 OTHER_APPS = ["vault:Encrypting", "vault:store", "vault:lifespan"]

@@ -10,8 +10,9 @@ import durable_core
 from asking import ask, console
 from durable_conformance.memory import MemoryDurable
 from durable_console._cli import main
-from durable_core import SizeLimits, TooLarge, Worker, set_limits, start
+from durable_core import SizeLimits, TooLarge, set_limits
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker, start
 
 pytestmark = pytest.mark.slow
 

@@ -3,8 +3,9 @@
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from durable_core import GiveUp, Retry, Run, Worker
+from durable_core import GiveUp, Retry
 from durable_flow import current_request, entity, workflow
+from durable_flow.runtime import Run, Worker
 
 HOUR = timedelta(hours=1)
 

@@ -4,7 +4,7 @@ import asyncio
 
 from outage import ONCE, commands_in
 
-import durable_core
+import durable_flow.runtime
 
 SHAPES = ["children", "gathered"]
 
@@ -44,7 +44,9 @@ class Billing:
         )
 
     async def id_of(self, number):
-        found = await durable_core.workflows(self.shop.store, prefix="invoice/", limit=1_000)
+        found = await durable_flow.runtime.workflows(
+            self.shop.store, prefix="invoice/", limit=1_000
+        )
         return next(one.workflow for one in found if one.workflow.endswith(f"/{number}"))
 
     async def follow_advice(self, batch):

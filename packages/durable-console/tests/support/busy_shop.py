@@ -4,8 +4,9 @@ import asyncio
 from contextlib import asynccontextmanager
 from datetime import timedelta
 
-from durable_core import Cancelled, GiveUp, Run, Worker, delete, start, status
+from durable_core import Cancelled, GiveUp
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, delete, start, status
 from durable_flow.schedule import schedule, trigger
 
 RENDERER = Limit("renderer", at_once=1)

@@ -12,7 +12,8 @@ PAGE = Path(__file__).parents[4] / "docs/reference/check.md"
 _SHOP = """
 import asyncio, os, random, sys, time, uuid
 from datetime import timedelta
-from durable_core import Cancelled, GiveUp, Retry, Run, StepFailed
+from durable_core import Cancelled, GiveUp, Retry, StepFailed
+from durable_flow.runtime import Run
 from durable_flow import workflow
 
 DAY, ONCE = timedelta(days=1), Retry(attempts=1)

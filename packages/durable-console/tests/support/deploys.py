@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 from datetime import timedelta
 
-from durable_core import Worker, signal, start
+from durable_flow.runtime import Worker, signal, start
 
 HOUR = timedelta(hours=1)
 

@@ -9,7 +9,8 @@ from datetime import timedelta
 from pathlib import Path
 
 import durable_core
-from durable_core import Durable, GiveUp, Run, Worker, start
+from durable_core import Durable, GiveUp
+from durable_flow.runtime import Run, Worker, start
 
 HOSTILE = "<script>alert('id')</script>"
 HIDDEN = "\u202egnp.exe"

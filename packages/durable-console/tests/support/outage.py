@@ -10,7 +10,8 @@ from click.testing import CliRunner
 
 from asking import ask, console
 from durable_console._cli import main
-from durable_core import Cancelled, GiveUp, OutcomeUnknown, Retry, StepFailed, Worker, start, status
+from durable_core import Cancelled, GiveUp, OutcomeUnknown, Retry, StepFailed
+from durable_flow.runtime import Worker, start, status
 
 ONCE, COUNTED = Retry(attempts=1), Retry(attempts=1, count_lost=True)
 

@@ -18,7 +18,7 @@ from starlette.types import ASGIApp
 from asking import console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker
+from durable_flow.runtime import Worker
 from durable_flow.schedule import backfill, pause, schedule
 from little_shop import BODIES, fill
 

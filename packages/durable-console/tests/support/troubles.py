@@ -8,8 +8,9 @@ from polling import until
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import GiveUp, Retry, Run, Worker, start, status
+from durable_core import GiveUp, Retry
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, start, status
 from durable_flow.schedule import schedule
 
 MINUTE, HOUR = timedelta(minutes=1), timedelta(hours=1)

@@ -8,7 +8,8 @@ from typing import Literal
 from cryptography.fernet import Fernet
 
 import durable_core
-from durable_core import GiveUp, JsonCodec, Retry, Run, Worker, cancel, start, tell
+from durable_core import GiveUp, JsonCodec, Retry
+from durable_flow.runtime import Run, Worker, cancel, start, tell
 
 SECRET = "account-7f3a91"
 KEY = Fernet.generate_key()

@@ -9,7 +9,8 @@ from asking import ask, console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console._cli import read
-from durable_core import JsonCodec, Run, Worker, delete, signal, start
+from durable_core import JsonCodec
+from durable_flow.runtime import Run, Worker, delete, signal, start
 from durable_flow.waiting import result_of
 from durable_split import SplitDurable
 

@@ -5,8 +5,8 @@ from datetime import timedelta
 
 from desk import Desk
 
-from durable_core import Run, Worker
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker
 
 HOUR = timedelta(hours=1)
 

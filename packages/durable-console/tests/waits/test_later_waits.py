@@ -11,8 +11,9 @@ import durable_core
 from asking import ask, console
 from durable_conformance.testing import MemoryDurable
 from durable_console._cli import main
-from durable_core import Finished, Run, Worker, result, signal, start, status
+from durable_core import Finished
 from durable_flow._timeline.timeline import build_timeline
+from durable_flow.runtime import Run, Worker, result, signal, start, status
 
 
 async def expense(run: Run):

@@ -13,7 +13,7 @@ from fastapi.security import HTTPBearer
 
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
-from durable_core import start, status
+from durable_flow.runtime import start, status
 
 ADMIN = {"authorization": "admin"}
 

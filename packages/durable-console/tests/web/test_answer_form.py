@@ -10,7 +10,8 @@ import pytest
 
 from asking import ask, console
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker, result, start
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, start
 
 
 @dataclass

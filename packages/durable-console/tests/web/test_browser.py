@@ -15,11 +15,12 @@ from outage import Outage
 from served import served
 
 import durable_core
+import durable_flow.runtime
 import little_shop
 from browser import MISSING, Browser
 from durable_console._service.run_history import run_search
-from durable_core import Worker, start, start_many
 from durable_flow._history.ids import new_key
+from durable_flow.runtime import Worker, start, start_many
 
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 
@@ -268,7 +269,7 @@ def test_a_result_is_supplied(browser, site, caplog):
         browser.wait_for(selector, answer)
     assert all("400" in complaint for complaint in browser.complaints())
     site.do(outage.work())
-    assert site.do(durable_core.result(site.store, "lost/1")).value == "4711"
+    assert site.do(durable_flow.runtime.result(site.store, "lost/1")).value == "4711"
     assert "supply workflow='lost/1' step='pay': accepted" in caplog.text
     assert not any("4711" in line for line in caplog.messages if ": supply " in line)
 
@@ -335,7 +336,7 @@ def test_a_refused_result_stays_in_its_form(browser, site):
     browser.type("[name=value]", f'{END}"{ENTER}')
     browser.wait_for(".lead", "due")
     site.do(outage.work())
-    assert site.do(durable_core.result(site.store, "lost/1")).value == "<b>ch_123"
+    assert site.do(durable_flow.runtime.result(site.store, "lost/1")).value == "<b>ch_123"
 
 
 @pytest.mark.slow

@@ -9,7 +9,8 @@ from desk import text_of
 
 import durable_core
 from asking import ask, console
-from durable_core import Again, GiveUp, Worker, delete, start, status
+from durable_core import GiveUp
+from durable_flow.runtime import Again, Worker, delete, start, status
 from durable_flow.schedule import pause, schedule, schedules
 
 SECOND = timedelta(seconds=1)

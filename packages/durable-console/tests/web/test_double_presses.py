@@ -8,7 +8,7 @@ from served import EVERY_PAGE, fill_every_page, served
 from starlette.responses import RedirectResponse, Response
 
 from browser import MISSING
-from durable_core import start
+from durable_flow.runtime import start
 
 pytestmark = [
     pytest.mark.slow,

@@ -4,7 +4,7 @@ import pytest
 from deploys import Deploys
 from outage import Outage
 
-import durable_core
+import durable_flow.runtime
 from browser import MISSING
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
@@ -89,10 +89,10 @@ def test_a_held_workflow_is_reached_from_the_overview_and_forced(browser, site):
 
 def test_a_page_from_before_the_cancellation_cannot_answer(browser, site, manual_page_clock):
     shop = Deploys(site.store)
-    site.do(durable_core.start(site.store, "order/7"))
+    site.do(durable_flow.runtime.start(site.store, "order/7"))
     site.do(shop.work())
     browser.open(f"{site.url}/workflow?id=order/7")
-    site.do(durable_core.cancel(site.store, "order/7", "sold out"))
+    site.do(durable_flow.runtime.cancel(site.store, "order/7", "sold out"))
     browser.load_by(lambda: browser.click("[action=answer] button"))
     assert "is being cancelled (sold out)" in browser.text("main")
     assert browser.text("[action=answer] button:enabled") == ""

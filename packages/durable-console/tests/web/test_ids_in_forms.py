@@ -5,7 +5,8 @@ from urllib.parse import quote
 import pytest
 from polling import until
 
-from durable_core import GiveUp, Run, Worker, start, status
+from durable_core import GiveUp
+from durable_flow.runtime import Run, Worker, start, status
 
 
 @pytest.mark.parametrize("key", ["a\n", "a\rb", "a\r\nb", "\na%0A", "a%0A", "\t\x85 "])

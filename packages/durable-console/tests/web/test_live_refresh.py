@@ -8,7 +8,8 @@ from served import EVERY_PAGE, fill_every_page, served
 from starlette.responses import PlainTextResponse
 
 from browser import MISSING
-from durable_core import GiveUp, Worker, delete, start, status
+from durable_core import GiveUp
+from durable_flow.runtime import Worker, delete, start, status
 
 pytestmark = [
     pytest.mark.slow,

@@ -15,8 +15,8 @@ from durable_conformance.memory import MemoryDurable
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.reading.search import WorkflowFilter
 from durable_console.doctor import Finding, examined
-from durable_core import Worker, cancel, delete, revive, start, status
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker, cancel, delete, revive, start, status
 
 HOSTILE = "<script>alert(1)</script>\u202e"
 

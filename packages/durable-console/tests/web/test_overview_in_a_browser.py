@@ -18,8 +18,8 @@ from troubles import MINUTE, Office
 
 from asking import console
 from browser import MISSING
-from durable_core import Worker, cancel, start, status
 from durable_flow import Saga
+from durable_flow.runtime import Worker, cancel, start, status
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
 

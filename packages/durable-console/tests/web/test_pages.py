@@ -15,9 +15,10 @@ from asking import ask, console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console._service.reading import queries
-from durable_core import Finished, Retry, Run, Worker, cancel, status, tell
+from durable_core import Finished, Retry
 from durable_core.contract import State
 from durable_core.parsing import Parser
+from durable_flow.runtime import Run, Worker, cancel, status, tell
 from little_shop import BODIES, HIDDEN, HOSTILE, done, fill, sync
 
 VIEWS = [

@@ -13,7 +13,7 @@ from served import EVERY_PAGE, fill_every_page, served
 
 from browser import MISSING
 from durable_conformance.clock import ManualClock
-from durable_core import Worker, start
+from durable_flow.runtime import Worker, start
 
 pytestmark = [
     pytest.mark.slow,

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 from asking import ask, console
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Run, Worker
+from durable_flow.runtime import Run, Worker
 from durable_flow.schedule import schedule
 
 

@@ -9,8 +9,9 @@ from desk import text_of
 from asking import ask
 from durable_console import _web
 from durable_console._service.fleet.workers import Fleet, WorkerReport
-from durable_core import GiveUp, Run, Worker, cancel, signal, start
+from durable_core import GiveUp
 from durable_core.contract import QueueSeen
+from durable_flow.runtime import Run, Worker, cancel, signal, start
 from durable_flow.schedule import schedule, schedules
 
 

@@ -5,12 +5,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import TypeGuard
 
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_core import history as history
 from durable_core._introspection.tracebacks import without_library_frames
 from durable_core._marks import is_final, step_of
 from durable_core.errors import Cancelled, DurableError, GiveUp, StepFailed
-from durable_core.history._traces import step_line
+from durable_core.history._formats import step_line
 from durable_core.keys import storable
 
 MAX_REASON = 4_000

@@ -2,8 +2,8 @@
 
 import pytest
 
-from durable_core._flow import only_reading, waived_refusals
 from durable_core.backend import risks, settings
+from durable_core.backend._reading import only_reading, waived_refusals
 from durable_core.errors import Misconfigured
 
 

@@ -11,10 +11,10 @@ from datetime import timedelta
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import (
-    Again,
     Cancelled,
     Failed,
     Finished,
@@ -22,18 +22,11 @@ from durable_core import (
     SizeLimits,
     StepFailed,
     TooLarge,
-    Worker,
-    answer,
-    cancel,
-    result,
-    revive,
-    send,
     set_limits,
-    signal,
-    start,
 )
-from durable_core.backend import _sizes, sizes
+from durable_core.backend import sizes, thresholds
 from durable_core.codec import Coding, JsonCodec
+from durable_flow.runtime import Again, Worker, answer, cancel, result, revive, send, signal, start
 from probe import Effect
 
 DAY = timedelta(days=1)
@@ -82,7 +75,7 @@ def test_a_value_that_repeats_a_part_is_refused_before_it_is_encoded(wrap):
 
 @pytest.mark.parametrize("value", ["", 0, [], {}, [[], {}], {"a": {"b": [1, "c", None]}}, ["é"]])
 def test_the_estimate_is_never_above_the_size(value):
-    assert _sizes.least_size(value) <= len(JsonCodec().encode(value))
+    assert thresholds.least_size(value) <= len(JsonCodec().encode(value))
 
 
 def test_no_limit_raises_what_the_server_holds():
@@ -233,7 +226,7 @@ async def test_a_full_inbox_takes_messages_again_once_they_are_read():
 async def test_large_things_get_one_warning_each(monkeypatch, caplog):
     """RUN-SIZE: and are accepted."""
     for name, number in ("LARGE_VALUE", 50), ("LONG_HISTORY", 5), ("FULL_INBOX", 3):
-        monkeypatch.setattr(_sizes, name, number)
+        monkeypatch.setattr(thresholds, name, number)
     store = MemoryDurable()
     await start(store, "w/1")
     for number in range(4):
@@ -241,20 +234,20 @@ async def test_large_things_get_one_warning_each(monkeypatch, caplog):
     assert isinstance(
         await ended(store, lambda run: run.each("a", Effect("x" * 60), range(4))), Finished
     )
-    for remedy in sizes.VALUE_REMEDY, _sizes.HISTORY_REMEDY, _sizes.INBOX_REMEDY:
+    for remedy in sizes.VALUE_REMEDY, thresholds.HISTORY_REMEDY, thresholds.INBOX_REMEDY:
         assert caplog.text.count(remedy) == 1
 
 
 @pytest.mark.parametrize(("key", "name"), [("outcome:", "the result"), ("inbox:1", "a message")])
 def test_a_warning_names_no_reserved_key(monkeypatch, caplog, key, name):
-    monkeypatch.setattr(_sizes, "LARGE_VALUE", 50)
+    monkeypatch.setattr(thresholds, "LARGE_VALUE", 50)
     Coding(None, str).encode("w/1", key, "x" * 60)
     assert f"w/1: {name} has 62 bytes" in caplog.text
 
 
 async def test_serve_says_where_the_limit_of_a_worker_belongs(tmp_path):
     with pytest.raises(TypeError, match=r"Worker\(store, limit=\.\.\.\)"):
-        async with durable_core.serve(f"sqlite:///{tmp_path}/w.db", same, limit=5):
+        async with durable_flow.runtime.serve(f"sqlite:///{tmp_path}/w.db", same, limit=5):
             pass
 
 
@@ -358,7 +351,8 @@ async def test_an_each_that_loses_a_race_begins_no_further_item(narrow):
 CAPPED = """
 import asyncio, itertools, resource, sys, time
 from datetime import timedelta
-from durable_core import Finished, Worker, answer, open, result, start
+from durable_core import Finished, open
+from durable_flow.runtime import Worker, answer, result, start
 
 resource.setrlimit(resource.RLIMIT_AS, (1_500_000_000,) * 2)
 resource.setrlimit(resource.RLIMIT_CPU, (int(sys.argv[3]),) * 2)

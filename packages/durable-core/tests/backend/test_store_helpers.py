@@ -13,7 +13,7 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core.backend import _callers, threads
-from durable_core.run import _uncommitted
+from durable_flow.runtime.run import _uncommitted
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from pydantic import PostgresDsn, RedisDsn
 from sqlalchemy import URL
 
 import durable_core
+import durable_flow.runtime
 from durable_core.backend.urls import normalize
 from durable_core.errors import Misconfigured
 
@@ -86,9 +87,9 @@ def test_a_scheme_that_a_third_party_has_registered_stays(tmp_path, monkeypatch)
 
 async def test_a_trailing_space_opens_the_same_database():
     async with durable_core.open(Path("shop.db")) as store:
-        await durable_core.start(store, "order/1")
+        await durable_flow.runtime.start(store, "order/1")
     async with durable_core.open("SQLITE:///shop.db ") as store:
-        assert await durable_core.status(store, "order/1")
+        assert await durable_flow.runtime.status(store, "order/1")
 
 
 @pytest.mark.parametrize(

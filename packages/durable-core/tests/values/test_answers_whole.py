@@ -7,7 +7,8 @@ import pydantic
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, NotAsked, Worker, answer, result, signal, start
+from durable_core import Finished, NotAsked
+from durable_flow.runtime import Worker, answer, result, signal, start
 
 
 @dataclass

@@ -7,7 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Again, Finished, NotEncodable, Worker, result, send, signal, start
+from durable_core import Finished, NotEncodable
+from durable_flow.runtime import Again, Worker, result, send, signal, start
 
 
 class Pickles:

@@ -6,8 +6,8 @@ import pytest
 from pydantic import BaseModel
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import start
 from durable_core.errors import NotEncodable
+from durable_flow.runtime import start
 
 
 class Status(Enum):

@@ -7,9 +7,10 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
-from durable_core import Finished, JsonCodec, Worker, answer, open, result, start
+from durable_core import Finished, JsonCodec, open
 from durable_core.codec import first_by_value
 from durable_core.contract import Recorded
+from durable_flow.runtime import Worker, answer, result, start
 
 
 class WithNonce:

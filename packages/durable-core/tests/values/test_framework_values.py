@@ -20,11 +20,10 @@ from sqlalchemy.orm import load_only, registry
 from sqlmodel import Field, Session, SQLModel, create_engine, select
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import (
+from durable_core import Finished, JsonCodec, NotEncodable
+from durable_core.parsing import parsed
+from durable_flow.runtime import (
     Again,
-    Finished,
-    JsonCodec,
-    NotEncodable,
     Worker,
     answer,
     cancel,
@@ -39,8 +38,7 @@ from durable_core import (
     told,
     workflows,
 )
-from durable_core.parsing import parsed
-from durable_core.run._progress import checkpoint, last_checkpoint
+from durable_flow.runtime.run._progress import checkpoint, last_checkpoint
 
 ID = UUID("12345678-1234-5678-1234-567812345678")
 NOON = datetime(2027, 3, 24, 12, tzinfo=UTC)

@@ -11,10 +11,9 @@ import pytest
 from shop import HOUR, Shop
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import (
+from durable_core import Finished, Retry
+from durable_flow.runtime import (
     Again,
-    Finished,
-    Retry,
     Run,
     Worker,
     answer,
@@ -24,7 +23,7 @@ from durable_core import (
     signal,
     start,
 )
-from durable_core.execution import ALIVE, BUDGET, resume
+from durable_flow.runtime.execution import ALIVE, BUDGET, resume
 
 MOMENT = datetime(2030, 1, 1, tzinfo=ZoneInfo("Europe/Berlin"))
 

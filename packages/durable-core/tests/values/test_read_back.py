@@ -14,11 +14,12 @@ import pytest
 from pydantic import AfterValidator, PlainSerializer, PlainValidator
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import JsonCodec, NotEncodable, Worker, start
+from durable_core import JsonCodec, NotEncodable
 from durable_core._values import conversions
 from durable_core._values.notes import with_metadata
 from durable_core.codec import Coding, is_same_value
 from durable_core.parsing import parsed
+from durable_flow.runtime import Worker, start
 
 BERLIN = ZoneInfo("Europe/Berlin")
 NINE = datetime(2027, 3, 24, 9, tzinfo=BERLIN)

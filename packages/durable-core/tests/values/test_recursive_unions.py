@@ -18,9 +18,9 @@ from typing_extensions import TypeAliasType, TypedDict
 from durable_core import NotEncodable, NotParsed
 from durable_core._values.plain_form import plain
 from durable_core._values.storable import check_storable
-from durable_core._values.wait_types import type_stored
 from durable_core.codec import Coding
 from durable_core.parsing import as_declared, parsed
+from durable_flow.runtime._values.wait_types import type_stored
 
 T = TypeVar("T")
 CALLS = 100  # for each part of a value, and each member of its union

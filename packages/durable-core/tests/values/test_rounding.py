@@ -7,8 +7,9 @@ import pydantic
 import pytest
 from shop import Shop
 
-from durable_core import Finished, NotParsed, Run, answer, start
+from durable_core import Finished, NotParsed
 from durable_core.errors import DurableError
+from durable_flow.runtime import Run, answer, start
 
 ODD = 2**53 + 1
 

@@ -6,8 +6,8 @@ from typing import Annotated, Literal
 import pydantic
 import pytest
 
-from durable_core._values.shape_checks import problems
-from durable_core._values.wait_types import split_type, type_stored
+from durable_flow.runtime._values.shape_checks import problems
+from durable_flow.runtime._values.wait_types import split_type, type_stored
 
 
 class Root(Enum):

@@ -25,21 +25,9 @@ import pytest
 from typing_extensions import TypeAliasType, TypedDict
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import (
-    Finished,
-    JsonCodec,
-    NotEncodable,
-    StepFailed,
-    Worker,
-    answer,
-    result,
-    revive,
-    start,
-    status,
-    tell,
-    told,
-)
+from durable_core import Finished, JsonCodec, NotEncodable, StepFailed
 from durable_core.parsing import parsed
+from durable_flow.runtime import Worker, answer, result, revive, start, status, tell, told
 
 if TYPE_CHECKING:
     from sqlite3 import Connection

@@ -11,20 +11,10 @@ import pytest
 from generated_types import Types, fingerprint
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.memory import MemoryDurable
-from durable_core import (
-    Again,
-    Finished,
-    JsonCodec,
-    NotEncodable,
-    NotParsed,
-    Worker,
-    answer,
-    result,
-    send,
-    start,
-    status,
-)
+from durable_core import Finished, JsonCodec, NotEncodable, NotParsed
+from durable_flow.runtime import Again, Worker, answer, result, send, start, status
 
 ENTRY_POINTS = [
     "input",
@@ -101,7 +91,7 @@ async def through_every_entry_point(store, declared, value):
 
     for name in ENTRY_POINTS:
         await attempt(name, start(store, name, value if name == "input" else None))
-    await attempt("signal", durable_core.signal(store, "signal", "signal", value))
+    await attempt("signal", durable_flow.runtime.signal(store, "signal", "signal", value))
     await Worker(store).settle(body)
     await attempt("answer", answer(store, "answer", "answer", value))
     await attempt("message", send(store, "message", value))
@@ -109,7 +99,7 @@ async def through_every_entry_point(store, declared, value):
     for name in ENTRY_POINTS:
         with suppress(durable_core.NotAsked):
             await answer(store, name, "replay", True)
-        await durable_core.revive(store, name)
+        await durable_flow.runtime.revive(store, name)
     await Worker(store).settle(body)
     if isinstance(ended := await attempt("result", result(store, "result", declared)), Finished):
         seen["result"].append(ended.value)

@@ -13,8 +13,9 @@ import pydantic
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import JsonCodec, NotEncodable, NotParsed, Worker, start, status
+from durable_core import JsonCodec, NotEncodable, NotParsed
 from durable_core.parsing import parsed
+from durable_flow.runtime import Worker, start, status
 
 TOKEN = "token-7f3a91-and-a-long-tail-that-pydantic-cuts-out-of-the-middle-7f3a91"
 

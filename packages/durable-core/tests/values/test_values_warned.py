@@ -13,9 +13,10 @@ import pydantic
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Again, JsonCodec, Worker, answer, result, send, signal, start
+from durable_core import JsonCodec
 from durable_core._values.readers import moment
 from durable_core.parsing import optional, parsed
+from durable_flow.runtime import Again, Worker, answer, result, send, signal, start
 
 NINE = datetime(2027, 3, 24, 9, tzinfo=ZoneInfo("Europe/Berlin"))
 T = TypeVar("T")

@@ -14,10 +14,10 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import cast
 
-from durable_core._flow.functions import failed_steps_in
-from durable_core._flow.history import Inspection
-from durable_core.hooks.note import Notes
+from durable_core.engines.failures import failed_steps_in
 from durable_flow._history.markers import LOGGED
+from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime.hooks.note import Notes
 
 _MOST_NOTES = 1_000
 _MOST_TEXTS = 10_000  # in all notes together

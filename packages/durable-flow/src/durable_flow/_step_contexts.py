@@ -3,8 +3,8 @@
 from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager, suppress
 
-from durable_core._flow.functions import step_factories
 from durable_core.frozen import contextmanager
+from durable_flow.runtime._functions.step_contexts import step_factories
 
 
 def add_step_context(factory: Callable[[], AbstractContextManager[object]]) -> None:

@@ -17,8 +17,9 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Any  # noqa: TID251 # see `current_job`
 
-from durable_core._flow import attempting
+from durable_core.engines.steps import refuse_in_small_engine
 from durable_flow._carry import Calling, check_carry, starts_carry
+from durable_flow.runtime._operations.carrying import attempting
 
 __all__ = ["CurrentStep", "carrying", "current_step"]
 
@@ -62,6 +63,7 @@ def current_step() -> CurrentStep | Any:  # for `None`, as in `current_job`
         ```
     """
     if (attempt := attempting.get()) is None:
+        refuse_in_small_engine("current_step")
         return None
     return CurrentStep(
         attempt.workflow, attempt.step, attempt.number, copy.deepcopy(attempt.context)

@@ -16,12 +16,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import durable_core
-from durable_core import Catalog, DurableError, Finished, Run, Worker
+from durable_core import Catalog, DurableError, Finished
 from durable_core.contract import Queues
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow import Workflow, schedule, workflow
 from durable_flow._bridge import store_thread
 from durable_flow.blocking import BlockingClient, BlockingRun
+from durable_flow.runtime import Run, Worker
 
 MINUTE = timedelta(minutes=1)
 forks = pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no os.fork")

@@ -7,7 +7,6 @@ import pytest
 from wallets import PATIENCE, Pay, Wallet, wallet
 
 import durable_core
-from durable_core import Worker
 from durable_core.errors import Misconfigured
 from durable_flow import (
     BlockingClient,
@@ -22,6 +21,7 @@ from durable_flow import (
     eager,
     entity,
 )
+from durable_flow.runtime import Worker
 
 
 @pytest.fixture

@@ -10,11 +10,12 @@ from asyncpg.pgproto.pgproto import UUID as DriverUUID
 from markupsafe import Markup
 from sqlalchemy import URL
 
-from durable_core import Finished, Worker
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient, BlockingRun
 from durable_flow.fork import fork
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker
 
 
 def render(name: str) -> str:

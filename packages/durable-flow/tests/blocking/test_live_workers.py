@@ -6,8 +6,8 @@ from datetime import timedelta
 import pytest
 
 import durable_core
-from durable_core import Run, Worker
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker
 
 ON_SERVERS = [pytest.param(name, marks=pytest.mark.slow) for name in ("psycopg", "redis")]
 

@@ -17,8 +17,9 @@ import pytest
 from sqlalchemy import NullPool, create_engine, text
 
 from durable_conformance.servers._server import wait_until
-from durable_core import Finished, Worker
+from durable_core import Finished
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.name != "posix", reason="these servers fork")]
 

@@ -7,9 +7,10 @@ from uuid import uuid4
 
 import pytest
 
-from durable_core import Finished, GiveUp, Run, Worker, tell
+from durable_core import Finished, GiveUp
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker, tell
 
 CALLS = ["delete", "failure", "fork", "revive", "tags_of", "told"]
 

@@ -12,13 +12,14 @@ from zoneinfo import ZoneInfo
 import pytest
 from job_bench import Bench
 
-from durable_core import Failed, Finished, GiveUp, Retry, Run
+from durable_core import Failed, Finished, GiveUp, Retry
 from durable_core.errors import Misconfigured
-from durable_core.execution import step_context
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.context import current_step
 from durable_flow.jobs import current_job, job_arguments, own_job
+from durable_flow.runtime import Run
+from durable_flow.runtime.execution import step_context
 
 HOUR = timedelta(hours=1)
 

@@ -14,13 +14,14 @@ from job_bench import Bench
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
-from durable_core import Again, Finished, Retry, Run, Worker, joined, keys, send, start
+from durable_core import Finished, Retry, keys
 from durable_core.codec import JsonCodec
 from durable_core.errors import Misconfigured, NotEncodable, TooLarge
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.context import carrying, current_step
 from durable_flow.jobs import current_job, eager
+from durable_flow.runtime import Again, Run, Worker, joined, send, start
 
 HOUR = timedelta(hours=1)
 ACME = {"tenant": "acme"}

@@ -11,13 +11,14 @@ from job_bench import Bench
 from sqlalchemy.orm import sessionmaker
 
 import durable_core
-from durable_core import Finished, Run, Worker
+from durable_core import Finished
 from durable_core.errors import Misconfigured
-from durable_core.execution import resume
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.context import current_step
 from durable_flow.jobs import eager
+from durable_flow.runtime import Run, Worker
+from durable_flow.runtime.execution import resume
 from durable_flow.sqlalchemy import transactional
 from durable_flow.store import current_store
 

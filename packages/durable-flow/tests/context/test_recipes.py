@@ -16,11 +16,12 @@ from sentry_sdk.integrations.logging import LoggingIntegration
 from sqlalchemy import create_engine, select
 from tracking import InMemory
 
-from durable_core import Finished, Retry, Run
-from durable_core.execution import step_context
+from durable_core import Finished, Retry
 from durable_flow import workflow
 from durable_flow.jobs import eager
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run
+from durable_flow.runtime.execution import step_context
 from durable_flow.store import current_store
 
 PAGE = Path(__file__).parents[4] / "docs" / "how-to" / "context.md"

@@ -9,13 +9,14 @@ from uuid import uuid4
 import pytest
 from job_bench import Bench
 
-from durable_core import Finished, Retry, Run, Worker, workflows
+from durable_core import Finished, Retry
 from durable_core.errors import Misconfigured, NotEncodable
-from durable_core.execution import step_context
 from durable_flow import CurrentRequest, entity, worker, workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.context import carrying, current_step
 from durable_flow.jobs import eager
+from durable_flow.runtime import Run, Worker, workflows
+from durable_flow.runtime.execution import step_context
 from durable_flow.store import current_store
 
 bound = ContextVar("bound", default=None)

@@ -269,7 +269,7 @@ from django.core.management import call_command
 from durable_flow import django as integration
 
 with mock.patch.object(integration, "worker_context", wraps=integration.worker_context) as context:
-    with mock.patch("durable_core.Worker.run"):
+    with mock.patch("durable_flow.runtime.Worker.run"):
         call_command("durable_worker", "--concurrency", "3")
 context.assert_called_once_with(max_connections=3)
 """

@@ -6,8 +6,9 @@ import pytest
 from entity_bench import HOUR, MINUTE, ONE_ATTEMPT, Account, Bank, Bench, Mortal, begun
 from pasting import between_backticks, each_awkward_name, pasted
 
-from durable_core import GiveUp, NoReply, Run, delete
+from durable_core import GiveUp, NoReply
 from durable_flow import OnceReused, Refused, entity
+from durable_flow.runtime import Run, delete
 
 
 async def test_ask_returns_the_reply():

@@ -13,12 +13,13 @@ from entity_bench import HOUR, MINUTE, MOMENT, START, Bench
 from tracking import sentry
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import GiveUp, Run, SizeLimits, TooLarge, Worker, cancel, revive, set_limits
+from durable_core import GiveUp, SizeLimits, TooLarge, set_limits
 from durable_core.contract import Finished
-from durable_core.events import PassBegan, PassEnded
 from durable_core.keys import DELETING
 from durable_flow import Refused, carrying, current_step, entity, log_once, workflow
 from durable_flow.entities import CurrentRequest
+from durable_flow.runtime import Run, Worker, cancel, revive
+from durable_flow.runtime.events import PassBegan, PassEnded
 
 
 class Tally(Bench):

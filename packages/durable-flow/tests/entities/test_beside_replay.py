@@ -7,9 +7,9 @@ import pytest
 from wallets import Expire, Forward, Pay, Wallet, wallet
 
 from durable_conformance.testing import ManualClock, MemoryDurable, replay, skip_time
-from durable_core import Worker, cancel, result
 from durable_core.errors import Misconfigured
 from durable_flow import entity
+from durable_flow.runtime import Worker, cancel, result
 
 HOUR = timedelta(hours=1)
 

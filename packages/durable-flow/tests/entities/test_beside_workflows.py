@@ -10,10 +10,10 @@ from wallets import PATIENCE, Expire, Forward, Pay, wallet
 
 import durable_core
 from durable_conformance.testing import ManualClock, MemoryDurable, skip_time
-from durable_core import Worker, cancel, delete
 from durable_core.errors import Misconfigured
-from durable_core.events import PassBegan, PassEnded
 from durable_flow import OnceReused, Refused, current_request, entity, workflow
+from durable_flow.runtime import Worker, cancel, delete
+from durable_flow.runtime.events import PassBegan, PassEnded
 from durable_flow.schedule import schedule
 from durable_flow.waiting import result_of
 

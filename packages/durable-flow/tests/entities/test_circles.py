@@ -3,8 +3,9 @@
 import pytest
 from entity_bench import DAY, HOUR, Bench
 
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_flow import entity, result_of, workflow
+from durable_flow.runtime import Run
 
 NAMED = "session/ada/1 and task/1 wait for each other"
 

@@ -11,8 +11,8 @@ from entity_bench import DAY, Bench
 import durable_conformance
 import durable_core
 import durable_flow
-from durable_core import Run
 from durable_flow import entity
+from durable_flow.runtime import Run
 
 ENGINE = tuple(str(Path(package.__file__).parent) for package in (durable_core, durable_flow))
 # The calls of the memory store are left out: it does in Python what a server does by itself.

@@ -21,9 +21,10 @@ from pydantic import (
     model_validator,
 )
 
-from durable_core import GiveUp, Run, send
+from durable_core import GiveUp
 from durable_flow import entity
 from durable_flow._history.entities import ONCE
+from durable_flow.runtime import Run, send
 
 
 @dataclass

@@ -5,8 +5,9 @@ from dataclasses import dataclass, field
 import pytest
 from entity_bench import HOUR, Bench
 
-from durable_core import Finished, Retry, Run
+from durable_core import Finished, Retry
 from durable_flow import BlockingClient, current_request, entity, workflow
+from durable_flow.runtime import Run
 
 
 @dataclass

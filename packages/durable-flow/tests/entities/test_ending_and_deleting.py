@@ -6,14 +6,15 @@ from contextlib import suppress
 import pytest
 from entity_bench import DAY, HOUR, MINUTE, START, Alarm, Bank, Bench, Diary, Mortal
 
-import durable_core
-from durable_core import Fenced, Run, Worker, cancel
-from durable_core._flow import line_deleters
+import durable_flow.runtime
+from durable_core import Fenced
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured
-from durable_core.events import PassEnded
 from durable_flow import current_request, entity, workflow
 from durable_flow.fork import fork
+from durable_flow.runtime import Run, Worker, cancel
+from durable_flow.runtime._operations.entities import line_deleters
+from durable_flow.runtime.events import PassEnded
 
 
 async def test_an_ended_key_loses_its_state_and_timers_and_retention_deletes_it():
@@ -88,7 +89,7 @@ async def test_deleting_a_key_erases_its_state_messages_and_receipts(by_id):
     await bank.account.send(bank.store, 11, 1, once="e")
     await bank.handle(100, 5, 7)
     if by_id:
-        assert await durable_core.delete(bank.store, "account/1") > 0
+        assert await durable_flow.runtime.delete(bank.store, "account/1") > 0
     else:
         assert await bank.account.delete(bank.store, 1) > 0
     bank.faults.clear()
@@ -121,9 +122,9 @@ async def test_an_interrupted_deletion_can_be_repeated():
         await bank.handle(100, 5, 7)
         operator = Mortal(bank.store, calls)
         with suppress(Fenced):
-            await durable_core.delete(operator.store, "account/1")
+            await durable_flow.runtime.delete(operator.store, "account/1")
         await bank.work(after=MINUTE)
-        await durable_core.delete(bank.store, "account/1")
+        await durable_flow.runtime.delete(bank.store, "account/1")
         await bank.work(after=DAY)
         assert (await bank.ids("account/"), bank.booked) == ([], [100])
         if not operator.is_dead:
@@ -166,7 +167,7 @@ async def test_deleting_a_key_cancels_the_child_of_its_open_request():
     await customer.delete(bench.store, 1)
     await bench.work()
     (child,) = await bench.ids()
-    assert (await durable_core.result(bench.store, child)).cancelled
+    assert (await durable_flow.runtime.result(bench.store, child)).cancelled
 
 
 async def test_a_store_that_cannot_list_is_refused_before_anything_is_deleted():
@@ -194,7 +195,7 @@ async def test_a_program_without_entities_refuses_to_delete_a_key():
         with pytest.raises(
             Misconfigured, match="is an entity, which this program has not imported"
         ):
-            await durable_core.delete(bank.store, "account/1")
+            await durable_flow.runtime.delete(bank.store, "account/1")
     finally:
         line_deleters.append(deleter)
     assert await bank.balance() == 100

@@ -7,10 +7,11 @@ from datetime import datetime
 import pytest
 from entity_bench import DAY, HOUR, Bench
 
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_flow import current_request, entity, workflow
 from durable_flow._history.entities import Line
 from durable_flow.entities._calls import make_call
+from durable_flow.runtime import Run
 
 
 @dataclass

@@ -9,8 +9,8 @@ from datetime import datetime, timedelta
 import pytest
 from entity_bench import DAY, HOUR, MINUTE, MOMENT, Bench, Mortal, begun
 
-from durable_core import Run
 from durable_flow import NoReply, current_request, entity
+from durable_flow.runtime import Run
 
 SECOND = timedelta(seconds=1)
 

@@ -6,8 +6,9 @@ from contextlib import nullcontext, suppress
 import pytest
 from entity_bench import DAY, HOUR, MINUTE, ONE_ATTEMPT, Bank, Bench, Mortal
 
-from durable_core import Fenced, Run, cancel, delete, revive, signal
+from durable_core import Fenced
 from durable_flow import Refused, entity
+from durable_flow.runtime import Run, cancel, delete, revive, signal
 
 REQUEST = "account/1/5"
 

@@ -10,9 +10,11 @@ from entity_bench import Bank
 from hiding_codecs import Hiding
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.memory import MemoryDurable
-from durable_core import JsonCodec, Run, Worker, revive
+from durable_core import JsonCodec
 from durable_flow import OnceReused, current_request, entity
+from durable_flow.runtime import Run, Worker, revive
 
 
 class Declared(Hiding):
@@ -85,7 +87,7 @@ async def test_a_message_for_a_deleted_request_is_logged(caplog):
     """RUN-ENTITY-HIDDEN"""
     bank = hiding_bank()
     await bank.handle(1000, *range(1, 100))
-    await durable_core.delete(bank.store, "account/1/1000")
+    await durable_flow.runtime.delete(bank.store, "account/1/1000")
     await bank.account.send(bank.store, 1, 999, once=1000)
     assert "account/1/1000: this once= was used, and its request is deleted" in caplog.text
 

@@ -5,9 +5,10 @@ import asyncio
 import pytest
 from entity_bench import HOUR, MINUTE, START, Account, Bench
 
-from durable_core import GiveUp, Run, cancel, signal
+from durable_core import GiveUp
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingRun, Limit, Refused, Saga, current_request, entity, workflow
+from durable_flow.runtime import Run, cancel, signal
 
 
 def double(number: int) -> int:

@@ -7,9 +7,11 @@ from uuid import uuid4
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.servers.fixtures import shared_redis  # noqa: F401
-from durable_core import Retry, Worker
+from durable_core import Retry
 from durable_flow import BlockingClient, CurrentRequest, entity
+from durable_flow.runtime import Worker
 
 pytestmark = pytest.mark.slow
 LONG = timedelta(minutes=2)
@@ -56,7 +58,7 @@ async def test_a_plain_job_that_is_ahead_of_its_key_sees_the_withdrawal(client, 
     await Worker(store.in_queue("keys")).settle([invoice])
     await invoice.send(store, 7, "withdrawn", once=2)
     async with Worker(store, limit=1).running([pay.workflow]):
-        while not (await durable_core.status(store, "pay/own")).waiting:  # noqa: ASYNC110
+        while not (await durable_flow.runtime.status(store, "pay/own")).waiting:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         await Worker(store.in_queue("keys")).settle([invoice])
         ended = await pay.workflow.result(store, "own", wait=LONG)
@@ -73,11 +75,11 @@ def secret(request: CurrentRequest, message: str, times: list[datetime]) -> int:
 
 async def test_a_repeat_gets_the_reply_that_an_erasure_has_left(store):
     asking = asyncio.create_task(secret.ask(store, 7, "read", once=1, timeout=LONG))
-    while await durable_core.status(store, "secret/7") is None:  # noqa: ASYNC110
+    while await durable_flow.runtime.status(store, "secret/7") is None:  # noqa: ASYNC110
         await asyncio.sleep(0.01)
     asking.cancel()
     await asyncio.wait([asking])
     async with Worker(store).running([secret]):
-        await durable_core.result(store, "secret/7", wait=LONG)
+        await durable_flow.runtime.result(store, "secret/7", wait=LONG)
     assert await secret.ask(store, 7, "read", once=1, timeout=LONG) == 1
-    assert not await durable_core.workflows(store, prefix="secret/7/")
+    assert not await durable_flow.runtime.workflows(store, prefix="secret/7/")

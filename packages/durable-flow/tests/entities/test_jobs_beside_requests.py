@@ -10,10 +10,11 @@ from invoice_bench import SECOND, Invoices, SlowStep
 from polling import until
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Fenced, Run
-from durable_core.client import workflows
+from durable_core import Fenced
 from durable_flow import result_of, workflow
 from durable_flow.jobs import _deadlocks
+from durable_flow.runtime import Run
+from durable_flow.runtime.client import workflows
 
 
 @workflow

@@ -3,9 +3,9 @@
 import pytest
 from entity_bench import Bank, Diary
 
-from durable_core import Run, start
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, entity
+from durable_flow.runtime import Run, start
 
 ODD_KEYS = ["7", "7-x", "7.5", "70", "a%2Fb", "a/b", "\U0010ffff"]
 

@@ -3,9 +3,9 @@
 import pytest
 from entity_bench import DAY, Bench
 
-from durable_core import Run
 from durable_flow import current_request, entity, workflow
 from durable_flow._history.entities import Line
+from durable_flow.runtime import Run
 
 LARGE = "x" * 50_000
 

@@ -8,9 +8,9 @@ import pytest
 from entity_bench import DAY, START, Alarm, Bench, Diary
 from pydantic import BaseModel
 
-from durable_core import Run
 from durable_flow import entity
 from durable_flow.entities import _timer_index
+from durable_flow.runtime import Run
 
 used = Counter()
 

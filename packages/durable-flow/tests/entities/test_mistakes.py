@@ -7,10 +7,10 @@ from entity_bench import DAY, START, Alarm, Bank, Bench, Diary
 from pydantic import BaseModel
 from workbench import split
 
-from durable_core import Run, start
-from durable_core._flow.history import ENDING, skipped_ending
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, current_request, entity, workflow
+from durable_flow.runtime import Run, start
+from durable_flow.runtime.history._entities import ENDING, skipped_ending
 
 
 async def without_message(run: Run) -> None: ...

@@ -6,8 +6,9 @@ from contextlib import suppress
 import pytest
 from entity_bench import HOUR, ONE_ATTEMPT, Bench, Mortal
 
-from durable_core import Fenced, Run, cancel, revive
+from durable_core import Fenced
 from durable_flow import CurrentRequest, current_request, entity, workflow
+from durable_flow.runtime import Run, cancel, revive
 
 REQUEST = "account/1/payout"
 ENDINGS = ["recorded", "retried", "failed", "raised", "interrupted", "killed"]

@@ -4,8 +4,9 @@ from contextlib import suppress
 
 from entity_bench import HOUR, Bench, Mortal
 
-from durable_core import Fenced, Retry, Run
+from durable_core import Fenced, Retry
 from durable_flow import current_request, entity
+from durable_flow.runtime import Run
 
 
 async def test_a_job_with_the_key_of_the_step_pays_once_after_a_kill(bench):

@@ -15,9 +15,10 @@ from stall_stories import QUEUE, STORIES, Deposit, Shop, stall_everywhere
 from stalls import Stall
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.servers.fixtures import shared_redis  # noqa: F401
-from durable_core import Run, Worker
 from durable_flow import CurrentRequest, current_request, entity, joined
+from durable_flow.runtime import Run, Worker
 
 pytestmark = pytest.mark.slow
 LONG = timedelta(minutes=2)
@@ -210,7 +211,7 @@ async def test_a_hanging_request_is_skipped_while_its_thread_runs(open_store):
         async with Worker(store).running([plan]):
             try:
                 assert await asyncio.to_thread(hangs.wait, LONG.total_seconds())
-                await durable_core.cancel(store, "plan/1/bad", give_up="durable:request")
+                await durable_flow.runtime.cancel(store, "plan/1/bad", give_up="durable:request")
                 assert await plan.ask(store, 1, "good", once="good", timeout=LONG) == ["good"]
             finally:
                 released.set()
@@ -245,9 +246,9 @@ async def test_an_interrupted_step_that_becomes_a_call_of_then_pays_once(open_st
         async with Worker(store, grace=SHORT_LEASE).running([old]):
             await has_paid.wait()
         async with Worker(store).running([new, outbox]):
-            failed = await durable_core.result(store, "account/1/payout", wait=LONG)
+            failed = await durable_flow.runtime.result(store, "account/1/payout", wait=LONG)
         assert "then() could repeat that work" in failed.reason
-        await durable_core.revive(store, "account/1/payout")
+        await durable_flow.runtime.revive(store, "account/1/payout")
         async with Worker(store).running([old, outbox]):
             assert await old.ask(store, 1, 500, once="payout", timeout=LONG) == 500
     assert paid == {"of the step"}

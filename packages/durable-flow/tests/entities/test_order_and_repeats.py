@@ -6,9 +6,9 @@ from uuid import UUID
 import pytest
 from entity_bench import DAY, HOUR, Bank, Bench
 
-import durable_core
-from durable_core import Run, revive
+import durable_flow.runtime
 from durable_flow import OnceReused, Refused, current_request, entity
+from durable_flow.runtime import Run, revive
 
 
 async def test_messages_run_in_the_order_of_their_arrival():
@@ -86,7 +86,9 @@ async def test_a_repeat_after_retention_changes_the_state_and_makes_its_calls_ag
     """RUN-ENTITY-ONCE, RUN-ENTITY-THEN: its mail is not dropped as a duplicate."""
     bank = Bank()
     await bank.handle(100)
-    await durable_core.delete(bank.store, "account/1/100")  # and not the workflow of its mail
+    await durable_flow.runtime.delete(
+        bank.store, "account/1/100"
+    )  # and not the workflow of its mail
     bank.clock.advance(30 * DAY)
     assert await bank.reply(100) == 200
     await bank.work()
@@ -147,6 +149,6 @@ async def test_a_bare_message_to_the_id_of_a_key_is_handled_each_time():
     bank = Bank()
     await bank.handle(100)
     for _ in range(2):
-        await durable_core.send(bank.store, bank.account.id(1), 5)
+        await durable_flow.runtime.send(bank.store, bank.account.id(1), 5)
     await bank.work()
     assert await bank.balance() == 110

@@ -9,11 +9,12 @@ import pytest
 from entity_bench import START, Bench
 from pydantic import BaseModel
 
-import durable_core
 import durable_flow
-from durable_core import Retry, Run
+import durable_flow.runtime
+from durable_core import Retry
 from durable_core.errors import NotEncodable
 from durable_flow import BlockingClient, current_request, entity, workflow
+from durable_flow.runtime import Run
 
 
 @dataclass
@@ -50,11 +51,11 @@ async def sale(run: Run, message: Open) -> None:
 SENDERS = {
     "send": lambda store, value: auction.send(store, 1, value, once="e"),
     "ask": lambda store, value: auction.ask(store, 1, value, once="e"),
-    "send to a workflow": lambda store, value: durable_core.send(store, "sale/1", value),
-    "ask a workflow": lambda store, value: durable_core.ask(store, "sale/1", value),
+    "send to a workflow": lambda store, value: durable_flow.runtime.send(store, "sale/1", value),
+    "ask a workflow": lambda store, value: durable_flow.runtime.ask(store, "sale/1", value),
     "send and start": lambda store, value: sale.send(store, 2, value, start=Open()),
     "start by a message": lambda store, value: sale.send(store, 2, 5, start=value),
-    "signal": lambda store, value: durable_core.signal(store, "sale/1", "approved", value),
+    "signal": lambda store, value: durable_flow.runtime.signal(store, "sale/1", "approved", value),
 }
 
 

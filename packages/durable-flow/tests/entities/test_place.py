@@ -9,8 +9,9 @@ from timed_world import in_virtual_time, now, seconds
 
 from conformance.scenarios.programs.virtual_time import VirtualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Again, Retry, Run, Worker
+from durable_core import Retry
 from durable_flow import current_request, entity, workflow
+from durable_flow.runtime import Again, Run, Worker
 
 SLOTS = 2
 

@@ -9,8 +9,9 @@ import pytest
 from entity_bench import HOUR, MINUTE, Bench
 from polling import until
 
-from durable_core import Retry, Run, Worker
+from durable_core import Retry
 from durable_flow import CurrentRequest, current_store, entity, workflow
+from durable_flow.runtime import Run, Worker
 
 SENDERS = ["send", "run.ask", "ask", "blocking", "other loop", "job", "then", "then with queue="]
 

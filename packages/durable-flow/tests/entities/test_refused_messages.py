@@ -6,9 +6,10 @@ from typing import Literal
 import pytest
 from entity_bench import Bench
 
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, current_request, entity, workflow
+from durable_flow.runtime import Run
 
 
 def nested(levels):

@@ -6,9 +6,9 @@ from uuid import UUID
 import pytest
 from entity_bench import DAY, HOUR, START, Bench
 
-import durable_core
-from durable_core import Run, cancel
+import durable_flow.runtime
 from durable_flow import BlockingRun, current_request, entity
+from durable_flow.runtime import Run, cancel
 
 
 class Click(IntEnum):
@@ -83,7 +83,7 @@ async def test_a_skipped_timer_keeps_its_id():
     bench.has_bug = True
     await bench.work(after=HOUR)
     skipped = bench.heard[-1]
-    (failed,) = await durable_core.workflows(bench.store, state="failed")
+    (failed,) = await durable_flow.runtime.workflows(bench.store, state="failed")
     await cancel(bench.store, failed.workflow)
     bench.has_bug = False
     await bench.work()
@@ -104,6 +104,6 @@ async def test_each_message_without_a_senders_id_has_its_own():
     await bench.echo.send(bench.store, 1, [9], once="arm")
     await relay.send(bench.store, 1, "hello", once="click")
     for _ in range(2):
-        await durable_core.send(bench.store, "echo/1", "hello")
+        await durable_flow.runtime.send(bench.store, "echo/1", "hello")
     await bench.work()
     assert len(set(bench.heard)) == 5

@@ -11,8 +11,9 @@ from asking_bench import LONGEST_LOOK, Shop
 from entity_bench import DAY, HOUR, MINUTE, ONE_ATTEMPT
 
 import durable_core
-from durable_core import Again, Finished, GiveUp, Run, Worker, cancel, delete, revive
+from durable_core import Finished, GiveUp
 from durable_flow import BlockingRun, JsonCodec, Refused, current_store, entity, workflow
+from durable_flow.runtime import Again, Run, Worker, cancel, delete, revive
 
 
 async def test_a_worker_with_one_slot_serves_many_askers():

@@ -10,8 +10,9 @@ import pytest
 from asking_bench import Shop, Transfers
 from entity_bench import DAY, HOUR, MINUTE
 
-from durable_core import Finished, GiveUp, NotAsked, Retry, Run, cancel, delete
+from durable_core import Finished, GiveUp, NotAsked, Retry
 from durable_flow import BlockingRun, Limit, Saga, Undone, current_store, entity, workflow
+from durable_flow.runtime import Run, cancel, delete
 
 
 async def test_a_refusal_undoes_a_saga():

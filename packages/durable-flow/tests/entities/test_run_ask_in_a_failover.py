@@ -5,7 +5,8 @@ import itertools
 import pytest
 from asking_bench import LONGEST_LOOK, Shop
 
-from durable_core import Finished, Worker
+from durable_core import Finished
+from durable_flow.runtime import Worker
 
 
 class LostPrimary:

@@ -7,8 +7,9 @@ from asking_bench import Shop, Transfers
 from entity_bench import DAY, START
 
 from durable_conformance.testing import crash_everywhere, simulate, skip_time
-from durable_core import Failed, Finished, Retry, Run, cancel
+from durable_core import Failed, Finished, Retry
 from durable_flow import BlockingRun, Saga, Undone, entity, workflow
+from durable_flow.runtime import Run, cancel
 
 
 @dataclass

@@ -10,9 +10,11 @@ import pytest
 from asking_bench import Transfers
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.servers.fixtures import shared_redis  # noqa: F401
-from durable_core import Finished, Run, SizeLimits, Worker, workflows
+from durable_core import Finished, SizeLimits
 from durable_flow import current_request, entity, workflow
+from durable_flow.runtime import Run, Worker, workflows
 
 pytestmark = pytest.mark.slow
 LONG = timedelta(minutes=2)
@@ -128,7 +130,7 @@ async def test_an_erasure_takes_its_own_key_and_no_other(open_store):
             await chat.send(store, 7, "secret", once=once)
         await chat.send(store, 7, "forget me", once="last")
         async with Worker(store).running([chat]):
-            assert await durable_core.result(store, chat.id(7), wait=LONG) is not None
+            assert await durable_flow.runtime.result(store, chat.id(7), wait=LONG) is not None
         listed = await workflows(store, limit=1000)
         stored = await asyncio.gather(*(store.checkpointer.load(one.workflow) for one in listed))
         assert "secret" not in str(stored)

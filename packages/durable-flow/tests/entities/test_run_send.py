@@ -8,8 +8,9 @@ from asking_bench import Shop, Transfers
 from entity_bench import DAY, HOUR, Bench, Mortal
 
 from durable_conformance.testing import crash_everywhere, simulate
-from durable_core import Fenced, Finished, Retry, Run, SizeLimits, delete, set_limits
+from durable_core import Fenced, Finished, Retry, SizeLimits, set_limits
 from durable_flow import BlockingRun, Saga, carrying, current_step, entity, workflow
+from durable_flow.runtime import Run, delete
 
 
 class Tips(Shop):

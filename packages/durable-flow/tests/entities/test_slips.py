@@ -11,10 +11,11 @@ import pydantic
 import pytest
 from entity_bench import DAY, HOUR, START, Bench
 
-from durable_core import GiveUp, NotParsed, Retry, Run, SizeLimits, cancel, set_limits
+from durable_core import GiveUp, NotParsed, Retry, SizeLimits, set_limits
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, BlockingRun, current_request, entity
 from durable_flow.entities import _calls, _current
+from durable_flow.runtime import Run, cancel
 
 
 async def test_a_timer_fires_once_if_the_function_changes_its_message():

@@ -18,14 +18,14 @@ from stall_stories import (
 from stalls import Stall
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker, revive
-from durable_core._flow.history import report_address
+from durable_flow.runtime import Worker, revive
+from durable_flow.runtime.history._entities import report_address
 
 
 @pytest.fixture(autouse=True)
 def _without_delays(monkeypatch):
     """A heartbeat could end the stalled pass before it does any harm."""
-    monkeypatch.setattr("durable_core.worker._loop._MOVED_CLOCK", 3600)
+    monkeypatch.setattr("durable_flow.runtime.worker._loop._MOVED_CLOCK", 3600)
     monkeypatch.setattr("durable_flow.entities._line._PUT_OFF", timedelta(0))
 
 
@@ -57,7 +57,7 @@ async def test_a_worker_that_wakes_after_another_has_finished_changes_nothing(st
 
 async def test_a_worker_whose_clock_has_stood_still_deletes_no_request(bench, monkeypatch):
     """RUN-ENTITY-STALL: on a paused machine, its claim still looks fresh to it."""
-    monkeypatch.setattr("durable_core._claim.Claim._is_short", lambda *_: False)
+    monkeypatch.setattr("durable_flow.runtime._claim.Claim._is_short", lambda *_: False)
     story = Deposit()
     story.unguarded = {"after excerpt"}  # its step comes next, and runs again as in any workflow
     await stall_everywhere(story, partial(in_memory, bench))

@@ -5,8 +5,9 @@ from contextlib import suppress
 import pytest
 from entity_bench import HOUR, START, Alarm, Bank, Bench, Diary, Mortal
 
-from durable_core import Fenced, Run, TooLarge, cancel
+from durable_core import Fenced, TooLarge
 from durable_flow import Refused, entity
+from durable_flow.runtime import Run, cancel
 
 CAPACITY = 40_000
 

@@ -8,11 +8,12 @@ import pytest
 from entity_bench import DAY, HOUR, MINUTE
 from invoice_bench import SECOND, Invoices
 
-import durable_core
-from durable_core import Retry, Run
+import durable_flow.runtime
+from durable_core import Retry
 from durable_flow import Limit, Snooze, workflow
 from durable_flow.jobs._rerunning import rerun
 from durable_flow.jobs._withdrawing import withdraw
+from durable_flow.runtime import Run
 
 COUNTED = Retry(attempts=1, count_lost=True)
 KINDS = {
@@ -122,7 +123,7 @@ async def test_a_held_up_key_holds_up_its_job_which_says_so_once_and_costs_nothi
         "the state"
     ]
     shop.during.clear()
-    await durable_core.revive(shop.store, "invoice/7/2")
+    await durable_flow.runtime.revive(shop.store, "invoice/7/2")
     await shop.handle()
     await shop.work(5 * MINUTE)
     assert shop.decided == ["dropped"]
@@ -270,7 +271,7 @@ async def test_neither_a_step_nor_a_job_of_somebody_else_waits(bench):
 async def test_a_signal_in_the_inbox_of_the_key_is_not_waited_for(bench):
     shop = Invoices(bench)
     await shop.approve()
-    await durable_core.signal(shop.store, "invoice/7", "mistake", True)
+    await durable_flow.runtime.signal(shop.store, "invoice/7", "mistake", True)
     await shop.handle()
     await shop.work()
     assert shop.decided == ["paid"]
@@ -281,7 +282,7 @@ async def test_a_waiting_job_can_be_cancelled(bench):
     await shop.approve()
     await shop.send("noted")
     await shop.work()
-    await durable_core.cancel(shop.store, (await shop.job()).workflow)
+    await durable_flow.runtime.cancel(shop.store, (await shop.job()).workflow)
     await shop.work()
     assert (shop.decided, (await shop.job()).state) == ([], "finished")
 

@@ -2,8 +2,8 @@
 
 from entity_bench import Bench
 
-from durable_core import Run
 from durable_flow import entity
+from durable_flow.runtime import Run
 
 
 async def change_twice(declared, change):

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 from entity_bench import DAY, HOUR, MINUTE, ONE_ATTEMPT, START, Bank, Bench, begun
 
-from durable_core import GiveUp, Retry, Run, SizeLimits, set_limits, workflows
+from durable_core import GiveUp, Retry, SizeLimits, set_limits
 from durable_core.errors import Misconfigured
 from durable_flow import (
     Refused,
@@ -18,6 +18,7 @@ from durable_flow import (
     entity,
     workflow,
 )
+from durable_flow.runtime import Run, workflows
 
 
 class Office(Bench):

@@ -8,8 +8,9 @@ from zoneinfo import ZoneInfo
 import pytest
 from entity_bench import DAY, HOUR, MINUTE, MOMENT, START, Alarm, Bench, Diary
 
-from durable_core import GiveUp, Run, cancel, delete, revive
+from durable_core import GiveUp
 from durable_flow import entity
+from durable_flow.runtime import Run, cancel, delete, revive
 
 NOON = START + 12 * HOUR
 

@@ -10,10 +10,12 @@ import pytest
 from rollbacks import PostgresBackup, RedisBackup
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.servers.fixtures import shared_redis  # noqa: F401
-from durable_core import GiveUp, Run, Worker
+from durable_core import GiveUp
 from durable_flow import BlockingClient, CurrentRequest, JsonCodec, Saga, Undone, entity, workflow
 from durable_flow._bridge import store_thread
+from durable_flow.runtime import Run, Worker
 
 LEASE, LONG = timedelta(seconds=2), timedelta(minutes=1)
 
@@ -95,7 +97,7 @@ async def test_a_refund_keeps_the_database_and_the_queue_of_its_client(site, tmp
     ):
         await elsewhere.checkpointer.supply("order/1", "input", None)  # only the id is the same
         await undo_with(refund, store, has_wallet=False)
-        assert (await durable_core.status(store, "wallet/ann")).other_queue == "books"
+        assert (await durable_flow.runtime.status(store, "wallet/ann")).other_queue == "books"
         assert [await booked_in(one) for one in (books, elsewhere)] == [[7], [5]]
 
 

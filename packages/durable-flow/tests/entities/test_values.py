@@ -10,9 +10,10 @@ import pytest
 from entity_bench import DAY, HOUR, MINUTE, Bench
 from pydantic import AwareDatetime, BaseModel, model_validator
 
-from durable_core import Again, Run, SizeLimits, revive, set_limits
+from durable_core import SizeLimits, set_limits
 from durable_core.errors import Misconfigured
 from durable_flow import entity
+from durable_flow.runtime import Again, Run, revive
 
 
 @dataclass

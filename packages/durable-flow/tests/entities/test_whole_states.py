@@ -33,8 +33,8 @@ from pydantic import (
 )
 from typing_extensions import TypedDict
 
-from durable_core import Run, revive
 from durable_flow import entity
+from durable_flow.runtime import Run, revive
 
 T = TypeVar("T")
 

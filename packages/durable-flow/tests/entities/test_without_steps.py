@@ -9,10 +9,11 @@ import pytest
 from entity_bench import DAY, HOUR, START, Bench
 
 from durable_conformance.testing import replay, simulate
-from durable_core import Finished, GiveUp, Retry, Run, revive
+from durable_core import Finished, GiveUp, Retry
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, BlockingRun, Refused, current_request, entity, workflow
 from durable_flow.entities import CurrentRequest, FakeRequest
+from durable_flow.runtime import Run, revive
 
 
 @dataclass

@@ -11,9 +11,9 @@ from durable_conformance.memory import MemoryDurable
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core.contract import Recorded, Torn, Turn
 from durable_core.errors import EffectTorn
-from durable_core.history.reader._fork import copied_before
 from durable_flow.fork import fork
 from durable_flow.fork._fork import SAGA_MARKERS
+from durable_flow.runtime.history.reader._fork import copied_before
 
 ZERO = timedelta(0)
 MINUTE = timedelta(minutes=1)

@@ -5,8 +5,9 @@ from saga_shop import Shop
 from timed_family import ORDER, send
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, StepFailed, cancel, result, signal
+from durable_core import Finished, StepFailed
 from durable_flow.fork import fork
+from durable_flow.runtime import cancel, result, signal
 from durable_flow.saga import Saga, Undone
 
 COPY = "order/2"

@@ -5,8 +5,9 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import MemoryDurable
-from durable_core import Again, Finished, Run, Worker, answer, result, signal, start
+from durable_core import Finished
 from durable_flow.fork import fork
+from durable_flow.runtime import Again, Run, Worker, answer, result, signal, start
 
 
 async def expense(run: Run):

@@ -5,8 +5,9 @@ import asyncio
 import pytest
 from shop import Shop
 
-from durable_core import Again, Finished, NotAsked, Run, answer, ask, send, signal, start
+from durable_core import Finished, NotAsked
 from durable_flow.fork import fork
+from durable_flow.runtime import Again, Run, answer, ask, send, signal, start
 
 
 async def work() -> None:

@@ -5,9 +5,10 @@ from zoneinfo import ZoneInfo
 
 from shop import HOUR, Shop
 
-from durable_core import Finished, Run, checkpoint, last_checkpoint, result, start
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.fork import fork
+from durable_flow.runtime import Run, checkpoint, last_checkpoint, result, start
 
 
 async def test_a_fork_has_the_tags_and_no_other_option():

@@ -7,10 +7,11 @@ from datetime import timedelta
 import pytest
 from orders import Orders
 
-from durable_core import Finished, Run, result, send, signal, start
-from durable_core.history.reader._fork import copied_before
+from durable_core import Finished
 from durable_flow.fork import fork
 from durable_flow.fork._fork import SAGA_MARKERS
+from durable_flow.runtime import Run, result, send, signal, start
+from durable_flow.runtime.history.reader._fork import copied_before
 
 DAY = timedelta(days=1)
 

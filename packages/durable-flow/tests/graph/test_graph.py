@@ -6,10 +6,10 @@ from typing import NamedTuple, assert_type
 
 import pytest
 
-from durable_conformance._passes import Completed, Waiting
 from durable_core.errors import DuplicateStep, Misconfigured
-from durable_core.run import Run
 from durable_flow.graph import Node, compute
+from durable_flow.runtime.run import Run
+from durable_flow.testing._passes import Completed, Waiting
 from probe import Effect, Held, Probe
 
 

@@ -10,10 +10,11 @@ from decimal import Decimal
 import pytest
 
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
-from durable_core import Contended, DurableError, Fenced, NotEncodable, in_thread
-from durable_core.execution import ALIVE, BUDGET
+from durable_core import Contended, DurableError, Fenced, NotEncodable
 from durable_flow.graph import Node, run_durably
 from durable_flow.graph._verifying import difference
+from durable_flow.runtime import in_thread
+from durable_flow.runtime.execution import ALIVE, BUDGET
 
 
 @pytest.fixture

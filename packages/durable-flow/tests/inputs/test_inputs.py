@@ -6,8 +6,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from durable_core._values.wait_types import type_stored
 from durable_flow.inputs import parse_answer, parse_duration, parse_time
+from durable_flow.runtime._values.wait_types import type_stored
 
 BERLIN = ZoneInfo("Europe/Berlin")
 NOW = datetime(2026, 12, 17, 15, 30, tzinfo=BERLIN)  # a Thursday

@@ -6,9 +6,9 @@ from datetime import timedelta
 import pytest
 from orders import Orders
 
-from durable_core import Run, revive, start
-from durable_core._engine.waits.early_answers import EarlyAnswers
 from durable_flow.fork import fork
+from durable_flow.runtime import Run, revive, start
+from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
 
 DAY = timedelta(days=1)
 

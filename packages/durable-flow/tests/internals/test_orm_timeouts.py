@@ -8,8 +8,9 @@ import pytest
 import sqlalchemy as sa
 from orm_database import add_row, database, url  # noqa: F401
 
-from durable_core import Finished, Worker, result, start
-from durable_core._engine.steps.attempt import StepAttempt
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, start
+from durable_flow.runtime._engine.steps.attempt import StepAttempt
 
 # ruff: noqa: F811 (the imported fixtures)
 

@@ -3,9 +3,9 @@
 import pytest
 from parking_bench import Bench, add
 
-from durable_core._engine.lane.lane import Lane
-from durable_core._engine.suspension import outside
-from durable_core._engine.suspension.outside import Waiters
+from durable_flow.runtime._engine.lane.lane import Lane
+from durable_flow.runtime._engine.suspension import outside
+from durable_flow.runtime._engine.suspension.outside import Waiters
 from durable_flow.workflows._workflow_thread import WorkflowThread
 
 

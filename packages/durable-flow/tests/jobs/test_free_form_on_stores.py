@@ -10,8 +10,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from durable_core import Finished, GiveUp, Retry, Worker
+from durable_core import Finished, GiveUp, Retry
 from durable_flow import BlockingClient, Run, workflow
+from durable_flow.runtime import Worker
 
 pytestmark = pytest.mark.slow
 

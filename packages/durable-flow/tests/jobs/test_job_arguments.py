@@ -13,10 +13,11 @@ from zoneinfo import ZoneInfo
 import pydantic
 import pytest
 
-from durable_core import Finished, Retry, Worker
+from durable_core import Finished, Retry
 from durable_core.backend.sizes import SizeLimits
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker
 
 if TYPE_CHECKING:
     from datetime import date

@@ -8,8 +8,9 @@ import sqlalchemy as sa
 from sqlalchemy.orm import sessionmaker
 
 import durable_core
-from durable_core import Finished, Worker
+from durable_core import Finished
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker
 from durable_flow.sqlalchemy import transactional
 
 pytestmark = pytest.mark.slow

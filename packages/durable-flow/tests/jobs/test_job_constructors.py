@@ -12,11 +12,12 @@ import sqlalchemy as sa
 from sqlalchemy.orm import sessionmaker
 
 import durable_core
-from durable_core import Finished, Retry, Worker
+from durable_core import Finished, Retry
 from durable_core.errors import DurableError
 from durable_flow._bridge.store_thread import is_in_event_loop
 from durable_flow.blocking import BlockingClient
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker
 from durable_flow.sqlalchemy import transactional
 
 HOUR = timedelta(hours=1)

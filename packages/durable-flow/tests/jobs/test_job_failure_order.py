@@ -7,10 +7,12 @@ import pytest
 import sqlalchemy
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Retry, Worker, cancel, revive
+from durable_core import Retry
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker, cancel, revive
 
 HOUR = timedelta(hours=1)
 LATER = Retry(attempts=2, first=HOUR, most=HOUR)
@@ -53,13 +55,13 @@ class Shop:
             self._client.job(convert, name="convert", on_failure=handler, **own),
             self._client.job(upload, name="upload"),
         ]
-        await durable_core.start(self.store, "convert/1", {}, **options)
+        await durable_flow.runtime.start(self.store, "convert/1", {}, **options)
 
     async def add_backlog(self, **options):
         await asyncio.sleep(0.06)  # later than the job by more than any store's tolerance
         for _ in range(3):
             self._uploads += 1
-            await durable_core.start(self.store, f"upload/{self._uploads}", {}, **options)
+            await durable_flow.runtime.start(self.store, f"upload/{self._uploads}", {}, **options)
 
     async def settle(self):
         self.events.clear()
@@ -181,7 +183,7 @@ async def test_also_if_the_job_is_cancelled_in_a_transaction(sql_url):
         await shop.add_backlog()
         engine = sqlalchemy.create_engine(sql_url, poolclass=sqlalchemy.NullPool)
         with engine.begin() as connection:
-            await cancel(durable_core.joined(shop.store, connection), "convert/1")
+            await cancel(durable_flow.runtime.joined(shop.store, connection), "convert/1")
 
     async with durable_core.open(sql_url) as store:
         await assert_handler_is_first(store, cancelled_in_a_transaction)

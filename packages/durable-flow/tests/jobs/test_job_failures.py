@@ -8,10 +8,11 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Failed, Finished, GiveUp, Retry, Run, Worker, cancel
+from durable_core import Failed, Finished, GiveUp, Retry
 from durable_core.errors import Misconfigured, OutcomeUnknown
 from durable_flow import workflow
 from durable_flow.jobs import CurrentJob, current_job
+from durable_flow.runtime import Run, Worker, cancel
 
 HOUR = timedelta(hours=1)
 

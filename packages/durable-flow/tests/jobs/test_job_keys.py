@@ -10,11 +10,12 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Failed, Finished, Retry, Worker
+from durable_core import Failed, Finished, Retry
 from durable_core.errors import Misconfigured
 from durable_flow._history.ids import new_key
 from durable_flow.jobs import current_job
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker
 
 MINUTE = timedelta(minutes=1)
 HOUR = timedelta(hours=1)

@@ -12,9 +12,10 @@ import sqlalchemy as sa
 from sqlalchemy.orm import sessionmaker
 
 import durable_core
-from durable_core import Failed, Finished, Retry, Worker
+from durable_core import Failed, Finished, Retry
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import Snooze, current_job, eager
+from durable_flow.runtime import Worker
 from durable_flow.sqlalchemy import transactional
 from orm_worker import Base, Row
 

@@ -4,9 +4,9 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Run
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
+from durable_flow.runtime import Run
 
 HOUR = timedelta(hours=1)
 

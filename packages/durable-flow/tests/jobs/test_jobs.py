@@ -10,11 +10,12 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Failed, Finished, GiveUp, Retry, Run, Worker, raise_if_cancelled
+from durable_core import Failed, Finished, GiveUp, Retry
 from durable_core.errors import DurableError, Misconfigured
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient, BlockingRun
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, raise_if_cancelled
 
 HOUR = timedelta(hours=1)
 DAY = timedelta(days=1)
@@ -236,7 +237,7 @@ def test_it_may_run_for_longer_than_the_budget_of_a_step(bench, monkeypatch, opt
 
     monkeypatch.setattr(store.checkpointer, "extend", note)
     # so that it asks before it begins, and not with its first heartbeat
-    monkeypatch.setattr("durable_core._claim._SPARE_LEASES", 1_000)
+    monkeypatch.setattr("durable_flow.runtime._claim._SPARE_LEASES", 1_000)
     job = bench.declare(double.func, **options)
     job.delay(1)
     asyncio.run(Worker(store).settle([job]))

@@ -5,8 +5,9 @@ from datetime import timedelta
 
 import durable_core
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Retry, Worker
+from durable_core import Retry
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker
 
 SECOND = timedelta(seconds=1)
 

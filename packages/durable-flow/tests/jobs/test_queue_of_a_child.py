@@ -3,8 +3,9 @@
 import pytest
 from job_bench import Bench
 
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_flow import workflow
+from durable_flow.runtime import Run
 
 
 @pytest.mark.parametrize("is_batch", [False, True])

@@ -5,10 +5,11 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Finished, Retry, Run, Worker, cancel, checkpoint, last_checkpoint
+from durable_core import Finished, Retry
 from durable_core.errors import Misconfigured
 from durable_flow import Limit, carrying, workflow
 from durable_flow.jobs import Snooze, _rerunning, current_job, eager
+from durable_flow.runtime import Run, Worker, cancel, checkpoint, last_checkpoint
 from durable_flow.schedule import trigger
 from durable_flow.workflows import OtherInput
 

@@ -7,8 +7,9 @@ from datetime import timedelta
 import pytest
 from job_bench import Bench
 
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_flow import workflow
+from durable_flow.runtime import Run
 
 
 @dataclass

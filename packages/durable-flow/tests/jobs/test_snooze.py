@@ -9,9 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import WorkflowCache
 from durable_core.errors import Misconfigured
-from durable_core.events import JobSnoozed, StepRaised
 from durable_flow import (
     Finished,
     GiveUp,
@@ -26,6 +24,8 @@ from durable_flow import (
     last_checkpoint,
     workflow,
 )
+from durable_flow.runtime import WorkflowCache
+from durable_flow.runtime.events import JobSnoozed, StepRaised
 
 SECOND = timedelta(seconds=1)
 MINUTE = timedelta(minutes=1)

@@ -11,7 +11,8 @@ import pytest
 from polling import until
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Retry, Worker, start, tell
+from durable_core import Retry
+from durable_flow.runtime import Worker, start, tell
 
 SHORT = timedelta(seconds=0.01)
 ONCE = Retry(attempts=1)

@@ -7,9 +7,10 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Failed, Finished, GiveUp, Run, Worker, cancel, result, send, tell, told
+from durable_core import Failed, Finished, GiveUp
 from durable_flow.jobs._waiting_key import enqueue_or_join
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, cancel, result, send, tell, told
 from durable_flow.waiting import result_of
 
 MINUTE = timedelta(minutes=1)
@@ -211,7 +212,7 @@ def test_on_failure_is_called_if_the_job_is_cancelled_just_after_its_failure(ben
     site = Site(bench, on_failure=lambda text: failed.append(text))
     handle = site.delay("bad a")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("durable_core.worker._features.job_link.JobLink._make_due", cut_off)
+        patch.setattr("durable_flow.runtime.worker._features.job_link.JobLink._make_due", cut_off)
         site.settle()
     handle.cancel()
     site.settle()
@@ -268,7 +269,7 @@ def test_a_waiter_whose_notice_is_lost_waits_for_the_next_run(bench, site, monke
     site.delay("a")
     site.plan["a"] = [site.wait(1)]
     with monkeypatch.context() as patch:
-        patch.setattr("durable_core._operations.waiters.send_to_engine", cut_off)
+        patch.setattr("durable_flow.runtime._operations.waiters.send_to_engine", cut_off)
         site.settle()
     site.delay("b")
     site.plan["b"] = [site.call("c", delay=HOUR)]

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from job_bench import Bench
 
-import durable_core
+import durable_flow.runtime
 from durable_core import GiveUp
 from durable_flow.schedule import schedule
 
@@ -24,7 +24,7 @@ class Forwarding:
 
 class SeesStarts(Forwarding):
     async def arrive(self, workflow, *arguments, **options):
-        if await durable_core.status(self._inner, workflow) is None:
+        if await durable_flow.runtime.status(self._inner, workflow) is None:
             self._seen.append(workflow)
         return await self._inner.arrive(workflow, *arguments, **options)
 
@@ -83,11 +83,11 @@ def test_its_own_arrive_gets_a_schedule_with_a_priority():
 
 async def test_its_own_arrive_gets_many_starts():
     client = Wrapped(SeesStarts)
-    await durable_core.start_many(client.store(), {"order/1": 1, "order/2": 2})
+    await durable_flow.runtime.start_many(client.store(), {"order/1": 1, "order/2": 2})
     assert client.seen == ["order/1", "order/2"]
 
 
-@pytest.mark.parametrize("call", [durable_core.revive, durable_core.cancel])
+@pytest.mark.parametrize("call", [durable_flow.runtime.revive, durable_flow.runtime.cancel])
 def test_its_own_scheduler_revives(call):
     client = Wrapped(SeesRevivals)
     job = client.declare(refuse)

@@ -11,9 +11,9 @@ import pytest
 from psycopg.rows import dict_row
 
 import durable_core
-from durable_core import joined, start
 from durable_core.errors import Misconfigured
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import joined, start
 
 pytestmark = pytest.mark.slow
 

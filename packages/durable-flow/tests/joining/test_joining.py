@@ -89,6 +89,7 @@ from django.conf import settings
 from django.core.management import call_command
 from django.db import connection, transaction
 import durable_core
+import durable_flow.runtime
 from durable_flow import workflow
 from durable_flow.django import atomic, client, store_url
 from durable_flow.sqlalchemy import transactional
@@ -113,7 +114,7 @@ def both(run) -> int:
 
 with transaction.atomic():
     client.start(both, 1)
-client.call(lambda store: durable_core.Worker(store).settle([both]))
+client.call(lambda store: durable_flow.runtime.Worker(store).settle([both]))
 print(client.result(both, 1))
 """
 

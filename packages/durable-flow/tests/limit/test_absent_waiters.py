@@ -7,8 +7,8 @@ import pytest
 from hold_bench import HOUR, LOCK, MINUTE, SECOND
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, Worker, signal, start
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, signal, start
 
 TICK = 5 * SECOND
 

@@ -5,24 +5,14 @@ import asyncio
 import pytest
 from hold_bench import HOUR, LOCK, MINUTE, SECOND, Shop
 
-from durable_core import (
-    Again,
-    Cancelled,
-    Finished,
-    Retry,
-    Run,
-    Worker,
-    cancel,
-    send,
-    signal,
-    start,
-)
+from durable_core import Cancelled, Finished, Retry
 from durable_core.errors import Misconfigured
-from durable_core.execution.replay_check import replay
-from durable_core.run.caching import WorkflowCache
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.limit import Limit
+from durable_flow.runtime import Again, Run, Worker, cancel, send, signal, start
+from durable_flow.runtime.execution.replay_check import replay
+from durable_flow.runtime.run.caching import WorkflowCache
 
 
 def by_customer(customer: str) -> Limit | None:

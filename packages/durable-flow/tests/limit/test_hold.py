@@ -8,12 +8,13 @@ from hold_bench import HOUR, LOCK, MINUTE, SECOND, Shop
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Failed, Finished, GiveUp, Retry, Run, StepFailed, cancel, revive
-from durable_core.execution.replay_check import replay
+from durable_core import Failed, Finished, GiveUp, Retry, StepFailed
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.fork import fork
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, cancel, revive
+from durable_flow.runtime.execution.replay_check import replay
 
 
 @pytest.fixture(params=["async", "def"])

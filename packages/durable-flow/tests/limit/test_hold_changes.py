@@ -5,9 +5,10 @@ from contextlib import AsyncExitStack
 import pytest
 from hold_bench import HOUR, LOCK, Shop
 
-from durable_core import Cancelled, Finished, GiveUp, Run, cancel, result, revive
+from durable_core import Cancelled, Finished, GiveUp
 from durable_flow import workflow
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, cancel, result, revive
 
 TENANT = Limit("tenant", at_once=1)
 WIDE = Limit("wide", at_once=5)

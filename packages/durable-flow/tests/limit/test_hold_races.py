@@ -8,13 +8,14 @@ import pytest
 from hold_bench import HOUR, LOCK, MINUTE
 
 from durable_conformance.testing import one_pass
-from durable_core import GiveUp, Run, start, status
-from durable_core._operations import ended_holders
+from durable_core import GiveUp
 from durable_core.contract import Pass, Slot
 from durable_core.errors import Fenced
-from durable_core.execution.limits import free_abandoned
-from durable_core.worker._features.holds import Holds
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, start, status
+from durable_flow.runtime._operations import ended_holders
+from durable_flow.runtime.execution.limits import free_abandoned
+from durable_flow.runtime.worker._features.holds import Holds
 
 
 async def look_for_abandoned(shop):

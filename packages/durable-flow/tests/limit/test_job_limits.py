@@ -3,12 +3,13 @@
 import pytest
 from hold_bench import HOUR, LOCK, MINUTE, SECOND, Shop
 
-from durable_core import Finished, Retry, Run, cancel, start_many
-from durable_core.execution.replay_check import replay
+from durable_core import Finished, Retry
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import current_job
 from durable_flow.limit import Limit
 from durable_flow.limit._declared import hold_until_end
+from durable_flow.runtime import Run, cancel, start_many
+from durable_flow.runtime.execution.replay_check import replay
 
 RATE = Limit("tenant", per_minute=2)
 API = Limit("api", per_minute=100)

@@ -9,11 +9,12 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Retry, Run, result, start
+from durable_core import Finished, Retry
 from durable_core.contract import Pass
 from durable_core.errors import Misconfigured
-from durable_core.worker import Worker
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, result, start
+from durable_flow.runtime.worker import Worker
 from durable_split import SplitDurable
 from probe import Probe
 

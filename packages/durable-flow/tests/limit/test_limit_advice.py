@@ -7,8 +7,9 @@ from timed_world import in_virtual_time, now
 
 from conformance.scenarios.programs.virtual_time import VirtualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Failed, Retry, Run, Worker, cancel, result, start, start_many
+from durable_core import Failed, Retry
 from durable_flow import Limit, workflow
+from durable_flow.runtime import Run, Worker, cancel, result, start, start_many
 
 
 async def test_a_higher_rate_empties_the_wait_list_within_minutes(shop):

@@ -5,9 +5,10 @@ from dataclasses import dataclass
 
 import pytest
 
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run
 
 
 def first_of(hosts):

@@ -5,9 +5,9 @@ from datetime import timedelta
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, start_many
-from durable_core.worker import Worker
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, start_many
+from durable_flow.runtime.worker import Worker
 
 EXPORTS, MAILS, WORKER_SLOTS = 60, 200, 10
 

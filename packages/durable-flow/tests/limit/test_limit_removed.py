@@ -6,9 +6,10 @@ from datetime import timedelta
 import pytest
 
 import durable_core
-from durable_core import Run, Worker
+import durable_flow.runtime
 from durable_core.contract import Slot
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker
 
 pytestmark = pytest.mark.slow
 
@@ -43,7 +44,9 @@ async def test_all_begin_while_the_first_still_runs(url, later):
     async with durable_core.open(url) as store:
         holder = await store.checkpointer.claim("other", MONTH, MONTH)
         assert await store.acquire(holder, SLOTS, MONTH) is None
-        await durable_core.start_many(store, {f"export/{one}": None for one in range(COUNT)})
+        await durable_flow.runtime.start_many(
+            store, {f"export/{one}": None for one in range(COUNT)}
+        )
         await Worker(store).settle(under(Limit("exports", at_once=1)))
         await store.vacate(holder, SLOTS, timedelta(minutes=10))
         async with Worker(store).running(under(later)), asyncio.timeout(100):

@@ -8,10 +8,11 @@ from timed_world import in_virtual_time, now, seconds
 
 from conformance.scenarios.programs.virtual_time import VirtualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Retry, Run, Worker, cancel, result, start
-from durable_core._functions.threads import USES_THREAD
+from durable_core import Finished, Retry
 from durable_flow import Limit
 from durable_flow.limit._late import attempt_rates
+from durable_flow.runtime import Run, Worker, cancel, result, start
+from durable_flow.runtime._functions.threads import USES_THREAD
 
 THREADS = 30
 RATE = Limit("mail", per_second=2)

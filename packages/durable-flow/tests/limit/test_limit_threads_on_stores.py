@@ -7,10 +7,11 @@ from datetime import timedelta
 import pytest
 
 import durable_core
-from durable_core import Finished, Run, Worker, result, start
+from durable_core import Finished
 from durable_core.contract import Slot
 from durable_flow import Limit
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker, result, start
 
 pytestmark = pytest.mark.slow
 

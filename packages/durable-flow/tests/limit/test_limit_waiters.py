@@ -8,12 +8,13 @@ import pytest
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Run, Worker, cancel, result, signal, start
+from durable_core import Finished
 from durable_core.contract import Slot
-from durable_core.execution import resume
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, cancel, result, signal, start
+from durable_flow.runtime.execution import resume
 
 SECOND = timedelta(seconds=1)
 MINUTE = timedelta(minutes=1)

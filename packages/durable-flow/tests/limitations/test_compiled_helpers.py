@@ -8,10 +8,11 @@ from unittest.mock import MagicMock
 import pytest
 from limitation_bench import shop as shop
 
-from durable_core import Finished, GiveUp, Run, result, start
+from durable_core import Finished, GiveUp
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Run, result, start
 
 CYTHON = {"__file__": f"shipping{EXTENSION_SUFFIXES[0]}"}
 NUITKA = {"__file__": "shipping.py", "__compiled__": ()}

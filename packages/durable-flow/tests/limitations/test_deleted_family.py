@@ -6,7 +6,8 @@ import pytest
 from timed_family import ORDER, Family, send
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Cancelled, cancel, delete, result, start
+from durable_core import Cancelled
+from durable_flow.runtime import cancel, delete, result, start
 
 
 @pytest.mark.parametrize("waits_for_all", [False, True])

@@ -6,10 +6,11 @@ import pytest
 from limitation_bench import shop as shop
 from shop import HOUR
 
-from durable_core import Cancelled, Finished, Retry, revive
+from durable_core import Cancelled, Finished, Retry
 from durable_flow import workflow
 from durable_flow.inbox import Inbox
 from durable_flow.limit import Limit
+from durable_flow.runtime import revive
 
 STOCK, CUSTOMER = Limit("stock", at_once=1), Limit("customer", at_once=1)
 

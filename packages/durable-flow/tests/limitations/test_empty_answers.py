@@ -9,8 +9,9 @@ from hiding_codecs import Hiding
 from limitation_bench import shop as shop
 
 import durable_core
-from durable_core import Failed, GiveUp, Worker
+from durable_core import Failed, GiveUp
 from durable_flow import workflow
+from durable_flow.runtime import Worker
 from durable_flow.workflows._counter import Counter
 
 

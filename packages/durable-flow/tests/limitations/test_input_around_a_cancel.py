@@ -8,9 +8,10 @@ from limitation_bench import shop as shop
 from shop import HOUR, SECOND
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Cancelled, Finished, Worker, cancel, send
+from durable_core import Cancelled, Finished
 from durable_flow import workflow
 from durable_flow.inbox import BlockingInbox, Inbox
+from durable_flow.runtime import Worker, cancel, send
 
 
 class Auction:

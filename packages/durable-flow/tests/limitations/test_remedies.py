@@ -12,9 +12,10 @@ from limitation_bench import policy as policy
 from limitation_bench import shop as shop
 from shop import HOUR
 
-from durable_core import Cancelled, Failed, Finished, GiveUp, Retry, StepFailed, revive
+from durable_core import Cancelled, Failed, Finished, GiveUp, Retry, StepFailed
 from durable_flow import workflow
 from durable_flow.limit import Limit
+from durable_flow.runtime import revive
 
 
 @pytest.fixture

@@ -5,8 +5,9 @@ import asyncio
 import pytest
 from limitation_bench import shop as shop
 
-from durable_core import Failed, Retry, revive
+from durable_core import Failed, Retry
 from durable_flow import workflow
+from durable_flow.runtime import revive
 
 ONCE = Retry(attempts=1)
 

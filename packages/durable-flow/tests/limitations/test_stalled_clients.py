@@ -7,8 +7,9 @@ import pytest
 from limitation_bench import shop as shop
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Again, Finished, Retry, delete, revive, workflows
+from durable_core import Finished, Retry
 from durable_flow import workflow
+from durable_flow.runtime import Again, delete, revive, workflows
 from durable_flow.workflows import Started, _numbered
 
 

@@ -8,9 +8,9 @@ from limitation_bench import policy as policy
 from limitation_bench import shop as shop
 from shop import HOUR
 
-from durable_core import Again
 from durable_flow import workflow
 from durable_flow.inbox import BlockingInbox, Inbox
+from durable_flow.runtime import Again
 
 
 @pytest.fixture

@@ -8,9 +8,10 @@ import pytest
 from limitation_bench import policy as policy
 from limitation_bench import shop as shop
 
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_flow import Saga, workflow
 from durable_flow.inbox import BlockingInbox, Inbox
+from durable_flow.runtime import Run
 
 
 async def with_inbox(run):

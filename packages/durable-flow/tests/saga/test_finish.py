@@ -8,20 +8,12 @@ from saga_shop import Checkout, each_cache, errors_in, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import (
-    Cancelled,
-    Finished,
-    GiveUp,
-    StepFailed,
-    Worker,
-    cancel,
-    signal,
-    start,
-)
+from durable_core import Cancelled, Finished, GiveUp, StepFailed
 from durable_flow._history.finishes import BEGUN, BLOCKED, Finish, finishes_in
 from durable_flow._history.sagas import BEFORE_FINISH, CANCEL_UNDOES
 from durable_flow.fork import fork
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker, cancel, signal, start
 from durable_flow.saga import Saga
 
 

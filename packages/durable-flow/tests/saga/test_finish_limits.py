@@ -8,11 +8,12 @@ from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
 from durable_conformance.testing import simulate
-from durable_core import Finished, GiveUp, Retry, StepFailed, cancel, start
+from durable_core import Finished, GiveUp, Retry, StepFailed
 from durable_flow import BlockingRun, Run, workflow
 from durable_flow._history.finishes import BEGUN, finishes_in
 from durable_flow._saga.finishing import Finishing
 from durable_flow.limit import Limit
+from durable_flow.runtime import cancel, start
 from durable_flow.saga import Saga
 
 RATE = Limit("carrier", per_minute=1)

@@ -8,7 +8,8 @@ from saga_shop import Checkout, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Cancelled, Finished, GiveUp, NotAsked, answer, cancel, signal
+from durable_core import Cancelled, Finished, GiveUp, NotAsked
+from durable_flow.runtime import answer, cancel, signal
 
 COLLECTED = ("charge", "invoice")
 

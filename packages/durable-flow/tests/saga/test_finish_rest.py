@@ -9,12 +9,13 @@ from saga_shop import Checkout, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Failed, Finished, GiveUp, status
+from durable_core import Failed, Finished, GiveUp
 from durable_core.contract import Wait
-from durable_core.hooks.wait import Pause
-from durable_core.run.current import hooks_of
 from durable_flow._history.sagas import open_undos
 from durable_flow.limit import Limit
+from durable_flow.runtime import status
+from durable_flow.runtime.hooks.wait import Pause
+from durable_flow.runtime.run.current import hooks_of
 from durable_flow.saga import Saga, Undone
 
 

@@ -13,10 +13,12 @@ from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
 import durable_core
-from durable_core import Finished, GiveUp, Retry, Worker
+import durable_flow.runtime
+from durable_core import Finished, GiveUp, Retry
 from durable_flow import BlockingRun, workflow
 from durable_flow._history.finishes import finishes_in
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker
 from durable_flow.saga import Saga
 from durable_flow.sqlalchemy import transactional
 
@@ -240,7 +242,7 @@ async def test_a_result_that_cannot_be_stored_waits_for_an_operator(is_caught, h
         assert "refund" not in shop.books
         if has_shipped:
             await shop.store.checkpointer.supply(ORDER, "ship", "parcel 7")
-            await durable_core.revive(shop.store, ORDER)
+            await durable_flow.runtime.revive(shop.store, ORDER)
             assert await shop.repair() == Finished(None)
         else:
             assert (await shop.cancel(give_up="ship")).cancelled

@@ -8,9 +8,10 @@ from saga_shop import Checkout, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, Retry, send, signal
+from durable_core import Finished, Retry
 from durable_flow import BlockingRun, Inbox, workflow
 from durable_flow._history.sagas import describe_kept
+from durable_flow.runtime import send, signal
 from durable_flow.saga import Saga
 
 HELD_UP = "its cancellation waits for 'delivered', because its saga is past its point of no return"

@@ -6,8 +6,9 @@ from datetime import timedelta
 import pytest
 from workbench import Workbench
 
-from durable_core import GiveUp, Retry, start
+from durable_core import GiveUp, Retry
 from durable_flow import Saga
+from durable_flow.runtime import start
 
 HOUR = timedelta(hours=1)
 

@@ -10,7 +10,8 @@ from saga_shop import Shop
 from timed_family import ONCE, ORDER
 from timed_world import CACHES, in_virtual_time, seconds
 
-from durable_core import GiveUp, NotAsked, Retry, RetryRefused, cancel, revive
+from durable_core import GiveUp, NotAsked, Retry, RetryRefused
+from durable_flow.runtime import cancel, revive
 from durable_flow.saga import Saga, Undone
 
 SOON = Retry(first=seconds(3), most=seconds(3), attempts=3)

@@ -9,18 +9,9 @@ from saga_shop import Shop, each_cache, is_undone
 from timed_family import ONCE, ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import (
-    Again,
-    Cancelled,
-    Failed,
-    Finished,
-    GiveUp,
-    Retry,
-    StepFailed,
-    start,
-    status,
-)
+from durable_core import Cancelled, Failed, Finished, GiveUp, Retry, StepFailed
 from durable_flow import BlockingRun, Limit, workflow
+from durable_flow.runtime import Again, start, status
 from durable_flow.saga import Saga, Undone
 
 

@@ -5,9 +5,10 @@ from saga_shop import Checkout
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, revive, signal, status
-from durable_core.history._refusals import FIRST_REFUSAL, Refusal
+from durable_core import Finished, GiveUp
 from durable_flow._history.finishes import BLOCKED
+from durable_flow.runtime import revive, signal, status
+from durable_flow.runtime.history._refusals import FIRST_REFUSAL, Refusal
 
 
 async def refuse(shop, run):

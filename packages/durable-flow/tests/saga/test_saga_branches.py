@@ -8,8 +8,9 @@ from saga_shop import Shop, each_cache, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, Retry, StepFailed, revive, signal, start
+from durable_core import Finished, GiveUp, Retry, StepFailed
 from durable_flow import Limit, result_of
+from durable_flow.runtime import revive, signal, start
 from durable_flow.saga import Undone
 
 HOUR = seconds(3600)

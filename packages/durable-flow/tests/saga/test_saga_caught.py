@@ -8,8 +8,9 @@ from saga_shop import Shop, each_cache, errors_in
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Again, Cancelled, Finished, GiveUp, Retry, revive
+from durable_core import Cancelled, Finished, GiveUp, Retry
 from durable_flow import BlockingRun, workflow
+from durable_flow.runtime import Again, revive
 from durable_flow.saga import Saga
 
 

@@ -8,8 +8,9 @@ from saga_shop import Shop, each_cache, is_undone
 from timed_family import ORDER, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, NotParsed, Retry, Worker, keys, revive
-from durable_core._functions.scope import scope
+from durable_core import Finished, GiveUp, NotParsed, Retry, keys
+from durable_flow.runtime import Worker, revive
+from durable_flow.runtime._functions.scope import scope
 from durable_flow.saga import Undone
 
 each_store = pytest.mark.parametrize("is_split", [False, True])

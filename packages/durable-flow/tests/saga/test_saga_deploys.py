@@ -8,9 +8,10 @@ from saga_shop import Shop, is_undone
 from timed_family import ORDER, send
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, cancel, result, revive, signal, status
+from durable_core import Finished, GiveUp
 from durable_flow import Retry, current_step, workflow
 from durable_flow.fork import fork
+from durable_flow.runtime import cancel, result, revive, signal, status
 from durable_flow.saga import Saga, Undone
 
 

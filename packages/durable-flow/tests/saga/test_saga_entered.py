@@ -9,10 +9,11 @@ from saga_shop import Shop, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Again, GiveUp, result, signal, start
-from durable_core.execution.replay_check import replay
+from durable_core import GiveUp
 from durable_flow import Saga, workflow
 from durable_flow.fork import fork
+from durable_flow.runtime import Again, result, signal, start
+from durable_flow.runtime.execution.replay_check import replay
 
 
 def entries(records):

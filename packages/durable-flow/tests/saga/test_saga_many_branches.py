@@ -7,7 +7,7 @@ import pytest
 from saga_shop import Shop, is_undone
 from timed_world import in_virtual_time
 
-from durable_core._introspection import cleanup_blocks
+from durable_flow.runtime._introspection import cleanup_blocks
 
 
 async def in_task(work):

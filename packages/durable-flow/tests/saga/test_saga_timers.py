@@ -7,7 +7,8 @@ from saga_shop import Shop, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, cancel, signal
+from durable_core import Finished
+from durable_flow.runtime import cancel, signal
 
 
 def cooling_off(_run):

@@ -8,8 +8,9 @@ from timed_family import ONCE, ORDER
 from timed_world import in_virtual_time
 
 from durable_conformance.testing import crash_everywhere
-from durable_core import DurableError, Failed, Finished, GiveUp, Retry, signal
+from durable_core import DurableError, Failed, Finished, GiveUp, Retry
 from durable_flow.fork import fork
+from durable_flow.runtime import signal
 from durable_flow.saga import Saga, Undone
 
 

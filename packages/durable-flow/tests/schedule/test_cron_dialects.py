@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 from shop import HOUR, Shop
 
-from durable_core import start, workflows
+from durable_flow.runtime import start, workflows
 from durable_flow.schedule import Plan, State, schedule
 
 

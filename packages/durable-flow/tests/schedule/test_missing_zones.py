@@ -5,8 +5,8 @@ import zoneinfo
 from datetime import timedelta
 
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Worker, status
 from durable_flow import workflow
+from durable_flow.runtime import Worker, status
 from durable_flow.schedule import schedule
 
 

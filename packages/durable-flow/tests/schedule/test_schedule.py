@@ -10,8 +10,8 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock, crash_everywhere
-from durable_core import Again, Run, cancel, start
-from durable_core.worker import Worker
+from durable_flow.runtime import Again, Run, cancel, start
+from durable_flow.runtime.worker import Worker
 from durable_flow.schedule import Missed, Plan, State, pause, schedule
 from durable_flow.schedule._operations import turns_of
 

@@ -4,8 +4,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_flow import workflow
+from durable_flow.runtime import Run
 from durable_flow.schedule import BackfillCount
 
 MINUTE = timedelta(minutes=1)

@@ -8,7 +8,8 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock
-from durable_core import JsonCodec, Run, Worker, send, status
+from durable_core import JsonCodec
+from durable_flow.runtime import Run, Worker, send, status
 from durable_flow.schedule import pause, schedule
 
 SCHEDULE = "schedule:report"

@@ -8,9 +8,9 @@ from zoneinfo import ZoneInfo
 import pytest
 from shop import HOUR, Shop
 
-from durable_core import Run, workflows
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_flow import workflow
+from durable_flow.runtime import Run, workflows
 from durable_flow.schedule import backfill, pause, schedule, schedules, trigger
 from durable_flow.schedule._plan import Plan, times
 

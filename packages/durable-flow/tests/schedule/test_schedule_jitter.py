@@ -4,8 +4,9 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Finished, Run
+from durable_core import Finished
 from durable_flow import workflow
+from durable_flow.runtime import Run
 
 MINUTE = timedelta(minutes=1)
 HOUR = timedelta(hours=1)

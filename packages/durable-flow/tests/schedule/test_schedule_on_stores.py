@@ -6,7 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import durable_core
-from durable_core import GiveUp, Run, Worker, cancel, delete, revive, status, workflows
+from durable_core import GiveUp
+from durable_flow.runtime import Run, Worker, cancel, delete, revive, status, workflows
 from durable_flow.schedule import backfill, pause, schedule, schedules
 
 pytestmark = pytest.mark.slow

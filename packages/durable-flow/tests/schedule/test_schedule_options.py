@@ -6,9 +6,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from shop import HOUR, Without
 
-from durable_core import Failed, Finished, Run, keys
+from durable_core import Failed, Finished, keys
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
+from durable_flow.runtime import Run
 from durable_flow.schedule import schedule
 
 MINUTE = timedelta(minutes=1)

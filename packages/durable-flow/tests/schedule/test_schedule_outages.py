@@ -4,7 +4,8 @@ import pytest
 from shop import HOUR, SECOND, Shop
 from workbench import Workbench
 
-from durable_core import Retry, start, status
+from durable_core import Retry
+from durable_flow.runtime import start, status
 from durable_flow.schedule import _round, schedule
 
 FEW = Retry(first=HOUR, most=HOUR, attempts=2)

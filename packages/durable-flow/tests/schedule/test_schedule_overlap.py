@@ -6,7 +6,8 @@ import pytest
 from shop import HOUR, Shop
 
 from durable_conformance.testing import Messages, crash_everywhere
-from durable_core import Cancelled, NotAsked, Run, delete, start, workflows
+from durable_core import Cancelled, NotAsked
+from durable_flow.runtime import Run, delete, start, workflows
 from durable_flow.schedule import Plan, State, backfill, pause, resume, schedule, schedules, trigger
 from durable_flow.schedule._operations import turns_of
 from durable_flow.schedule._state import Change

@@ -6,9 +6,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import NotAsked, Run, Worker, cancel, keys, workflows
+from durable_core import NotAsked, keys
 from durable_core.codec import plain
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker, cancel, workflows
 from durable_flow.schedule import _moving, backfill, pause, schedule, schedules, trigger
 from durable_flow.schedule._reading import latest_state
 

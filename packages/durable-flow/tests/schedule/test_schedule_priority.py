@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import start_many
+from durable_flow.runtime import start_many
 from durable_flow.schedule import pause, schedule, schedules
 
 HOUR = timedelta(hours=1)

@@ -8,6 +8,7 @@ import psycopg
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from durable_flow.blocking import BlockingClient
 from durable_flow.schedule import schedule
 
@@ -36,7 +37,9 @@ def url(request, tmp_path):
 async def test_it_overtakes_now_and_at_its_next_wakeup(url):
     """RUN-SCHEDULE-PRIORITY: it was made without one, as by an earlier release."""
     async with durable_core.open(url) as store:
-        await durable_core.start_many(store, {f"bulk/{number}": None for number in range(5)})
+        await durable_flow.runtime.start_many(
+            store, {f"bulk/{number}": None for number in range(5)}
+        )
         await schedule(store, ordinary, "@hourly")
         await schedule(store, urgent, "@hourly")
         for _ in range(2):
@@ -56,7 +59,7 @@ async def test_a_role_that_may_only_execute_changes_it(postgres_database):
     parts = urlsplit(postgres_database)
     as_role = parts._replace(netloc=f"{role}:test@{parts.netloc.rpartition('@')[2]}").geturl()
     async with durable_core.open(as_role) as store:
-        await durable_core.start_many(store, {"bulk/1": None})
+        await durable_flow.runtime.start_many(store, {"bulk/1": None})
         await schedule(store, urgent, "@hourly")
         for _ in range(2):
             (turn,) = await store.begin(DAY, DAY)

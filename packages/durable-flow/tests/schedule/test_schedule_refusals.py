@@ -5,8 +5,8 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from durable_core import Run, start
 from durable_flow import BlockingRun, workflow
+from durable_flow.runtime import Run, start
 from durable_flow.schedule._plan import Plan
 from durable_flow.schedule._state import State
 

@@ -5,19 +5,9 @@ from datetime import timedelta
 import pytest
 from shop import HOUR, Shop
 
-from durable_core import (
-    Failed,
-    Finished,
-    GiveUp,
-    Run,
-    cancel,
-    delete,
-    result,
-    revive,
-    start,
-    status,
-)
+from durable_core import Failed, Finished, GiveUp
 from durable_flow.jobs import Snooze, current_job
+from durable_flow.runtime import Run, cancel, delete, result, revive, start, status
 from durable_flow.schedule import _plan, _state, pause, schedule, trigger
 
 MINUTE = timedelta(minutes=1)

@@ -6,8 +6,9 @@ from datetime import UTC, datetime
 import pytest
 from shop import HOUR, SECOND, Shop
 
-from durable_core import keys, send, start
+from durable_core import keys
 from durable_core._values.notes import with_metadata
+from durable_flow.runtime import send, start
 from durable_flow.schedule import Scheduled, backfill, pause, schedule, schedules, trigger
 from durable_flow.schedule._overlap import LastRun, Span
 from durable_flow.schedule._plan import Plan

@@ -9,9 +9,9 @@ from sqlalchemy.orm import Session
 from wallets import Pay, wallet
 
 import durable_core
-from durable_core import Worker, joined
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient
+from durable_flow.runtime import Worker, joined
 
 
 def on_postgres(*drivers):

@@ -10,18 +10,9 @@ import pytest
 import sqlalchemy as sa
 from orm_database import SOON, database, on_postgres, url  # noqa: F401
 
-from durable_core import (
-    Finished,
-    Retry,
-    Worker,
-    checkpoint,
-    last_checkpoint,
-    result,
-    start,
-    tell,
-    told,
-)
+from durable_core import Finished, Retry
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker, checkpoint, last_checkpoint, result, start, tell, told
 from durable_flow.sqlalchemy import transactional
 from orm_worker import Row
 

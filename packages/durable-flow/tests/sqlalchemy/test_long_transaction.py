@@ -9,7 +9,8 @@ import sqlalchemy as sa
 from sqlalchemy.orm import sessionmaker
 
 import durable_core
-from durable_core import Finished, Worker, result, start
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, start
 from durable_flow.sqlalchemy import transactional
 
 SECOND = timedelta(seconds=1)

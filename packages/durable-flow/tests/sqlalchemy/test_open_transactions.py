@@ -16,9 +16,10 @@ from sqlalchemy.orm import Session
 
 import durable_core
 from durable_conformance import servers
-from durable_core import (
-    Finished,
-    Retry,
+from durable_core import Finished, Retry
+from durable_core.errors import Misconfigured
+from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import (
     Worker,
     ask,
     checkpoint,
@@ -33,8 +34,6 @@ from durable_core import (
     start_many,
     tell,
 )
-from durable_core.errors import Misconfigured
-from durable_flow.blocking import BlockingClient
 from durable_flow.schedule import schedule, trigger
 from orm_worker import Row
 

@@ -9,8 +9,9 @@ import pytest
 
 import durable_core
 from durable_conformance.servers._proxy import Proxy
-from durable_core import Finished, Worker, result, start
+from durable_core import Finished
 from durable_flow import BlockingRun, workflow
+from durable_flow.runtime import Worker, result, start
 from orm_worker import django_step, sqlalchemy_step
 
 pytestmark = pytest.mark.slow

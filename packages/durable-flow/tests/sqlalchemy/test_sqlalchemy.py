@@ -12,11 +12,13 @@ from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import scoped_session, sessionmaker
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.servers import fresh_database
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Worker, answer, cancel, joined, result, send, signal, start
+from durable_core import Finished
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker, answer, cancel, joined, result, send, signal, start
 from durable_flow.sqlalchemy import transactional
 from orm_worker import Row
 
@@ -40,7 +42,7 @@ async def test_a_start_commits_and_rolls_back_with_the_session(database):
 
 async def test_a_connection_that_has_not_begun_commits_it(database):
     connection = await done(database.engine().connect())
-    await durable_core.start_many(joined(database.store, connection), {"a": 1, "b": 2})
+    await durable_flow.runtime.start_many(joined(database.store, connection), {"a": 1, "b": 2})
     await send(joined(database.store, connection), "c", "hello", start=3)
     assert await database.store.workflows() == []
     await done(connection.commit())
@@ -53,7 +55,7 @@ async def test_answer_signal_send_and_cancel(database):
         return [await run.awaiting("a", int), await run.awaiting("b", int)]
 
     store = database.store
-    await durable_core.start_many(store, {"w": None, "cancelled": None})
+    await durable_flow.runtime.start_many(store, {"w": None, "cancelled": None})
     await Worker(store).settle(body)
     async with database.session() as session:
         client = joined(store, session)

@@ -8,10 +8,11 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import sessionmaker
 
-from durable_core import Finished, Worker
+from durable_core import Finished
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import eager
+from durable_flow.runtime import Worker
 from durable_flow.sqlalchemy import transactional
 from orm_worker import Base, Row
 

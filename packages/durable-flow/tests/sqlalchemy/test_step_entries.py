@@ -8,7 +8,8 @@ import pytest
 import sqlalchemy as sa
 from orm_database import SOON, database, url  # noqa: F401
 
-from durable_core import Failed, Finished, GiveUp, start, tell
+from durable_core import Failed, Finished, GiveUp
+from durable_flow.runtime import start, tell
 from durable_flow.sqlalchemy import transactional
 from orm_worker import Row
 
@@ -23,6 +24,7 @@ import asyncio, os, signal, sys
 import sqlalchemy as sa
 from sqlalchemy.orm import sessionmaker
 import durable_core
+import durable_flow.runtime
 from durable_flow.sqlalchemy import transactional
 
 sessions = sessionmaker(sa.create_engine(sys.argv[1]))
@@ -30,11 +32,11 @@ sa.event.listen(sessions, "after_commit", lambda _: os.kill(os.getpid(), signal.
 
 @transactional(sessions)
 def pay(session) -> None:
-    durable_core.tell("paid")
+    durable_flow.runtime.tell("paid")
 
 async def main():
     async with durable_core.open(sys.argv[1]) as store:
-        await durable_core.Worker(store).settle({"w": lambda run: run.step("pay", pay)})
+        await durable_flow.runtime.Worker(store).settle({"w": lambda run: run.step("pay", pay)})
 
 asyncio.run(main())
 """

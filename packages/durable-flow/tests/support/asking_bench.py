@@ -5,8 +5,9 @@ from datetime import timedelta
 
 from entity_bench import HOUR, Bank, Bench
 
-from durable_core import Finished, GiveUp, Retry, Run
+from durable_core import Finished, GiveUp, Retry
 from durable_flow import Refused, Saga, Undone, current_request, current_store, entity, workflow
+from durable_flow.runtime import Run
 
 LONGEST_LOOK = timedelta(minutes=10)
 

@@ -41,7 +41,7 @@ def _(_real, _parking):
 
 @breaks(
     "RUN-BLOCKING-CACHED",
-    "durable_core._engine.passes.keeping:Keeping._failure_beside",
+    "durable_flow.runtime._engine.passes.keeping:Keeping._failure_beside",
     "a collected failure waits for a signal",
 )
 def _(_real, _keeping, _tasks):
@@ -50,7 +50,7 @@ def _(_real, _keeping, _tasks):
 
 @breaks(
     "RUN-READ-AHEAD",
-    "durable_core._engine.passes.read_ahead:ReadAhead.catch_up",
+    "durable_flow.runtime._engine.passes.read_ahead:ReadAhead.catch_up",
     "the run does not learn of replayed steps",
 )
 def _(_real, _ahead):
@@ -59,7 +59,7 @@ def _(_real, _ahead):
 
 @breaks(
     "RUN-READ-AHEAD",
-    "durable_core._engine.passes.read_ahead:ReadAhead._result_under",
+    "durable_flow.runtime._engine.passes.read_ahead:ReadAhead._result_under",
     "a value outranks a failure",
 )
 def _(_real, ahead, key):
@@ -68,7 +68,7 @@ def _(_real, ahead, key):
 
 @breaks(
     "RUN-THREAD-TURN",
-    "durable_core._engine.passes.read_ahead:ReadAhead._pause_other_branches",
+    "durable_flow.runtime._engine.passes.read_ahead:ReadAhead._pause_other_branches",
     "other branches run beside the thread",
 )
 def _(_real, _ahead):

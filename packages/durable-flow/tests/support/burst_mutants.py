@@ -25,7 +25,7 @@ async def _(_real, *_arguments):
 
 @breaks(
     "RUN-WORK-BURST",
-    "durable_core.worker._crash_loops:CrashLoopDetector.inherit_uptime",
+    "durable_flow.runtime.worker._crash_loops:CrashLoopDetector.inherit_uptime",
     "a crashed workflow never runs again",
 )
 def _(_real, *_arguments):

@@ -1,13 +1,13 @@
 """The wrong versions of `Workflow.calls`, for `test_flow_mutants.py`."""
 
-from durable_core.history import cancellation_point
+from durable_flow.runtime.history import cancellation_point
 from replacing import Mutants
 
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 TIMELINE = "durable_flow._timeline.timeline"
-HAS_RAISED = "durable_core.history._cancellation:has_raised_cancelled"
+HAS_RAISED = "durable_flow.runtime.history._cancellation:has_raised_cancelled"
 LAST_SEEN = "durable_flow._timeline.lost_workers:_last_seen"
 
 

@@ -5,7 +5,7 @@ from replacing import Mutants
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
-NOTE = "durable_core._engine.records.records:Records.note_details"
+NOTE = "durable_flow.runtime._engine.records.records:Records.note_details"
 
 
 @breaks("RUN-DETAILS", "durable_core.history._details:as_field", "details are not recorded")
@@ -24,6 +24,8 @@ async def _(real, records, *arguments):
         await real(records, *arguments)
 
 
-@breaks("RUN-DETAILS-REFUSED", "durable_core._operations.details:_check_fit", "any details fit")
+@breaks(
+    "RUN-DETAILS-REFUSED", "durable_flow.runtime._operations.details:_check_fit", "any details fit"
+)
 def _(*_):
     pass

@@ -9,8 +9,9 @@ from datetime import UTC, datetime, timedelta
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock
-from durable_core import Fenced, GiveUp, Retry, Run, Worker, status, workflows
+from durable_core import Fenced, GiveUp, Retry
 from durable_flow import current_request, entity, workflow
+from durable_flow.runtime import Run, Worker, status, workflows
 
 START = datetime(2030, 1, 1, tzinfo=UTC)
 MOMENT, MINUTE = timedelta(microseconds=1), timedelta(minutes=1)

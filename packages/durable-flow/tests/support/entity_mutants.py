@@ -9,9 +9,9 @@ from unittest.mock import AsyncMock, patch
 from uuid import uuid4
 
 from durable_core import GiveUp, Retry
-from durable_core._flow.history import ENDING, REPORT, report_address
 from durable_core.contract import Wait
 from durable_flow._history.entities import PUT_OFF
+from durable_flow.runtime.history._entities import ENDING, REPORT, report_address
 from replacing import Mutants
 
 MUTANTS = Mutants()
@@ -36,7 +36,7 @@ STATES = f"{ENTITIES}._state:States"
 THREAD = f"{ENTITIES}._request_thread:RequestThread"
 TIMERS = f"{ENTITIES}._timers:Timers"
 TIMER_INDEX = f"{ENTITIES}._timer_index"
-WORKERS_TURN = "durable_core.worker._features.workers_turn"
+WORKERS_TURN = "durable_flow.runtime.worker._features.workers_turn"
 WORKFLOW_ASK = f"{ENTITIES}._workflow_asks:WorkflowAsk"
 
 
@@ -45,7 +45,11 @@ def _(_real, _messages, first, second):
     return first == second
 
 
-@breaks("RUN-ENTITY-CANCEL", "durable_core.history._entities:ignores_cancel", "it always applies")
+@breaks(
+    "RUN-ENTITY-CANCEL",
+    "durable_flow.runtime.history._entities:ignores_cancel",
+    "it always applies",
+)
 @breaks("RUN-ENTITY-CANCEL", f"{REQUEST}._has_begun_work", "it skips after a step")
 @breaks("RUN-ENTITY-CANCEL", f"{REQUEST}._skip_if_cancelled", "it never skips")
 @breaks("RUN-ENTITY-REFUSE", f"{REQUEST}._has_begun_work", "a bad key refuses after a step")
@@ -53,14 +57,20 @@ def _(*_):
     return False
 
 
-@breaks("RUN-ENTITY-CANCEL", "durable_core.history._entities:ignores_cancel", "give_up is ignored")
+@breaks(
+    "RUN-ENTITY-CANCEL",
+    "durable_flow.runtime.history._entities:ignores_cancel",
+    "give_up is ignored",
+)
 @breaks("RUN-ENTITY-ASK", f"{MESSAGES}.are_equal", "any message gets the reply")
 @breaks("RUN-ENTITY-DEPLOY", f"{TIMERS}.is_listed", "a dropped timer fires")
 def _(*_):
     return True
 
 
-@breaks("RUN-ENTITY-COMMIT", "durable_core._operations.entities:end_request", "it runs anew")
+@breaks(
+    "RUN-ENTITY-COMMIT", "durable_flow.runtime._operations.entities:end_request", "it runs anew"
+)
 @breaks("RUN-ENTITY-DELETE", f"{ENTITIES}._deleting:_settle", "the calls that are owed are lost")
 @breaks("RUN-ENTITY-DELETE", f"{ENTITIES}._deleting:delete_requests", "the receipts stay")
 @breaks("RUN-ENTITY-THEN", f"{ASKING}._wait_for_calls", "ask returns before the calls")
@@ -70,7 +80,7 @@ async def _(*_):
 
 @breaks(
     "RUN-ENTITY-COMMIT",
-    "durable_core.worker._features.entities:Request._commit",
+    "durable_flow.runtime.worker._features.entities:Request._commit",
     "the line gets no report",
 )
 async def _(_real, request, finish):
@@ -118,7 +128,7 @@ def _(*_):
 
 @breaks(
     "RUN-ENTITY-FAILURE",
-    "durable_core._engine.steps.steps:Steps.set_default_retry",
+    "durable_flow.runtime._engine.steps.steps:Steps.set_default_retry",
     "steps give up",
 )
 def _(real, steps, _retry):
@@ -147,7 +157,7 @@ def _(real, request):
     return real(request).partition("/")[0]
 
 
-@breaks("RUN-ENTITY-LINE", "durable_core.backend._sizes:copying", "copies have a size limit")
+@breaks("RUN-ENTITY-LINE", "durable_core.backend.thresholds:copying", "copies have a size limit")
 def _(*_):
     return nullcontext()
 
@@ -237,15 +247,19 @@ async def _(_real, store, _records, request):
 
 @breaks(
     "RUN-ENTITY-STALL",
-    "durable_core._engine.records.records:Records.check_claim",
+    "durable_flow.runtime._engine.records.records:Records.check_claim",
     "a stale claim goes on",
 )
-@breaks("RUN-ENTITY-STALL", "durable_core._operations.entities:has_turn", "a late start runs")
+@breaks(
+    "RUN-ENTITY-STALL", "durable_flow.runtime._operations.entities:has_turn", "a late start runs"
+)
 async def _(*_):
     return True
 
 
-@breaks("RUN-ENTITY-STALL", "durable_core._operations.entities:has_turn", "any report ends it")
+@breaks(
+    "RUN-ENTITY-STALL", "durable_flow.runtime._operations.entities:has_turn", "any report ends it"
+)
 async def _(real, store, request):
     line, report = report_address(request)
     return report not in await store.checkpointer.load(line) and await real(store, request)
@@ -453,7 +467,9 @@ async def _(real, letter, store, **options):
     return entry
 
 
-@breaks("RUN-ENTITY-PLACE", "durable_core._operations.entities:report_ending", "no way back")
+@breaks(
+    "RUN-ENTITY-PLACE", "durable_flow.runtime._operations.entities:report_ending", "no way back"
+)
 async def _(real, store, request, ending, *_):
     return await real(store, request, ending)
 
@@ -485,7 +501,7 @@ def _(*_):
 
 @breaks(
     "RUN-ENTITY-MOVED",
-    "durable_core.worker._features.entities:Request.check_return",
+    "durable_flow.runtime.worker._features.entities:Request.check_return",
     "it pays twice",
 )
 @breaks("RUN-ENTITY-MOVED", f"{MOVED}:MovedSteps.note_form", "only the start tells the form")
@@ -493,7 +509,9 @@ async def _(*_):
     pass
 
 
-@breaks("RUN-ENTITY-MOVED", "durable_core.history._interruptions:read_interruptions", "unseen")
+@breaks(
+    "RUN-ENTITY-MOVED", "durable_flow.runtime.history._interruptions:read_interruptions", "unseen"
+)
 @breaks("RUN-ENTITY-BACKLOG", f"{LINE}._may_go_on", "the backlog does not count")
 @breaks("RUN-ENTITY-BACKLOG", f"{STORED}:Line.reports", "large reports pile up")
 def _(*_):

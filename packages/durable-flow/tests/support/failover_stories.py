@@ -6,9 +6,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-import durable_core
+import durable_flow.runtime
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker, keys, result
+from durable_core import keys
 from durable_flow import (
     BlockingClient,
     CurrentRequest,
@@ -26,6 +26,7 @@ from durable_flow import (
     result_of,
     workflow,
 )
+from durable_flow.runtime import Worker, result
 from durable_flow.schedule import schedule, trigger
 
 ONCE = Retry(attempts=1)
@@ -50,7 +51,7 @@ class Story:
         pass
 
     async def go_on(self, store):
-        await durable_core.start(store, "order/1", None)
+        await durable_flow.runtime.start(store, "order/1", None)
 
     async def is_over(self, store):
         return all([await result(store, one) for one in await ids(store)])
@@ -124,10 +125,10 @@ class EndedParent(Story):
         shipping.cancel()
 
     async def begin(self, store):
-        await durable_core.start(store, "order/1", None)
+        await durable_flow.runtime.start(store, "order/1", None)
 
     async def go_on(self, store):
-        await durable_core.signal(store, "order/1", "refused", True)
+        await durable_flow.runtime.signal(store, "order/1", "refused", True)
 
     async def check(self, store):
         assert (await result(store, "shipment/1")).cancelled
@@ -135,7 +136,7 @@ class EndedParent(Story):
 
 class CancelledParent(EndedParent):
     async def go_on(self, store):
-        await durable_core.cancel(store, "order/1", "no longer wanted")
+        await durable_flow.runtime.cancel(store, "order/1", "no longer wanted")
 
 
 class DroppedChild(EndedParent):
@@ -188,12 +189,12 @@ class ReplacedChild(Story):
         self.functions = [order, shipment]
 
     async def begin(self, store):
-        await durable_core.start(store, "order/1", True)
+        await durable_flow.runtime.start(store, "order/1", True)
         await Worker(store).settle(self.functions)
-        await durable_core.delete(store, "order/1")
+        await durable_flow.runtime.delete(store, "order/1")
 
     async def go_on(self, store):
-        await durable_core.start(store, "order/1", False)
+        await durable_flow.runtime.start(store, "order/1", False)
 
     async def check(self, store):
         assert await result(store, "order/1") == Finished(None)
@@ -222,11 +223,11 @@ class Waiter(Story):
         return await self.draw()
 
     async def begin(self, store):
-        await durable_core.start(store, "stock/1", None)
-        await durable_core.start(store, "order/1", None)
+        await durable_flow.runtime.start(store, "stock/1", None)
+        await durable_flow.runtime.start(store, "order/1", None)
 
     async def go_on(self, store):
-        await durable_core.signal(store, "stock/1", "go", True)
+        await durable_flow.runtime.signal(store, "stock/1", "go", True)
 
     async def is_over(self, store):
         states = {listed.state for listed in await store.workflows()}

@@ -137,7 +137,7 @@ def _(real: Callable[..., object], claim, checkpointer: object) -> object:
 
 @breaks(
     "RUN-FORK",
-    "durable_core.history.reader._fork:_is_copied",
+    "durable_flow.runtime.history.reader._fork:_is_copied",
     "everything is copied, the outcome as well",
 )
 def _(_real: object, *_arguments: object) -> bool:
@@ -146,7 +146,7 @@ def _(_real: object, *_arguments: object) -> bool:
 
 @breaks(
     "RUN-FORK-WAIT",
-    "durable_core.history._forks:preceding_wait",
+    "durable_flow.runtime.history._forks:preceding_wait",
     "the fork point of a wait is where its answer was stored",
 )
 def _(_real: object, *_arguments: object) -> list[str]:
@@ -155,7 +155,7 @@ def _(_real: object, *_arguments: object) -> list[str]:
 
 @breaks(
     "RUN-FORK-ORDER",
-    "durable_core.history.reader._fork:_end_of_order",
+    "durable_flow.runtime.history.reader._fork:_end_of_order",
     "the copied order reaches beyond the fork point",
 )
 def _(_real: object, *_arguments: object) -> dict[str, object]:
@@ -178,7 +178,9 @@ def _(real, queued):
     return []
 
 
-@breaks("RUN-DEBOUNCE", "durable_core.run:Run.receive", "a pause of any length ends the burst")
+@breaks(
+    "RUN-DEBOUNCE", "durable_flow.runtime.run:Run.receive", "a pause of any length ends the burst"
+)
 def _(real, run, key, returns, *, timeout=None, **options):
     return real(run, key, returns, timeout=timeout and timeout / 10, **options)
 
@@ -200,14 +202,14 @@ async def _(real, durable, new, tags) -> None:
 
 @breaks(
     "RUN-FORK-OPTIONS",
-    "durable_core.history._forks:tags_at_fork_point",
+    "durable_flow.runtime.history._forks:tags_at_fork_point",
     "a fork has the present tags",
 )
 def _(real, present, records, copied):
     return list(present.items())
 
 
-LIMITS = "durable_core._engine.steps.limits:Limits"
+LIMITS = "durable_flow.runtime._engine.steps.limits:Limits"
 
 
 @breaks("RUN-STEP-WITHDRAW", f"{LIMITS}.note_end", "a workflow that gave up stays in the list")
@@ -241,7 +243,7 @@ async def _(_real, *_arguments) -> None:
 
 @breaks(
     "RUN-SCHEDULE-OUTAGE",
-    "durable_core.worker._features.scheduled_runs:_may_be_outage",
+    "durable_flow.runtime.worker._features.scheduled_runs:_may_be_outage",
     "the store's errors use up a schedule's attempts",
 )
 def _(_real: object, _error: object) -> bool:

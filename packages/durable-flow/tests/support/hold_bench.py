@@ -6,8 +6,8 @@ from datetime import timedelta
 import pytest
 from workbench import Workbench
 
-from durable_core import Run, signal, start
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, signal, start
 
 SECOND = timedelta(seconds=1)
 MINUTE = timedelta(minutes=1)

@@ -6,8 +6,8 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 HOLDS = "durable_flow.limit._holds:Holds"
-SLOTS = "durable_core._hold_slots:HoldSlots"
-GATES = "durable_core._engine.hooks.gate:GatesOfPass"
+SLOTS = "durable_flow.runtime._hold_slots:HoldSlots"
+GATES = "durable_flow.runtime._engine.hooks.gate:GatesOfPass"
 
 
 @breaks("RUN-HOLD", f"{SLOTS}.has_slot", "the history says whether a workflow has the slot")
@@ -54,14 +54,14 @@ async def _(_real, block):
     await block.__aenter__()
 
 
-@breaks("RUN-HOLD-ENDS", "durable_core.history._holds:open_holds", "an end finds no hold")
+@breaks("RUN-HOLD-ENDS", "durable_flow.runtime.history._holds:open_holds", "an end finds no hold")
 def _(_real, *_arguments):
     return []
 
 
 @breaks(
     "RUN-HOLD-ABANDONED",
-    "durable_core._operations.ended_holders:_has_ended",
+    "durable_flow.runtime._operations.ended_holders:_has_ended",
     "a waiter takes a holder that has finished for a living one",
 )
 def _(_real, *_arguments):
@@ -70,7 +70,7 @@ def _(_real, *_arguments):
 
 @breaks(
     "RUN-HOLD-ABANDONED",
-    "durable_core._operations.held_children:has_failed",
+    "durable_flow.runtime._operations.held_children:has_failed",
     "a waiter takes a living holder for a failed one",
 )
 async def _(_real, *_arguments):
@@ -79,7 +79,7 @@ async def _(_real, *_arguments):
 
 @breaks(
     "RUN-HOLD-UNREACHED",
-    "durable_core.execution._holds:_free_unreached",
+    "durable_flow.runtime.execution._holds:_free_unreached",
     "a block that a deploy has removed keeps its slot",
 )
 async def _(_real, *_arguments, **_options):
@@ -128,7 +128,7 @@ def _(_real, _outer, last):
     return last
 
 
-CHILDREN = "durable_core._operations.held_children"
+CHILDREN = "durable_flow.runtime._operations.held_children"
 
 
 @breaks("RUN-HOLD-CHILDREN", f"{CHILDREN}:bequeath", "a deletion forgets the children")

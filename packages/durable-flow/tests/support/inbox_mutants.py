@@ -15,7 +15,9 @@ def _(real, reader, messages):
     real(reader, messages)
 
 
-@breaks("RUN-INBOX", "durable_core._engine.waits.waits:Waits.leave_unread", "a late read counts")
+@breaks(
+    "RUN-INBOX", "durable_flow.runtime._engine.waits.waits:Waits.leave_unread", "a late read counts"
+)
 def _(*_):
     pass
 

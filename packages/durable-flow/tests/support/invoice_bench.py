@@ -5,8 +5,9 @@ from datetime import timedelta
 
 from entity_bench import HOUR, START, Bench
 
-from durable_core import Retry, Run
+from durable_core import Retry
 from durable_flow import current_request, current_store, entity
+from durable_flow.runtime import Run
 
 SECOND = timedelta(seconds=1)
 

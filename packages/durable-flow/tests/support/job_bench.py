@@ -7,11 +7,11 @@ import pytest
 
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_conformance.testing import ManualClock
-from durable_core import Worker
 from durable_flow._bridge.store_thread import StoreThread, refuse_event_loop
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import eager
 from durable_flow.jobs._cron import apply_crons
+from durable_flow.runtime import Worker
 
 
 class Bench(BlockingClient):

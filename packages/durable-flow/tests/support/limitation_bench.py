@@ -6,7 +6,7 @@ import pytest
 from settling import caching_in_settle
 from shop import Shop
 
-from durable_core import WorkflowCache
+from durable_flow.runtime import WorkflowCache
 
 
 @pytest.fixture

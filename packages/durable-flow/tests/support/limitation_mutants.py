@@ -7,7 +7,7 @@ from replacing import Mutants
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
-ENGINE = "durable_core._engine"
+ENGINE = "durable_flow.runtime._engine"
 FLOW = "durable_flow.workflows"
 LEFT_WAIT = f"{ENGINE}.added.missed:MissedCalls._find_left_wait"
 RUNS = f"{FLOW}._numbered:NumberedRuns"
@@ -15,7 +15,7 @@ RUNS = f"{FLOW}._numbered:NumberedRuns"
 
 @breaks(
     "RUN-WORK-LOG-CLEANUP",
-    "durable_core.worker._retries:Retries._report_refusal",
+    "durable_flow.runtime.worker._retries:Retries._report_refusal",
     "a retry is advised after a refund",
 )
 def _(real, retries, refusal, reason):
@@ -55,10 +55,14 @@ def _(real, missed):
     return real(missed)
 
 
-@breaks("RUN-HOLD-ADDED", "durable_core.execution._holds:_free_unreached", "a deadlock is silent")
+@breaks(
+    "RUN-HOLD-ADDED",
+    "durable_flow.runtime.execution._holds:_free_unreached",
+    "a deadlock is silent",
+)
 @breaks(
     "RUN-JOB-WAITING-KEY-REPEATED",
-    "durable_core.worker._features.job_link:JobLink.admit",
+    "durable_flow.runtime.worker._features.job_link:JobLink.admit",
     "a counted run repeats in silence",
 )
 @breaks("RUN-START-NEXT-KEY", f"{FLOW}._numbered:warn_if_numbered", "a run seems not to exist")

@@ -101,14 +101,18 @@ def _(real, call, workflow, key):
 
 @breaks(
     "RUN-DEFAULT-RETRY",
-    "durable_core._engine.steps.steps:Steps.set_default_retry",
+    "durable_flow.runtime._engine.steps.steps:Steps.set_default_retry",
     "no step gets it",
 )
 def _(_real, _steps, _retry):
     return None
 
 
-@breaks("RUN-DEFAULT-RETRY", "durable_core._engine.steps.steps:Steps.step", "None does not opt out")
+@breaks(
+    "RUN-DEFAULT-RETRY",
+    "durable_flow.runtime._engine.steps.steps:Steps.step",
+    "None does not opt out",
+)
 def _(real, steps, key, function, args, returns, options):
     given = {name: value for name, value in options.items() if value is not None}
     return real(steps, key, function, args, returns, given)

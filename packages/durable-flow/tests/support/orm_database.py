@@ -10,8 +10,8 @@ from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import sessionmaker
 
 import durable_core
-from durable_core import Worker, result, start
 from durable_core.backend.urls import normalize
+from durable_flow.runtime import Worker, result, start
 from durable_flow.sqlalchemy import transactional
 from orm_worker import Base, Row
 

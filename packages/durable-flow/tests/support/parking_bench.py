@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker, WorkflowCache
-from durable_core.events import PassEnded
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Worker, WorkflowCache
+from durable_flow.runtime.events import PassEnded
 
 MINUTE = timedelta(minutes=1)
 

@@ -9,19 +9,19 @@ from replacing import Mutants
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
-ADDED = "durable_core._engine.added"
-CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
+ADDED = "durable_flow.runtime._engine.added"
+CANCELLATION = "durable_flow.runtime._engine.cancellation.cancellation:Cancellation"
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
-DECIDING = "durable_core._engine.waits.deciding:DecidingWait"
-DECIDING_SIGNALS = "durable_core._operations.deciding_signals"
-ENDINGS = "durable_core.history._sagas"
+DECIDING = "durable_flow.runtime._engine.waits.deciding:DecidingWait"
+DECIDING_SIGNALS = "durable_flow.runtime._operations.deciding_signals"
+ENDINGS = "durable_flow.runtime.history._sagas"
 ENTRIES = "durable_flow._saga.entries:Entries"
 FINISHING = "durable_flow._saga.finishing:Finishing"
 LOG_UNDO = "durable_flow._saga.undo_policy:_log_error"
-PASS = "durable_core.execution._saga_pass:SagaPass"
+PASS = "durable_flow.runtime.execution._saga_pass:SagaPass"
 SAGAS = "durable_flow._saga.sagas:Sagas"
-SHIELDS = "durable_core._engine.cancellation.shields:Shields"
-SIGNAL = "durable_core.client._signal"
+SHIELDS = "durable_flow.runtime._engine.cancellation.shields:Shields"
+SIGNAL = "durable_flow.runtime.client._signal"
 UNDOING = "durable_flow._saga.undoing:Undoing"
 
 
@@ -147,7 +147,7 @@ def _(*_):
 
 @breaks(
     "RUN-CROSSING",
-    "durable_core._engine.records.records:Records.crossings_of_step",
+    "durable_flow.runtime._engine.records.records:Records.crossings_of_step",
     "an undo writes as a client",
 )
 def _(*_):

@@ -9,7 +9,8 @@ import pytest
 from timed_family import ORDER, Family
 from timed_world import CACHES
 
-from durable_core import Failed, GiveUp, Retry, result, start
+from durable_core import Failed, GiveUp, Retry
+from durable_flow.runtime import result, start
 from durable_flow.saga import Saga
 
 each_cache = pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"])

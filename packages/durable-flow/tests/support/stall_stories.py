@@ -5,9 +5,10 @@ import itertools
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from durable_core import GiveUp, Retry, Run, Worker, cancel, delete, revive, workflows
+from durable_core import GiveUp, Retry
 from durable_flow import Refused, current_request, entity, workflow
 from durable_flow.entities import CurrentRequest
+from durable_flow.runtime import Run, Worker, cancel, delete, revive, workflows
 
 QUEUE = "purses"  # so the worker that stalls runs nothing but lines and requests
 LONG_AGO = datetime(2000, 1, 1, tzinfo=UTC)

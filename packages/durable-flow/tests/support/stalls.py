@@ -6,7 +6,8 @@ import itertools
 from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
 
-from durable_core import Retry, Worker
+from durable_core import Retry
+from durable_flow.runtime import Worker
 
 _is_in_call = ContextVar("is_in_call", default=False)
 

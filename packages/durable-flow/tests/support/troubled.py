@@ -13,7 +13,7 @@ _HASTY = """
 import signal, sys
 from datetime import timedelta
 from durable_core import Retry
-from durable_core.worker import _os_signals, _running
+from durable_flow.runtime.worker import _os_signals, _running
 from durable_flow import worker
 from durable_flow.worker._processes import recycling, supervisor
 

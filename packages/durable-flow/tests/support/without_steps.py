@@ -3,9 +3,9 @@
 import inspect
 from functools import partial
 
-from durable_core import Run
 from durable_flow.entities._current import requests
 from durable_flow.entities._declaration import Declaration
+from durable_flow.runtime import Run
 
 _CALLS = {name for name in dir(Run) if not name.startswith("_")} - {"workflow"}
 

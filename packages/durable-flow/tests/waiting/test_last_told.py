@@ -9,24 +9,10 @@ import pytest
 from shop import HOUR, Shop
 
 from durable_conformance.testing import one_pass
-from durable_core import (
-    Again,
-    Fenced,
-    Finished,
-    GiveUp,
-    NotEncodable,
-    NotParsed,
-    Run,
-    delete,
-    last_told,
-    send,
-    signal,
-    start,
-    tell,
-    told,
-)
+from durable_core import Fenced, Finished, GiveUp, NotEncodable, NotParsed
 from durable_flow import workflow
 from durable_flow.fork import fork
+from durable_flow.runtime import Again, Run, delete, last_told, send, signal, start, tell, told
 
 
 @dataclass
@@ -144,7 +130,7 @@ async def test_progress_goes_back_when_a_step_runs_again(shop):
 async def test_an_outage_loses_no_entry_whose_step_is_recorded(outage, monkeypatch):
     """RUN-TELL-KEPT: the store is back for the record, and the worker then dies."""
     # The timer of the dead worker's stream could start a task while the loop closes.
-    monkeypatch.setattr("durable_core._functions.streams._EVERY", 3600)
+    monkeypatch.setattr("durable_flow.runtime._functions.streams._EVERY", 3600)
     shop = Shop()
     publish, failures = shop.store.checkpointer.publish, 0
 

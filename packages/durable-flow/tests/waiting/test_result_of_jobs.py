@@ -5,8 +5,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from durable_core import Finished, NotEncodable, NotParsed, Retry, Run, Worker, tell
+from durable_core import Finished, NotEncodable, NotParsed, Retry
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker, tell
 from durable_flow.waiting import result_of
 
 

@@ -7,10 +7,11 @@ import pytest
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Run, Worker, result, start, status
-from durable_core._flow.worker import work_in_burst
+from durable_core import Finished
 from durable_core.errors import Misconfigured
-from durable_core.history import CrashCount, began_key
+from durable_flow.runtime import Run, Worker, result, start, status
+from durable_flow.runtime.history import CrashCount, began_key
+from durable_flow.runtime.worker._controls import work_in_burst
 from durable_flow.worker._burst import Burst
 
 HOUR = timedelta(hours=1)

@@ -6,7 +6,8 @@ import sys
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker, result, signal, start
+from durable_core import Finished
+from durable_flow.runtime import Worker, result, signal, start
 from durable_flow.worker._targets import load_workflows
 
 WORKFLOW = "from durable_flow import workflow\n@workflow\nasync def {}(run): ...\n"

@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from durable_core.events import log
+from durable_flow.runtime.events import log
 from durable_flow.worker import add_arguments
 from durable_flow.worker._logging import configure_logging
 

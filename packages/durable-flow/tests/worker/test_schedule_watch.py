@@ -8,7 +8,7 @@ from supervised import PATIENCE
 
 from durable_conformance.servers._server import wait_until
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Worker
+from durable_flow.runtime import Worker
 from durable_flow.schedule import pause, resume, schedule, schedules
 from durable_flow.schedule._declaring import DUE_TIME
 from durable_flow.schedule._keeping import Wanted

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker
-from durable_core._flow.worker import share_name
-from durable_core.worker.supervision import Control
+from durable_flow.runtime import Worker
+from durable_flow.runtime.worker._controls import share_name
+from durable_flow.runtime.worker.supervision import Control
 
 
 @pytest.mark.parametrize(("ending", "is_active"), [("retire", True), ("drain", False)])

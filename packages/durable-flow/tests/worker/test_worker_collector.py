@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker, start_many
+from durable_flow.runtime import Worker, start_many
 from durable_flow.worker import _collector, _serving
 from durable_flow.worker._collector import _BUSY, _DEFAULT, _RAISED
 

@@ -7,7 +7,8 @@ from datetime import timedelta
 import pytest
 from supervised import is_alive, wait_for_end
 
-from durable_core import Failed, Finished, history
+from durable_core import Failed, Finished
+from durable_flow.runtime import history
 
 pytestmark = [
     pytest.mark.slow,

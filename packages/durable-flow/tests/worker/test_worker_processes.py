@@ -27,9 +27,9 @@ SOON = timedelta(seconds=PATIENCE)
 NEW_REQUEST = 1.0  # seconds after which another signal counts
 FLOWS = """
 import asyncio, contextlib, ctypes, os, pathlib, signal, subprocess, sys
-from durable_core import Run
+from durable_flow.runtime import Run
 from durable_core.errors import Misconfigured
-from durable_core.events import PassEnded
+from durable_flow.runtime.events import PassEnded
 from durable_flow import workflow
 
 NUMBER = os.environ["DURABLE_PROCESS"]

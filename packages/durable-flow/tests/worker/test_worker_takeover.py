@@ -14,10 +14,10 @@ from troubled import Project
 
 from durable_conformance import servers
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker, start
 from durable_core.errors import Misconfigured
 from durable_flow import worker
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker, start
 from durable_flow.worker._processes.messages import Channel, Held
 from durable_flow.worker._processes.takeover import Takeover
 

@@ -6,10 +6,11 @@ import sys
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker, result, start
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker, result, start
 
 ONE, TWO = Limit("one", at_once=1), Limit("two", at_once=1)
 

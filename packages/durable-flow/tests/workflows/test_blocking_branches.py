@@ -7,10 +7,11 @@ import time
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker
-from durable_core.execution.replay_check import replay
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Worker
+from durable_flow.runtime.execution.replay_check import replay
 
 
 async def nothing() -> None:

@@ -6,9 +6,10 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 from orders import HOUR, ORDER, Orders
 
-from durable_core import Failed, Finished, GiveUp, cancel
+from durable_core import Failed, Finished, GiveUp
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import cancel
 
 
 def in_finally(shop, run):

@@ -8,25 +8,15 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed, Waiting
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import Messages, crash_everywhere, one_pass, replay
-from durable_core import (
-    Again,
-    Cancelled,
-    Failed,
-    Fenced,
-    Finished,
-    Run,
-    StepFailed,
-    Worker,
-    result,
-    start,
-)
+from durable_core import Cancelled, Failed, Fenced, Finished, StepFailed
 from durable_core.errors import DuplicateStep, Misconfigured, NotParsed
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.graph import Node, compute
+from durable_flow.runtime import Again, Run, Worker, result, start
+from durable_flow.testing._passes import Completed, Waiting
 from durable_flow.workflows import _workflow_thread
 
 DAY = timedelta(days=1)

@@ -5,8 +5,9 @@ from contextvars import Context
 from datetime import timedelta
 
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Cancelled, Failed, Run, Worker
+from durable_core import Cancelled, Failed
 from durable_flow import BlockingRun, workflow
+from durable_flow.runtime import Run, Worker
 
 LEASE = timedelta(minutes=1)
 

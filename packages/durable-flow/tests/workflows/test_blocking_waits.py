@@ -4,9 +4,10 @@ import pytest
 from timed_world import CACHES, W, World, in_virtual_time, seconds, take, until
 
 from durable_conformance.testing import replay
-from durable_core import Finished, signal
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import signal
 
 
 @workflow(name="w")

@@ -4,8 +4,9 @@ from contextlib import suppress
 
 from shop import HOUR, SECOND, Shop
 
-from durable_core import Cancelled, Retry, Run
+from durable_core import Cancelled, Retry
 from durable_flow import workflow
+from durable_flow.runtime import Run
 
 
 async def fail(error: Exception) -> None:

@@ -3,8 +3,8 @@
 from hiding_codecs import Hiding
 
 import durable_core
-from durable_core import Run, Worker
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker
 
 
 @workflow

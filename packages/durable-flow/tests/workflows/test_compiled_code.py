@@ -13,10 +13,11 @@ from pathlib import Path
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker, result, start
+from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import entity, workflow
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Worker, result, start
 
 pytestmark = pytest.mark.slow
 

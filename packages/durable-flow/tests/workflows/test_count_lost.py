@@ -9,13 +9,14 @@ from killing import World
 
 import durable_core
 from durable_conformance.testing import crash_everywhere
-from durable_core import Cancelled, Failed, Finished, Retry, Run, Worker, revive
-from durable_core.history._calls import WAITING_PREFIX
+from durable_core import Cancelled, Failed, Finished, Retry
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient, BlockingRun
 from durable_flow.jobs import current_job, eager
 from durable_flow.jobs._waiting_key import enqueue_or_join
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, revive
+from durable_flow.runtime.history._calls import WAITING_PREFIX
 
 ONCE = Retry(attempts=1, count_lost=True)
 job = BlockingClient("memory://").job

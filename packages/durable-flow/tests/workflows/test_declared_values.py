@@ -21,14 +21,16 @@ from hiding_codecs import Reversing
 from pydantic import BaseModel
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.testing import MemoryDurable, Messages, crash_everywhere
-from durable_core import Again, Finished, Run, Worker
-from durable_core._values.wait_types import type_stored
+from durable_core import Finished
 from durable_core.codec import JsonCodec
 from durable_core.errors import Misconfigured, NotAsked, NotEncodable, NotParsed
 from durable_core.parsing import as_declared, check_parser, parsed
 from durable_flow import workflow
 from durable_flow.inputs import parse_answer
+from durable_flow.runtime import Again, Run, Worker
+from durable_flow.runtime._values.wait_types import type_stored
 
 T = TypeVar("T")
 UserId = NewType("UserId", int)
@@ -205,9 +207,11 @@ async def test_a_function_without_the_decorator_may_declare_its_result():
         return {Path(str(given[1]))} if given else Again({1: b"a"})
 
     store = MemoryDurable()
-    await durable_core.start(store, "collect/1", {})
+    await durable_flow.runtime.start(store, "collect/1", {})
     await Worker(store).settle({"collect": collect})
-    assert await durable_core.result(store, "collect/1", set[Path]) == Finished({Path("b'a'")})
+    assert await durable_flow.runtime.result(store, "collect/1", set[Path]) == Finished(
+        {Path("b'a'")}
+    )
 
 
 async def test_a_crash_test_takes_such_values():
@@ -224,8 +228,8 @@ async def test_a_crash_test_takes_such_values():
 
 async def test_a_checkpoint_keeps_the_value():
     async def copy() -> dict[int, set[Path]]:
-        await durable_core.checkpoint({1: {Path("a")}})
-        return durable_core.last_checkpoint(dict[int, set[Path]])
+        await durable_flow.runtime.checkpoint({1: {Path("a")}})
+        return durable_flow.runtime.last_checkpoint(dict[int, set[Path]])
 
     async def main(run: Run) -> dict[int, set[Path]]:
         return await run.step("copy", copy)

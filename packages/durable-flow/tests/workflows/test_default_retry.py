@@ -9,14 +9,15 @@ from pathlib import Path
 import pytest
 from killing import World
 
-import durable_core
+import durable_flow.runtime
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere, simulate, skip_time
-from durable_core import Finished, OutcomeUnknown, Retry, Run, StepFailed, Worker
+from durable_core import Finished, OutcomeUnknown, Retry, StepFailed
 from durable_core.errors import GiveUp, Misconfigured
 from durable_flow import BlockingRun, Limit, Saga, Undone, workflow
 from durable_flow.graph import Node, compute
+from durable_flow.runtime import Run, Worker
 
 THRICE = Retry(attempts=3)
 DAY = timedelta(days=1)
@@ -114,7 +115,9 @@ async def test_a_def_workflow_has_it_too(store, cached):
 
 async def test_a_function_of_the_library_gets_it_as_a_step_of_the_application(store):
     flow = naming_the_error(
-        lambda run: run.step("signal", durable_core.signal, None, "a/1", "b", 1, returns=object)
+        lambda run: run.step(
+            "signal", durable_flow.runtime.signal, None, "a/1", "b", 1, returns=object
+        )
     )
     assert await ending(store, flow) == Finished("StepFailed")
 

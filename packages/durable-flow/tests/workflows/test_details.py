@@ -22,18 +22,16 @@ from durable_core import (
     NotEncodable,
     NotParsed,
     Retry,
-    Run,
     StepFailed,
     TooLarge,
-    Worker,
     open,
-    revive,
 )
 from durable_core._values.plain_form import MAX_DEPTH
 from durable_core.errors import with_details
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient, BlockingRun
 from durable_flow.jobs import JobFailed, eager
+from durable_flow.runtime import Run, Worker, revive
 from durable_flow.waiting import result_of
 
 HOUR = timedelta(hours=1)

@@ -7,9 +7,10 @@ from datetime import timedelta
 import pytest
 from workbench import Workbench
 
-from durable_core import Cancelled, Run, start
+from durable_core import Cancelled
 from durable_flow import workflow
 from durable_flow.inbox import BlockingInbox, Inbox
+from durable_flow.runtime import Run, start
 from durable_flow.waiting import result_of
 
 HOUR = timedelta(hours=1)

@@ -7,7 +7,7 @@ import pytest
 from job_bench import Bench
 from workbench import Workbench
 
-from durable_core import Failed, start
+from durable_core import Failed
 from durable_flow import (
     BlockingRun,
     GiveUp,
@@ -18,6 +18,7 @@ from durable_flow import (
     entity,
     workflow,
 )
+from durable_flow.runtime import start
 
 SENTENCE = "step 'ship' raised GiveUp in an exception group, which is not a StepFailed"
 MINUTE = timedelta(minutes=1)

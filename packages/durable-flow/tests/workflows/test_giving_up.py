@@ -6,11 +6,13 @@ from datetime import timedelta
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Cancelled, Retry, Worker
+from durable_core import Cancelled, Retry
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient, BlockingRun
 from durable_flow.fork import fork
+from durable_flow.runtime import Worker
 
 
 def is_down() -> None:
@@ -118,6 +120,6 @@ async def test_a_plain_workflow_is_revived_after_its_deadline(is_compensation):
     if is_compensation:
         assert await store.revive(saga.id(1))
     else:
-        assert await durable_core.revive(store, saga.id(1), force=True)
+        assert await durable_flow.runtime.revive(store, saga.id(1), force=True)
     await Worker(store).settle([saga])
     assert done == (["refund"] if is_compensation else ["unlock", "ship"])

@@ -8,23 +8,11 @@ import pytest
 from shop import SECOND, Shop
 
 from durable_conformance.testing import Messages, crash_everywhere
-from durable_core import (
-    Again,
-    Cancelled,
-    Failed,
-    Finished,
-    Retry,
-    Run,
-    ask,
-    cancel,
-    result,
-    revive,
-    send,
-    start,
-)
+from durable_core import Cancelled, Failed, Finished, Retry
 from durable_core.errors import NotAsked, NotParsed
 from durable_flow import workflow
 from durable_flow.inbox import BlockingInbox, Inbox
+from durable_flow.runtime import Again, Run, ask, cancel, result, revive, send, start
 
 
 def collecting(run: Run) -> tuple[list[str], Inbox]:

@@ -16,14 +16,16 @@ import sqlalchemy.orm
 from pydantic import BaseModel
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.testing import MemoryDurable, crash_everywhere
-from durable_core import Finished, Run, StepFailed, Worker, in_thread
+from durable_core import Finished, StepFailed
 from durable_core.contract import offers
 from durable_core.errors import Misconfigured
-from durable_core.execution import step_context
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, in_thread
+from durable_flow.runtime.execution import step_context
 from durable_flow.sqlalchemy import transactional
 
 if TYPE_CHECKING:
@@ -179,13 +181,13 @@ async def test_a_wait_checks_its_answer():
         return await run.awaiting("receipt", Receipt)
 
     store = MemoryDurable()
-    await durable_core.start(store, "approve/1")
+    await durable_flow.runtime.start(store, "approve/1")
     await Worker(store).settle({"approve": approve})
     with pytest.raises(durable_core.errors.DurableError, match="decimal"):
-        await durable_core.signal(store, "approve/1", "receipt", {"amount": "much"})
-    await durable_core.signal(store, "approve/1", "receipt", RECEIPT)
+        await durable_flow.runtime.signal(store, "approve/1", "receipt", {"amount": "much"})
+    await durable_flow.runtime.signal(store, "approve/1", "receipt", RECEIPT)
     await Worker(store).settle({"approve": approve})
-    assert await durable_core.result(store, "approve/1", Receipt) == Finished(RECEIPT)
+    assert await durable_flow.runtime.result(store, "approve/1", Receipt) == Finished(RECEIPT)
 
 
 def test_a_job_keeps_its_types(tmp_path):

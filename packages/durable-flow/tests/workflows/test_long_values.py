@@ -9,9 +9,10 @@ import pytest
 from pydantic import BaseModel, Field, field_serializer, field_validator
 
 import durable_flow
-from durable_core import Finished, Run, Worker
+from durable_core import Finished
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_flow import BlockingClient, workflow
+from durable_flow.runtime import Run, Worker
 
 MANY = 40
 

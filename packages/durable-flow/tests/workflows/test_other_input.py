@@ -18,6 +18,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.memory import MemoryDurable
 from durable_flow import Again, BlockingClient, Finished, OtherInput, Run, Worker, eager, workflow
 
@@ -134,7 +135,7 @@ async def test_twin_a_redelivery_is_no_error(store, declared, first, second):
 @pytest.mark.parametrize("earlier", [{"cents": 1}, "of a type that is gone"])
 async def test_twin_a_repeat_after_a_deploy_has_changed_the_type(store, earlier):
     """RUN-TYPED-OTHER-INPUT"""
-    await durable_core.start(store, "take/1", earlier)
+    await durable_flow.runtime.start(store, "take/1", earlier)
     assert (await taking(Event).start(store, 1, Event(1))).value == earlier
 
 
@@ -317,7 +318,7 @@ async def test_adelay_raises_in_an_async_session_which_stays_usable(file):
     await engine.dispose()
     client.close()
     async with durable_core.open(f"sqlite:///{file}") as store:
-        assert await durable_core.status(store, "mail/2") is not None
+        assert await durable_flow.runtime.status(store, "mail/2") is not None
 
 
 async def test_the_input_of_a_first_run_that_a_message_has_started_is_compared(store):

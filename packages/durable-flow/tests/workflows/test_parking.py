@@ -8,9 +8,10 @@ from datetime import timedelta
 import pytest
 from parking_bench import Bench, add
 
-from durable_core import Again, Cancelled, Failed, Finished, Retry
+from durable_core import Cancelled, Failed, Finished, Retry
 from durable_core.errors import Misconfigured
 from durable_flow.inbox import BlockingInbox
+from durable_flow.runtime import Again
 
 LOCK = threading.Lock()
 

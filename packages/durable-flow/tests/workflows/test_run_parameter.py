@@ -9,10 +9,11 @@ from uuid import UUID
 import pytest
 
 from durable_conformance.testing import MemoryDurable
-from durable_core import Finished, Run, Worker, start
+from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Run, Worker, start
 
 
 @dataclass

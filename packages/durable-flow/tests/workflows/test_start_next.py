@@ -11,15 +11,17 @@ import pytest
 from shop import Shop
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Again, Failed, Finished, GiveUp, Run, Worker, workflows
-from durable_core._operations.size_limits import set_limits
+from durable_core import Failed, Finished, GiveUp
 from durable_core.backend.sizes import SizeLimits
 from durable_core.errors import Misconfigured, TooLarge
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import eager
+from durable_flow.runtime import Again, Run, Worker, workflows
+from durable_flow.runtime._operations.size_limits import set_limits
 from durable_flow.store import current_store
 from durable_flow.workflows import Started, _numbered
 from durable_sqlite import _transaction
@@ -120,8 +122,8 @@ async def test_a_counter_that_is_lost_goes_on_from_the_highest_run(store):
     """RUN-START-NEXT-NUMBER"""
     for _ in range(11):
         await deploy.start_next(store, 7, "old", replace=True)
-    await durable_core.delete(store, "deploy/7#1")
-    await durable_core.delete(store, deploy.counter_id(7))
+    await durable_flow.runtime.delete(store, "deploy/7#1")
+    await durable_flow.runtime.delete(store, deploy.counter_id(7))
     assert await deploy.start_next(store, 7, "new") == Started("7#11", is_new=False)
     assert await deploy.start_next(store, 7, "new", replace=True) == Started("7#12", is_new=True)
 
@@ -376,8 +378,8 @@ async def test_a_caller_that_is_overtaken_before_its_claim_starts_nothing(store,
 
 async def test_numbers_begin_again_without_the_counter_and_the_runs(store):
     await deploy.start_next(store, 7, "old")
-    await durable_core.delete(store, "deploy/7#1")
-    await durable_core.delete(store, deploy.counter_id(7))
+    await durable_flow.runtime.delete(store, "deploy/7#1")
+    await durable_flow.runtime.delete(store, deploy.counter_id(7))
     assert await deploy.current(store, 7) == "7"
     assert await deploy.start_next(store, 7, "new") == Started("7#1", is_new=True)
 
@@ -409,7 +411,7 @@ async def test_a_slow_caller_does_not_bring_back_the_number_of_a_deleted_run(sto
     async def overtaken(*args):
         monkeypatch.undo()
         await deploy.start_next(store, 7, "fast")
-        await durable_core.delete(store, "deploy/7#1")
+        await durable_flow.runtime.delete(store, "deploy/7#1")
         return await real(*args)
 
     monkeypatch.setattr(type(store.checkpointer), "supply", overtaken)

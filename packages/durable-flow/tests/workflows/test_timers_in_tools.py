@@ -7,11 +7,12 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Finished, Worker, WorkflowCache, result, revive, signal, start, status
-from durable_core.execution.replay_check import replay
+from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.fork import fork
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker, WorkflowCache, result, revive, signal, start, status
+from durable_flow.runtime.execution.replay_check import replay
 
 SHORT, NEVER = 0.001, 3600
 

@@ -12,6 +12,7 @@ import pytest
 from hiding_codecs import Reversing
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock
 from durable_core import JsonCodec, NotParsed
@@ -114,7 +115,7 @@ async def test_twin_a_result_that_loses_no_field_is_read(declared, value, read):
 async def test_twin_the_check_uses_up_no_iterator():
     store = MemoryDurable()
     await run_to_end(store, finding(Rows, Rows(numbers=iter([1, 2]))))
-    assert await durable_core.result(store, "find/1") == Finished({"numbers": [1, 2]})
+    assert await durable_flow.runtime.result(store, "find/1") == Finished({"numbers": [1, 2]})
 
 
 async def test_twin_a_result_that_was_stored_without_the_note_is_read_as_before():
@@ -217,7 +218,7 @@ async def test_a_caller_cannot_take_the_refusal_for_a_failure(style, call):
     store, clock = await refused_order(style, call, effects)
     clock.advance(timedelta(minutes=1))
     await Worker(store).settle(careful(style, call, Card, effects))
-    assert await durable_core.result(store, "order/1") == Finished(None)
+    assert await durable_flow.runtime.result(store, "order/1") == Finished(None)
     assert effects in (["charged"], ["booked"])
 
 
@@ -225,11 +226,11 @@ async def test_a_caller_cannot_take_the_refusal_for_a_failure(style, call):
 async def test_a_saga_that_is_held_up_by_the_refusal_can_be_cancelled(call):
     effects = []
     store, clock = await refused_order("saga", call, effects)
-    await durable_core.cancel(store, "order/1")
+    await durable_flow.runtime.cancel(store, "order/1")
     for _ in range(25):
         await Worker(store).settle(careful("saga", call, Payment, effects))
         clock.advance(timedelta(hours=1))
-    assert (await durable_core.result(store, "order/1")).cancelled
+    assert (await durable_flow.runtime.result(store, "order/1")).cancelled
     assert effects[1:] == ["refunded"]
 
 

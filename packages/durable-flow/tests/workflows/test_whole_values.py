@@ -11,6 +11,7 @@ import pydantic
 import pytest
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.memory import MemoryDurable
 from durable_core import keys
 from durable_flow import (
@@ -202,7 +203,7 @@ async def test_each_call_of_a_client_refuses_before_it_writes(store, call):
     """RUN-TYPED-WHOLE"""
     with pytest.raises(NotEncodable, match=LOSS):
         await call(store)
-    assert await durable_core.workflows(store) == []
+    assert await durable_flow.runtime.workflows(store) == []
 
 
 @pytest.mark.parametrize("arguments", [(pay, CARD), (till, 1, [CARD])])
@@ -299,7 +300,7 @@ async def test_a_workflow_is_refused_in_each_pass_and_starts_nothing(store, call
     await parent.signal(store, 1, "go", True)
     await settle(store, parent)
     assert LOSS in (await parent.result(store, 1)).value
-    assert [one.workflow for one in await durable_core.workflows(store)] == ["parent/1"]
+    assert [one.workflow for one in await durable_flow.runtime.workflows(store)] == ["parent/1"]
 
 
 @pytest.mark.parametrize("call", CALLS)

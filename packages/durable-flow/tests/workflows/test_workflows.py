@@ -16,10 +16,11 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Again, Finished, Run, Worker, serve, start, status
+from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.runtime import Again, Run, Worker, serve, start, status
 
 MINUTE = timedelta(minutes=1)
 

@@ -8,7 +8,7 @@ from typing import Never
 
 from durable_ai._exact import METADATA
 from durable_ai._past import record_of
-from durable_core.run import Run
+from durable_flow.runtime.run import Run
 
 # Among the writes in the record of a graph's input. With two items it would be read as changes.
 GRAPH_MARK = [METADATA, "hits", "recorded"]

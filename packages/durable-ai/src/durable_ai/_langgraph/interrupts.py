@@ -270,7 +270,7 @@ class Interrupts:
         is_called_by_tool = False
         while frame is not None:
             module = str(frame.f_globals.get("__name__"))
-            if module.partition(".")[0] in _RUNNERS:
+            if module.partition(".")[0] in _RUNNERS or module.startswith("durable_flow.runtime"):
                 break
             if module.startswith("langchain_core.tools"):
                 is_called_by_tool = True

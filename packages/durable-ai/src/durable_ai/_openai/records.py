@@ -24,7 +24,7 @@ from pydantic_core import to_json
 from durable_ai._classes import UnknownClass
 from durable_ai._context import AllChanges
 from durable_ai._exact import METADATA, NoExactForm, form_of, is_plain, value_of
-from durable_core.events import log
+from durable_flow.runtime.events import log
 
 
 @dataclass(frozen=True, slots=True)

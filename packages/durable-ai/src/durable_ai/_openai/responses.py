@@ -34,7 +34,7 @@ from pydantic import BaseModel, TypeAdapter
 from durable_ai._answers import CutOff
 from durable_ai._exact import METADATA, NoExactForm, form_of, value_of
 from durable_ai._replaced import replace_methods
-from durable_core import tell
+from durable_flow.runtime import tell
 
 _USAGE = (
     "input_tokens",

@@ -79,12 +79,12 @@ from durable_ai._past import Note, has_note, has_run, make_note, was_asked
 from durable_ai._provider_errors import classified
 from durable_ai._questions import ask, together
 from durable_ai._replaced import replace_methods
-from durable_core import tell
 from durable_core.errors import Misconfigured
-from durable_core.hooks.attempt import internal_step
 from durable_core.parsing import signature_of
-from durable_core.run import Run
-from durable_core.run.current import current_run
+from durable_flow.runtime import tell
+from durable_flow.runtime.hooks.attempt import internal_step
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.run.current import current_run
 
 T = TypeVar("T")
 GuardrailT = TypeVar("GuardrailT", InputGuardrail[Any], OutputGuardrail[Any])

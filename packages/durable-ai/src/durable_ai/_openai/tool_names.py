@@ -18,7 +18,7 @@ from agents import Agent, FunctionTool, Handoff
 from durable_ai._names import names_of
 from durable_ai._openai.stand_ins import own_agent
 from durable_core.errors import Misconfigured
-from durable_core.run import Run
+from durable_flow.runtime.run import Run
 
 
 def note_tools(run: Run[Never], agent: Agent[Any]) -> None:

@@ -26,9 +26,9 @@ from durable_ai._exact import METADATA
 from durable_ai._names import names_of
 from durable_ai._past import has_note, has_run, make_note, record_of, was_asked
 from durable_ai._questions import ask, together
-from durable_core.history.reader import Reader
-from durable_core.run import Run
-from durable_core.run.current import history_of
+from durable_flow.runtime.history.reader import Reader
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.run.current import history_of
 
 Handlers: TypeAlias = Callable[[DeferredToolRequests], Awaitable[DeferredToolResults | None]]
 Kind: TypeAlias = Literal["approval", "result"]

@@ -40,10 +40,10 @@ from durable_ai._past import record_of
 from durable_ai._provider_errors import classified
 from durable_ai._pydantic.approvals import UNASKED, Approvals, is_deferral
 from durable_ai._pydantic.streams import with_events
-from durable_core import tell
-from durable_core.events import log
-from durable_core.run import Run
-from durable_core.run.current import current_run
+from durable_flow.runtime import tell
+from durable_flow.runtime.events import log
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.run.current import current_run
 
 ParamsT = TypeVar("ParamsT")
 WireT = TypeVar("WireT")

@@ -17,7 +17,7 @@ from agents.testing import ModelCall, ModelStep, ScriptedModel, assistant_messag
 
 import durable_sqlite
 from durable_ai.openai_agents import Runner
-from durable_core import Run, Worker
+from durable_flow.runtime import Run, Worker
 
 
 async def main(url: str, ledger: str, die: str = "") -> None:

@@ -18,7 +18,7 @@ from langgraph.graph import START, StateGraph
 import durable_sqlite
 from durable_ai.langgraph import run_graph
 from durable_ai.langgraph_saver import DurableSaver
-from durable_core import Run, Worker, start
+from durable_flow.runtime import Run, Worker, start
 
 HOW, URL, FOLDER, *AGAIN = sys.argv[1:]
 

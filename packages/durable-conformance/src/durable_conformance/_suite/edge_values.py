@@ -10,6 +10,7 @@ from contextlib import (
     suppress,
 )
 from itertools import takewhile
+from logging import getLogger
 from typing import NamedTuple
 from unittest.mock import patch
 
@@ -43,7 +44,6 @@ from durable_core.contract import (
 from durable_core.errors import (
     NotEncodable,
 )
-from durable_core.events import log
 from durable_core.keys import (
     INPUT,
     OUTCOME,
@@ -210,7 +210,9 @@ def _text(bench: Bench, size: int) -> str:
 async def are_kept_or_refused(bench: Bench, size: int) -> None:
     """No write cuts a large value short."""
     refusal = Exception if size > _ALWAYS_ACCEPTED else NotEncodable
-    with patch.object(log, "disabled", True):  # it would warn of each large value
+    with patch.object(
+        getLogger("durable_core"), "disabled", True
+    ):  # it would warn of each large value
         await _is_kept(bench, _text(bench, size), refusal)
 
 

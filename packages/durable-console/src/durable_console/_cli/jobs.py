@@ -10,7 +10,7 @@ from durable_console._service.actions import jobs
 from durable_console._service.recovery.members import Member
 from durable_console._service.text.formatting import one_line
 from durable_core import Store
-from durable_core._flow.history import command_line
+from durable_core.engines.records import command_line
 from durable_flow._history.withdrawals import why_not_rerun
 
 

@@ -20,12 +20,13 @@ from durable_console._cli.options import (
 )
 from durable_console._service.reading import queries
 from durable_console._service.text import formatting
-from durable_core import Store, keys, status
+from durable_core import Store, keys
 from durable_core.errors import Misconfigured
-from durable_core.history.reader import Reader
+from durable_flow.runtime import status
+from durable_flow.runtime.history.reader import Reader
 
 if TYPE_CHECKING:
-    from durable_core import Run
+    from durable_flow.runtime import Run
 
 Function: TypeAlias = "Callable[[Run[Never]], Awaitable[object]]"
 
@@ -67,7 +68,7 @@ async def replay(
     `durable replay shop.workflows:order`
     """
     # it loads the engine, which no other command needs
-    from durable_core.execution import replay_check
+    from durable_flow.runtime.execution import replay_check
 
     if finished:
         refuse_queue("a finished workflow belongs to no queue")

@@ -6,8 +6,8 @@ from starlette.datastructures import FormData
 
 from durable_console._service.reading import queries
 from durable_core import Store
-from durable_core.client.answer_types import AnswerField, answer_type
 from durable_flow.inputs import parse_answer
+from durable_flow.runtime.client.answer_types import AnswerField, answer_type
 
 # before the name of a field, which may be "key" or "workflow" like the form's own inputs
 PREFIX = "field:"

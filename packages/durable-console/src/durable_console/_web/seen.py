@@ -18,9 +18,10 @@ from durable_console._service.reading import other_queues
 from durable_console._service.reading.encoded import read_history
 from durable_console._service.reading.queries import Group
 from durable_console._service.run_view import RunView
-from durable_core import Store, keys, status
-from durable_core._flow.history import has_begun_again
+from durable_core import Store, keys
 from durable_core.contract import Listed, Written
+from durable_flow.runtime import status
+from durable_flow.runtime.history._records import has_begun_again
 
 if TYPE_CHECKING:
     from durable_flow.schedule import Scheduled

@@ -12,9 +12,8 @@ from datetime import timedelta
 from typing import Protocol
 
 from durable_core import keys
-from durable_core._claim import Claim
 from durable_core._marks import is_by_own_class
-from durable_core._operations.store_calls import has_json_codec, plain_form_in
+from durable_core._steps.storing import has_json_codec, plain_form_in
 from durable_core._values.classes import fields_of
 from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
 from durable_core._values.hints import name_of
@@ -24,9 +23,10 @@ from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import planned_form
 from durable_core._values.readers import declared_type, form_of
 from durable_core._values.verification import warn_of_losses
-from durable_core.backend import _sizes
+from durable_core.backend import thresholds
 from durable_core.codec import as_sent
 from durable_core.contract import Checkpointer, Recorded
+from durable_core.engines.claim import Claim
 from durable_core.errors import NotEncodable, NotParsed, shortened
 from durable_core.parsing import as_declared
 
@@ -137,7 +137,7 @@ def _may_plan(records: Destination, key: str, value: object) -> bool:
     """
     return (
         has_json_codec(records.checkpointer)
-        and _sizes.least_size(value) <= _sizes.LARGE_VALUE
+        and thresholds.least_size(value) <= thresholds.LARGE_VALUE
         and not keys.is_reserved(key)
     )
 

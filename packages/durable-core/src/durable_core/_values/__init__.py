@@ -10,7 +10,6 @@
 | `notes` | metadata that JSON cannot hold (time zones, unset fields), kept beside the value |
 | `zones` | stores and restores the zone of a datetime |
 | `hints` | evaluates and unwraps type annotations |
-| `given` | keeps type checkers from widening a literal argument |
 | `classes` | one view of pydantic models, dataclasses and msgspec structs |
 | `subclasses` | turns a subclass of a supported type into that type |
 | `dumps` | the plain form of what pydantic and msgspec write |
@@ -25,11 +24,7 @@
 | `small` | checks and copies small JSON data in one walk |
 | `conversions`, `ambiguity` | warn at the read of what the writer could not check |
 | `constructors` | warns at the read of a field that a constructor has changed |
-| `known_keys` | tells which keys of a dict a class drops |
-| `typos` | finds those keys in a whole value, and the fields that they may stand for |
 | `step_functions` | finds the type that a step function returns |
 | `mocks` | stands in for that type where the step function is a mock |
-| `shapes`, `wait_types`, `shape_checks` | describe the type of a wait, and check an answer by it |
-| `narrowing` | refuses a subclass of which the reader would drop fields |
 | `redaction` | keeps values out of error messages |
 """

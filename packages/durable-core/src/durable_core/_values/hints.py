@@ -80,7 +80,7 @@ def signature_of(
     """Returns the result of `inspect.signature`, also if an annotation names something undefined.
 
     An annotation may name a later class, or one under `if TYPE_CHECKING`, without quotes.
-    Such a name is a `ForwardRef` in the signature. `annotation_of` evaluates the reference.
+    Such a name is a `ForwardRef` in the signature. `parameter_annotation` evaluates the reference.
 
     Raises: `TypeError` for an object that is not callable, `ValueError` without a signature.
     """
@@ -93,10 +93,10 @@ def return_annotation(function: object) -> object:
 
     Raises: `KeyError` without an annotation, `NameError`.
     """
-    return annotation_of(function, "return")
+    return parameter_annotation(function, "return")
 
 
-def annotation_of(function: object, parameter: str) -> object:
+def parameter_annotation(function: object, parameter: str) -> object:
     """Returns the annotation of one parameter, or of "return", without evaluating the others.
 
     Raises: `KeyError` if there is none, `NameError`.

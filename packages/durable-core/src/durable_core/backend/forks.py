@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 from importlib import import_module
 
-from durable_core._introspection.subprocesses import is_starting_plain_subprocess
+from durable_core.backend._subprocesses import is_starting_plain_subprocess
 
 __all__ = ["call_before_fork", "unless_exec_follows"]
 

@@ -5,8 +5,8 @@ from contextlib import suppress
 from operator import attrgetter
 from urllib.parse import quote, unquote
 
-from durable_core._flow.hooks import calling_step
 from durable_core.errors import Misconfigured
+from durable_flow.runtime._steps.calling import calling_step
 
 _SQLITE = "sqlite:///"
 

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import TypeVar, cast
 
 from durable_core import Store
-from durable_core._flow import as_queue
+from durable_core.engines.values import as_queue
 from durable_core.simulation import Simulator
 
 S = TypeVar("S")

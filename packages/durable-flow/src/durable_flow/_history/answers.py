@@ -8,11 +8,11 @@ import hashlib
 from collections.abc import Mapping
 from typing import Literal, NamedTuple, TypedDict, cast
 
-from durable_core._flow.history import NOTICE
 from durable_core.contract import Failed, Finished
-from durable_core.history import History
-from durable_core.history.waiters import end_record, read_end
 from durable_flow._history.entities import Report
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._children import NOTICE
+from durable_flow.runtime.history.waiters import end_record, read_end
 
 ASKED = "life:entity:asked:"
 """Followed by the name of the call: a `Question`. A fork leaves it out, and so sends again."""

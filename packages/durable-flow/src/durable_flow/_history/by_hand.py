@@ -10,9 +10,6 @@ from itertools import count
 from typing import NamedTuple, cast
 
 from durable_core import keys
-from durable_core._flow.history import ENDING, role_of
-from durable_core.history import History
-from durable_core.history.messages import message_in
 from durable_flow._history.entities import (
     ONCE,
     Ending,
@@ -22,6 +19,9 @@ from durable_flow._history.entities import (
     RequestInput,
     open_letter,
 )
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._entities import ENDING, role_of
+from durable_flow.runtime.history.messages import message_in
 
 RECEIPT_KEYS = (keys.STARTED, keys.INPUT, ENDING)
 """The records that `read_receipt` needs."""

@@ -11,10 +11,11 @@ import re
 from typing import NotRequired, TypedDict, cast
 
 from durable_core import keys
-from durable_core._flow.history import calls_in, count_numbered, has_waiting_key
-from durable_core.history import History
-from durable_core.history.messages import message_in
 from durable_flow._history.jobs import ENQUEUED_BY
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._calls import calls_in, has_waiting_key
+from durable_flow.runtime.history._records import count_numbered
+from durable_flow.runtime.history.messages import message_in
 
 _AWAITED = "life:awaited:"  # followed by a number
 _ID_WITH_LINE = re.compile(r"[^/]+/([^/]+/[^/]+)/[0-9a-f]{20}")

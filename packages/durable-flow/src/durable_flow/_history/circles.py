@@ -10,15 +10,17 @@ import hashlib
 from typing import NamedTuple, Never
 
 from durable_core import keys
-from durable_core._flow.history import command_line, role_of, started_by
 from durable_core.contract import Checkpointer
+from durable_core.engines.records import command_line
 from durable_core.errors import NotParsed
-from durable_core.events import log
-from durable_core.history import History
-from durable_core.history.waiters import awaited_by
-from durable_core.hooks.note import Notes
 from durable_flow._history.answers import ASKED, IN_CIRCLE, notice_key, question_of
 from durable_flow._history.entities import line_of
+from durable_flow.runtime.events import log
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._children import started_by
+from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history.waiters import awaited_by
+from durable_flow.runtime.hooks.note import Notes
 
 _MOST_READ = 50  # workflows, in one search
 

@@ -6,11 +6,12 @@
 
 from typing import Never, cast
 
-from durable_core import client, keys
-from durable_core._flow import load_at_least
-from durable_core._flow.history import role_of
+from durable_core import keys
 from durable_core.contract import Catalog, Durable, Listed
+from durable_core.engines.stores import load_at_least
 from durable_flow._history.entities import IDLE, key_in, line_id, line_of
+from durable_flow.runtime import client
+from durable_flow.runtime.history._entities import role_of
 
 _IDS_PER_LINE = 8  # so many are read for each line of the last page
 _LARGEST_PAGE = 500

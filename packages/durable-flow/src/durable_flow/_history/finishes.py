@@ -15,11 +15,13 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias, assert_never
 
 from durable_core import keys
-from durable_core._flow.history import AWAITS as AWAITS
-from durable_core._flow.history import BEGUN as BEGUN
-from durable_core._flow.history import BLOCKED as BLOCKED
-from durable_core._flow.history import Inspection, given_up, has_succeeded
-from durable_core.history import History
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._cancellation import BEGUN as BEGUN
+from durable_flow.runtime.history._cancellation import given_up
+from durable_flow.runtime.history._sagas import AWAITS as AWAITS
+from durable_flow.runtime.history._sagas import BLOCKED as BLOCKED
+from durable_flow.runtime.history._sagas import has_succeeded
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 Answer: TypeAlias = Literal["pending", "succeeded", "refused", "given up"]
 

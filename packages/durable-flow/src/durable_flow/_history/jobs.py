@@ -5,9 +5,10 @@ from collections.abc import Mapping
 from typing import Final, NotRequired, TypeAlias, TypedDict, cast
 
 from durable_core import keys
-from durable_core._flow.history import HandlerInput, calls_in, read_handler_input
-from durable_core.history import History
-from durable_core.history.messages import message_in
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._calls import calls_in
+from durable_flow.runtime.history._handlers import HandlerInput, read_handler_input
+from durable_flow.runtime.history.messages import message_in
 
 POSITIONAL = "positional"
 """In the note of a start: the arguments that came by position. A fork keeps it."""

@@ -2,7 +2,7 @@
 
 from typing import cast
 
-from durable_core._flow import SCALARS
+from durable_core.engines.values import SCALARS
 from durable_core.errors import Misconfigured
 
 _MOST_LEVELS = 180  # of a value's 200; the rest is for a request to keep it or pass it on

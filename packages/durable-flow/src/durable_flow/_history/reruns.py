@@ -7,11 +7,12 @@ from collections.abc import Iterable, Mapping
 from typing import cast
 
 from durable_core import Failed, keys
-from durable_core._flow.history import LAST_END, cancel_reason
-from durable_core._flow.jobs import end_record
-from durable_core.history import checkpoint_count, checkpoint_key
-from durable_core.history.reasons import JOB_STEP
-from durable_core.history.signals import Signal, signals_in
+from durable_flow.runtime.history import checkpoint_count, checkpoint_key
+from durable_flow.runtime.history._cancellation import cancel_reason
+from durable_flow.runtime.history._records import LAST_END
+from durable_flow.runtime.history.reasons import JOB_STEP
+from durable_flow.runtime.history.signals import Signal, signals_in
+from durable_flow.runtime.history.waiters import end_record
 
 _RUNS = "cancelled runs"
 

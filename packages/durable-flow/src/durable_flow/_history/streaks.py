@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping
 from datetime import timedelta
 
 from durable_core import Retry
-from durable_core._flow import load_at_least
-from durable_core._flow.history import Streak, open_streaks, unreadable_streak
 from durable_core.contract import Checkpointer, Listed, Written
+from durable_core.engines.stores import load_at_least
 from durable_flow._history.snoozes import first_period_key, has_snoozed
+from durable_flow.runtime.history.reader._streaks import Streak, open_streaks, unreadable_streak
 
 _NONE = timedelta(0)
 _MOST_RECORDS = 300  # of a longer history, only so many at its end are read

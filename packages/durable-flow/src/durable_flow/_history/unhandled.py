@@ -6,12 +6,12 @@ from datetime import datetime
 from typing import Never, cast
 
 from durable_core import keys
-from durable_core._flow import load_at_least
-from durable_core._flow.history import REPORT, role_of
 from durable_core.contract import Durable, Written
-from durable_core.history import History
-from durable_core.history.signals import holds_signals
+from durable_core.engines.stores import load_at_least
 from durable_flow._history.entities import TURN, Line, Turn, due_at, pending_timers
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._entities import REPORT, role_of
+from durable_flow.runtime.history.signals import holds_signals
 
 
 @dataclass(frozen=True, slots=True)

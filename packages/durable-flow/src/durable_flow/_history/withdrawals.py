@@ -1,15 +1,18 @@
 """Whether the records of a job show that it has begun, was withdrawn, or can run again."""
 
 from durable_core import keys
-from durable_core._flow.history import ADMITTED, cancel_reason, has_waiting_key, is_of_cancellation
-from durable_core._flow.jobs import CANCELLED_JOB, TRIED
-from durable_core.history import History, parent_of
-from durable_core.history.bad_ends import count_bad_ends
-from durable_core.history.reasons import JOB_STEP
 from durable_flow._history.catch_ups import has_waited_in_function
 from durable_flow._history.jobs import DELAY, WOKEN
 from durable_flow._history.limits import DECLARED
 from durable_flow._history.snoozes import has_snoozed
+from durable_flow.runtime.history import History, parent_of
+from durable_flow.runtime.history._calls import has_waiting_key
+from durable_flow.runtime.history._cancellation import cancel_reason
+from durable_flow.runtime.history._jobs import CANCELLED_JOB, TRIED
+from durable_flow.runtime.history._schedules import ADMITTED
+from durable_flow.runtime.history.bad_ends import count_bad_ends
+from durable_flow.runtime.history.reader._inspection import is_of_cancellation
+from durable_flow.runtime.history.reasons import JOB_STEP
 
 WITHDRAWN = "withdrawn before it began"
 """The reason of the cancellation that withdraws a job."""

@@ -12,14 +12,15 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import NoReturn
 
-from durable_core import history, keys
-from durable_core._flow.functions import list_names
-from durable_core._flow.history import WAITING_PREFIXES
-from durable_core._flow.sagas import SagaPass
+from durable_core import keys
+from durable_core.engines.failures import list_names
 from durable_core.errors import Nondeterministic
-from durable_core.events import log
 from durable_flow._history.sagas import COMPLETED, Decision, decision_key, decisions_in
 from durable_flow._saga.block import Block
+from durable_flow.runtime import history
+from durable_flow.runtime.events import log
+from durable_flow.runtime.execution._saga_pass import SagaPass
+from durable_flow.runtime.history._results import WAITING_PREFIXES
 
 _KNOWN_BY = 20  # calls of a block that its decision names
 

@@ -18,8 +18,8 @@ effect.
 from itertools import takewhile
 from traceback import walk_tb
 
-from durable_core._flow.functions import leaves
-from durable_core.events import log
+from durable_core.engines.failures import leaves
+from durable_flow.runtime.events import log
 
 
 def is_only_wrapped(group: BaseException) -> bool:

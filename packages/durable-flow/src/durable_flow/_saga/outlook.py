@@ -3,8 +3,9 @@
 from functools import lru_cache
 
 from durable_core import keys
-from durable_core._flow.sagas import Site, calls_on_target, mentions
-from durable_core.history import History
+from durable_flow.runtime._introspection.cleanup_blocks import Site
+from durable_flow.runtime._introspection.variables import calls_on_target, mentions
+from durable_flow.runtime.history import History
 
 
 def takes_old_path(records: History) -> bool:

@@ -4,9 +4,8 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from durable_core import keys
-from durable_core._flow.functions import mark_caution
-from durable_core._flow.history import command_line
-from durable_core._flow.sagas import SagaPass
+from durable_core.engines.failures import mark_caution
+from durable_core.engines.records import command_line
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
     OpenBlock,
@@ -16,6 +15,7 @@ from durable_flow._history.sagas import (
     noted_open,
     open_changes,
 )
+from durable_flow.runtime.execution._saga_pass import SagaPass
 
 
 async def report_owed(

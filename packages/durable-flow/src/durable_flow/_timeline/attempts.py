@@ -9,17 +9,14 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Literal
 
-from durable_core._flow.history import (
-    Inspection,
-    Interrupted,
-    Try,
-    read_interruptions,
-)
 from durable_core.contract import Listed, Written
 from durable_flow._timeline import lost_workers
 from durable_flow._timeline.lost_workers import Loss
 from durable_flow._timeline.waits import running_steps
 from durable_flow._timeline.wording import error_line, in_words_of_jobs
+from durable_flow.runtime.history._interruptions import Interrupted, read_interruptions
+from durable_flow.runtime.history.reader._inspected_call import Try
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 _CLOCK_TOLERANCE = timedelta(milliseconds=1)
 _REASONS = {

@@ -8,16 +8,7 @@ from datetime import datetime
 from typing import cast
 
 from durable_core import keys
-from durable_core._flow.history import (
-    ENDING,
-    has_ended_as_cancelled,
-    ignores_cancel,
-    report_address,
-    role_of,
-)
 from durable_core.contract import Listed, Written
-from durable_core.history import History
-from durable_core.history.messages import message_in
 from durable_flow._history.entities import (
     IDLE,
     Call,
@@ -31,6 +22,10 @@ from durable_flow._history.entities import (
     open_letter,
     pending_timers,
 )
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._cancellation import has_ended_as_cancelled
+from durable_flow.runtime.history._entities import ENDING, ignores_cancel, report_address, role_of
+from durable_flow.runtime.history.messages import message_in
 
 _FIRST_FEW = 5  # waiting messages
 

@@ -2,14 +2,10 @@
 
 from collections.abc import Mapping
 
-from durable_core._flow.history import (
-    Inspection,
-    as_noted,
-    details_in,
-    details_of,
-    readable_details,
-)
 from durable_core.contract import Failed, Listed, Written
+from durable_core.engines.failures import details_of
+from durable_core.engines.records import as_noted, details_in, readable_details
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 
 def of_workflow(one: Listed, records: Mapping[str, object]) -> object:

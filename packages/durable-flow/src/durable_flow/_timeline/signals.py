@@ -9,11 +9,13 @@ from dataclasses import replace
 from typing import cast
 
 from durable_core import keys
-from durable_core._flow.history import FOR_ENGINE, ended_waits, untaken_signals
 from durable_core.codec import is_same_value
 from durable_core.contract import Written
-from durable_core.history.messages import message_in
-from durable_core.history.signals import Signal, is_signal, signals_in
+from durable_flow.runtime.history._later_waits import ended_waits
+from durable_flow.runtime.history._records import FOR_ENGINE
+from durable_flow.runtime.history.messages import message_in
+from durable_flow.runtime.history.signals import Signal, is_signal, signals_in
+from durable_flow.runtime.history.signals import _untaken_signals as untaken_signals
 
 
 def signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from datetime import datetime
 
-import durable_core
+import durable_flow.runtime
 from durable_core import Store, keys
-from durable_core._flow import agrees_with_load, load_at_least
 from durable_core.contract import Listed, RecordSearch, State, Written
+from durable_core.engines.stores import agrees_with_load, load_at_least
 from durable_core.history.sealing import Sealer
 
 
@@ -16,9 +16,9 @@ def has_catalog(store: object) -> bool:
 
 
 async def read_status(store: Store, workflow: str) -> Listed | None:
-    """Is `durable_core.status` for any store."""
+    """Is `durable_flow.runtime.status` for any store."""
     if has_catalog(store):
-        return await durable_core.status(store, workflow)
+        return await durable_flow.runtime.status(store, workflow)
     return await status_from_history(store, workflow, await store.checkpointer.history(workflow))
 
 

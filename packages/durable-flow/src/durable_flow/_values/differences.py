@@ -5,7 +5,7 @@ from dataclasses import Field
 from datetime import datetime, timezone
 from typing import TypeAlias, cast
 
-from durable_core._flow.values import Path, fields_of, stored_keys
+from durable_core.engines.values import Path, fields_of, stored_keys
 from durable_flow._values.parts import SEQUENCES, is_instance, parts_of
 
 Read: TypeAlias = Callable[[], Mapping[str, object]]

@@ -21,26 +21,24 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from enum import Enum
 from typing import NamedTuple, Never, cast
 
-from durable_core._flow import SCALARS
-from durable_core._flow.values import (
+from durable_core.contract import Checkpointer
+from durable_core.engines.values import (
+    SCALARS,
     Comparison,
     Path,
     class_of,
     comes_back,
     comparing_with,
-    describe_narrowing,
-    dropped_keys,
     fields_of,
     form_of,
     is_plain,
     members_of,
-    refuse_or_defer,
     stored_keys,
-    with_refusal,
 )
-from durable_core.contract import Checkpointer
 from durable_core.errors import NotEncodable
 from durable_flow._values.parts import parts_of
+from durable_flow.runtime._values.known_keys import dropped_keys
+from durable_flow.runtime._values.narrowing import describe_narrowing, refuse_or_defer, with_refusal
 
 _ROOT = Path(None, "the value")
 

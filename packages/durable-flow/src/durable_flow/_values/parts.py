@@ -6,8 +6,7 @@ from enum import Enum
 from types import MemberDescriptorType, NoneType
 from typing import NamedTuple, cast
 
-from durable_core._flow import SCALARS
-from durable_core._flow.values import Path, cached_by_class, fields_of
+from durable_core.engines.values import SCALARS, Path, cached_by_class, fields_of
 from durable_flow._values.texts import text_of
 
 ROOT = Path(None, "state")

@@ -14,13 +14,13 @@ from django.conf import settings
 from django.utils.module_loading import module_has_submodule
 
 from durable_core.errors import Misconfigured
-from durable_core.events import log
 
 # A package comes before its modules, or two threads that import them can deadlock.
 from durable_flow import worker as worker
 from durable_flow.django._jobs import project
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._workflow import JobWorkflow
+from durable_flow.runtime.events import log
 from durable_flow.worker._targets import perform_lazy_imports, workflows_in
 from durable_flow.workflows import Workflow
 

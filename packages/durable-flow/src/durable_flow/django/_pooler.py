@@ -11,8 +11,8 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from durable_core.events import log
 from durable_flow.django._settings import configuration
+from durable_flow.runtime.events import log
 
 if TYPE_CHECKING:
     from django.db.backends.base.base import BaseDatabaseWrapper

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Unpack, cast
 
 from django.db import transaction
 
-from durable_core._flow import describe_start
 from durable_core.backend.settings import check_switch
 from durable_core.contract import Client, JoinedReader
-from durable_core.history.starts import StartOptions
 from durable_flow._bridge.writes import AnyWorkflow
+from durable_flow.runtime.history._start_checks import describe_start
+from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.workflows import Key, Started, Workflow
 from durable_flow.workflows._numbered import REPLACED, check_fixed_key, key_of_run
 

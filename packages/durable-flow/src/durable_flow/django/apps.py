@@ -9,7 +9,6 @@ from django.core import checks
 from django.db import connections
 from django.db.models.signals import post_migrate, pre_migrate
 
-from durable_core._flow.functions import start_checks
 from durable_core.errors import Misconfigured
 from durable_flow.blocking import BlockingClient
 from durable_flow.django._client import client
@@ -28,6 +27,7 @@ from durable_flow.django._test_databases import (
     keep_parallel_copy_on_disk,
 )
 from durable_flow.jobs._uncovered_steps import refuse_uncovered_steps
+from durable_flow.runtime._functions.step_contexts import start_checks
 
 __all__ = ["DurableConfig"]
 

@@ -36,17 +36,18 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
-import durable_core
-from durable_core import Failed, GiveUp, Run, Store, keys, status
-from durable_core._flow.hooks import calling_step
+import durable_flow.runtime
+from durable_core import Failed, GiveUp, Store, keys
 from durable_core.contract import Listed
 from durable_core.errors import Cancelled, DurableError, Misconfigured
-from durable_core.execution import check_storable
 from durable_core.parsing import parsed
-from durable_core.worker.supervision import is_interrupted_by_stop
 from durable_flow._history.ids import new_key
 from durable_flow.django._client import client
 from durable_flow.jobs._long_step import WITHIN, parse_within, path_of, raise_if_interrupted
+from durable_flow.runtime import Run, status
+from durable_flow.runtime._steps.calling import calling_step
+from durable_flow.runtime.execution import check_storable
+from durable_flow.runtime.worker.supervision import is_interrupted_by_stop
 from durable_flow.workflows import workflow
 
 __all__ = ["DurableBackend", "run_task"]
@@ -184,7 +185,7 @@ class DurableBackend(BaseTaskBackend):
 async def _read(store: Store, workflow_id: str) -> tuple[Listed | None, object, dict[str, object]]:
     listed = await status(store, workflow_id)
     has_ended = listed is not None and listed.state in ("failed", "finished")
-    outcome = await durable_core.result(store, workflow_id) if has_ended else None
+    outcome = await durable_flow.runtime.result(store, workflow_id) if has_ended else None
     return listed, outcome, await store.checkpointer.load(workflow_id)
 
 

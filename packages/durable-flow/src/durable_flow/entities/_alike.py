@@ -10,7 +10,7 @@ from random import Random
 from types import FunctionType, MethodType
 from typing import TypeAlias
 
-from durable_core._flow.values import fields_of
+from durable_core.engines.values import fields_of
 from durable_flow._values.parts import SEQUENCES, is_instance, parts_of, unstored_of
 
 Counterparts: TypeAlias = Mapping[int, object]

@@ -31,10 +31,9 @@ from functools import partial
 from typing import cast
 
 from durable_core import keys
-from durable_core._flow import SLICE, agrees_with_load, copying, load_at_least
-from durable_core._flow.history import REPORT
-from durable_core._flow.hooks import LineRestart, LineTurn
+from durable_core.backend.thresholds import copying
 from durable_core.contract import RecordSearch, Wait
+from durable_core.engines.stores import agrees_with_load, load_at_least
 from durable_core.errors import NotEncodable
 from durable_flow._history.entities import Line, Memory, Saved, Turn, due_at, pending_timers
 from durable_flow.entities._declaration import Declaration
@@ -42,6 +41,9 @@ from durable_flow.entities._draft import Draft
 from durable_flow.entities._inline import run_inline
 from durable_flow.entities._starts import describe_start
 from durable_flow.entities._turns import MOST_TURNS, Turns, idle_wait, timer_of
+from durable_flow.runtime._operations.entities import SLICE
+from durable_flow.runtime.history._entities import REPORT
+from durable_flow.runtime.hooks._entities import LineRestart, LineTurn
 
 _MOST = 100  # requests
 _LONGEST = 0.05  # seconds for the requests of a batch, which also limits the size of its commit

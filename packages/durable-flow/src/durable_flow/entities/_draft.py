@@ -4,14 +4,14 @@ from collections.abc import Iterator, Mapping
 from typing import Never, Protocol
 
 from durable_core import keys
-from durable_core._flow import as_stored
-from durable_core._flow.history import context_at
-from durable_core._flow.values import copy_of
 from durable_core.contract import Checkpointer
-from durable_core.execution.limits import Claim
-from durable_core.history import History
-from durable_core.hooks.note import Notes
+from durable_core.engines.values import copy_of
 from durable_flow._history.entities import Report
+from durable_flow.runtime._operations.store_calls import as_stored
+from durable_flow.runtime.execution.limits import Claim
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._context import context_at
+from durable_flow.runtime.hooks.note import Notes
 
 
 class RequestNotes(History, Protocol):

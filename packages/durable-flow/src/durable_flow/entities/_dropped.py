@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import get_args, get_type_hints
 
-from durable_core._flow.values import attributes_by_key, closest
+from durable_flow.runtime._values.typos import attributes_by_key, closest
 
 
 def has_key(kind: type, name: str) -> bool:

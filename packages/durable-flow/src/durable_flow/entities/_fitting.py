@@ -1,9 +1,9 @@
 """What `replay` checks of a line, which has no history to replay."""
 
-from durable_core.history.messages import message_in
-from durable_core.hooks.note import Notes
 from durable_flow._history.entities import Line, open_letter
 from durable_flow.entities._declaration import Declaration
+from durable_flow.runtime.history.messages import message_in
+from durable_flow.runtime.hooks.note import Notes
 
 
 async def check_line(records: Notes, declaration: Declaration) -> None:

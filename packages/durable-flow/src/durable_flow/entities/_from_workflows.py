@@ -12,17 +12,11 @@ from contextlib import nullcontext
 from datetime import datetime
 from typing import Never, cast
 
-from durable_core import Retry, Run, keys
-from durable_core._flow import attempting, copying, load_at_least
-from durable_core._flow.functions import retrieve_error
-from durable_core._flow.history import role_of
-from durable_core._flow.hooks import FlowPolicy, trusted_hooks, turns_of
-from durable_core._flow.values import deferring_refusals
+from durable_core import Retry, keys
+from durable_core.backend.thresholds import copying
 from durable_core.contract import Durable
+from durable_core.engines.stores import load_at_least
 from durable_core.errors import DuplicateStep, Misconfigured
-from durable_core.events import log
-from durable_core.history import History
-from durable_core.hooks.attempt import internal_step
 from durable_flow._carry import starts_carry
 from durable_flow._history.answers import question_of
 from durable_flow._history.entities import RequestInput
@@ -30,6 +24,17 @@ from durable_flow._saga.block import entered
 from durable_flow.entities._address import Address
 from durable_flow.entities._errors import OnceReused
 from durable_flow.entities._messages import stored_message
+from durable_flow.runtime import Run
+from durable_flow.runtime._introspection.futures import retrieve_error
+from durable_flow.runtime._operations.carrying import attempting
+from durable_flow.runtime._turns_of import turns_of
+from durable_flow.runtime._values.narrowing import deferring_refusals
+from durable_flow.runtime.events import log
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.hooks._policies import FlowPolicy
+from durable_flow.runtime.hooks.attempt import internal_step
+from durable_flow.runtime.run._run import trusted_hooks
 from durable_flow.workflows import Key
 
 

@@ -12,12 +12,12 @@ from datetime import datetime
 from typing import Never
 
 from durable_core import keys
-from durable_core._flow import load_at_least
-from durable_core._flow.history import ENDING, REPORT
 from durable_core.contract import Checkpointer, Wait
-from durable_core.history import History
+from durable_core.engines.stores import load_at_least
 from durable_flow._history.entities import PUT_OFF, TURN, Line, Turn, turn_key
 from durable_flow.entities._starts import is_request_of, wait_for
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._entities import ENDING, REPORT
 
 _LONG = 32  # records; fewer are not worth a read that may be in vain
 _MOST = 1_000  # lines

@@ -8,15 +8,15 @@ from contextlib import suppress
 from typing import Never, cast
 
 from durable_core import keys
-from durable_core._flow import can_read, load_at_least
 from durable_core.codec import coding_of
 from durable_core.contract import Checkpointer, Client, Entry
-from durable_core.events import log
-from durable_core.history.messages import open_envelope
+from durable_core.engines.stores import can_read, load_at_least
 from durable_core.history.sealing import Sealer
 from durable_flow._history.entities import Message, RequestInput
 from durable_flow.entities._address import Letter
 from durable_flow.entities._messages import Messages
+from durable_flow.runtime.events import log
+from durable_flow.runtime.history.messages import open_envelope
 
 
 async def warn_if_dropped(

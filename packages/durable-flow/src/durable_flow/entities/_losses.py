@@ -12,18 +12,17 @@ from datetime import datetime
 from functools import cached_property
 from typing import NamedTuple, cast
 
-from durable_core._flow import runs_own_code
-from durable_core._flow.values import (
+from durable_core.codec import plain
+from durable_core.engines.values import (
     Changed,
     Comparison,
     Path,
     cached_by_class,
     difference_from_record,
-    dropped_keys,
     fields_of,
     read_instance,
+    runs_own_code,
 )
-from durable_core.codec import plain
 from durable_flow._values.parts import (
     ROOT,
     SEQUENCES,
@@ -34,6 +33,7 @@ from durable_flow._values.parts import (
     unstored_of,
 )
 from durable_flow.entities._alike import Counterparts, differs_only_by_chance, is_alike
+from durable_flow.runtime._values.known_keys import dropped_keys
 
 _MISSING = object()
 

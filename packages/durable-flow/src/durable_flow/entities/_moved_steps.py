@@ -13,21 +13,17 @@ from collections.abc import Collection, Sequence
 from functools import partial
 
 from durable_core import keys
-from durable_core._flow.functions import list_names
-from durable_core._flow.history import (
-    CALLED,
-    Inspection,
-    command_line,
-    count_numbered,
-    noted_losses,
-    unnoted_losses,
-)
-from durable_core._flow.hooks import RequestTurn
+from durable_core.engines.failures import list_names
+from durable_core.engines.records import command_line
 from durable_core.errors import Misconfigured
-from durable_core.history import History
-from durable_core.hooks.note import Notes
 from durable_flow._history.entities import HAS_STEPS, WHOLE_REQUEST, has_code_with_steps
 from durable_flow.entities._declaration import Declaration
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._entities import CALLED
+from durable_flow.runtime.history._records import count_numbered, noted_losses, unnoted_losses
+from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime.hooks._entities import RequestTurn
+from durable_flow.runtime.hooks.note import Notes
 
 _OF_LIBRARY = "durable:"  # begins the names of a saga's own calls
 

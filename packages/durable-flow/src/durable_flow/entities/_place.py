@@ -9,10 +9,10 @@ from functools import partial
 from typing import cast
 
 from durable_core import keys
-from durable_core._flow import SLICE, lead_since
-from durable_core._flow.hooks import LineTurn
 from durable_core.errors import NotAsked
 from durable_flow._history.entities import TURN, Turn
+from durable_flow.runtime._operations.entities import SLICE, lead_since
+from durable_flow.runtime.hooks._entities import LineTurn
 
 
 async def pass_place_on(worker: LineTurn, request: str) -> None:

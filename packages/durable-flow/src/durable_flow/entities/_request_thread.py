@@ -13,17 +13,19 @@ from contextvars import Context, copy_context
 from itertools import dropwhile, takewhile
 from types import FrameType
 
-from durable_core._flow.functions import LIBRARY_PACKAGES, frames_of_thread, share_with_thread
-from durable_core._flow.history import command_line
 from durable_core.backend.threads import call_in_background
+from durable_core.engines.failures import LIBRARY_PACKAGES
+from durable_core.engines.records import command_line
 from durable_core.errors import Cancelled, Fenced
-from durable_core.events import log
-from durable_core.hooks.note import Notes
 from durable_flow._history.entities import WHOLE_REQUEST
 from durable_flow._repeats import inline_request
 from durable_flow.entities._declaration import Declaration
 from durable_flow.entities._draft import Draft
 from durable_flow.entities._handling import Handled, Handling
+from durable_flow.runtime._introspection.futures import share_with_thread
+from durable_flow.runtime._introspection.threads import frames_of_thread
+from durable_flow.runtime.events import log
+from durable_flow.runtime.hooks.note import Notes
 
 _TICK = 0.05  # seconds between two looks at the worker's clock
 _READS_IN_LEASE = 20

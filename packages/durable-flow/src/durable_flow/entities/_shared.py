@@ -10,7 +10,7 @@ from contextlib import suppress
 from copy import deepcopy
 from typing import TypeAlias
 
-from durable_core._flow.values import written_annotations
+from durable_core.engines.values import written_annotations
 from durable_flow.entities._alike import is_alike
 from durable_flow.entities._losses import Loss
 

@@ -4,8 +4,6 @@ from datetime import datetime
 
 from durable_core import keys
 from durable_core.contract import Wait
-from durable_core.history.messages import message_in
-from durable_core.hooks.note import Notes
 from durable_flow._history.entities import (
     DUE,
     IDLE,
@@ -22,6 +20,8 @@ from durable_flow._history.entities import (
 )
 from durable_flow.entities._arrivals import Arrivals
 from durable_flow.entities._messages import digest
+from durable_flow.runtime.history.messages import message_in
+from durable_flow.runtime.hooks.note import Notes
 
 MOST_TURNS = 16  # in one iteration, unless it has a long backlog [RUN-ENTITY-BACKLOG]
 

@@ -15,13 +15,13 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import TypeVar, cast
 
-from durable_core._flow import attempting
-from durable_core._flow.hooks import CallingStep, calling_step
-from durable_core.client import status
 from durable_core.codec import coding_of
 from durable_core.contract import Catalog, Client, Footed, offers
 from durable_core.errors import Fenced
 from durable_flow._bridge.store_thread import blocks_event_loop
+from durable_flow.runtime._operations.carrying import attempting
+from durable_flow.runtime._steps.calling import CallingStep, calling_step
+from durable_flow.runtime.client import status
 
 T = TypeVar("T")
 

@@ -15,14 +15,15 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Never, cast
 
-from durable_core import Again, Retry, Run, client, keys
-from durable_core._flow import load_at_least
-from durable_core._flow.hooks import trusted_hooks
+from durable_core import Retry, keys
 from durable_core.contract import Catalog, Durable
-from durable_core.hooks.attempt import internal_step
+from durable_core.engines.stores import load_at_least
 from durable_flow._carry import starts_carry
 from durable_flow._history.entities import REPLY_READ, RequestInput, line_of, prefix_of_cleanups
 from durable_flow.entities._messages import digest
+from durable_flow.runtime import Again, Run, client
+from durable_flow.runtime.hooks.attempt import internal_step
+from durable_flow.runtime.run._run import trusted_hooks
 
 _LONGEST = timedelta(days=1)
 

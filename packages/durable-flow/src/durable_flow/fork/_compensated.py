@@ -14,9 +14,9 @@ from collections.abc import Iterator
 from itertools import dropwhile
 
 from durable_core import keys
-from durable_core._flow.history import standing_refusal
-from durable_core.history import History
 from durable_flow._history.sagas import ENTERED, decisions_in, noted_open
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._refusals import standing_refusal
 
 
 def refuse_compensated(source: str, before: str, records: History, copied: History) -> None:

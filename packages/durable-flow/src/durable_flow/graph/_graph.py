@@ -7,12 +7,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 from typing import Generic, ParamSpec, TypeAlias, TypeGuard, TypeVar, cast, overload
 
-from durable_core import Run, keys
+from durable_core import keys
 from durable_core.contract import Checkpointer, Pass
 from durable_core.errors import Contended, DurableError, shortened
-from durable_core.execution import ALIVE, BUDGET, resume
 from durable_core.frozen import add_note
 from durable_flow.graph._verifying import VerifyingCheckpointer
+from durable_flow.runtime import Run
+from durable_flow.runtime.execution import ALIVE, BUDGET, resume
 
 E = TypeVar("E")
 P = ParamSpec("P")

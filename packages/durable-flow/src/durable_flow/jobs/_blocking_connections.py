@@ -5,7 +5,7 @@ lock, and not every driver can cancel a statement without stopping the event loo
 """
 
 from durable_core.backend.drivers import name_of_type, package_of
-from durable_core.events import log
+from durable_flow.runtime.events import log
 
 _warned: set[type] = set()
 

@@ -15,11 +15,12 @@ after its job was enqueued, and for such messages the job waits much longer.
 from datetime import datetime, timedelta
 from typing import NamedTuple, Never, cast
 
-from durable_core import client, keys
-from durable_core._flow.history import child_of
+from durable_core import keys
 from durable_core.contract import Catalog, Durable, Listed, offers
-from durable_core.history.waiters import awaited_by
 from durable_flow._history.entities import has_code_with_steps
+from durable_flow.runtime import client
+from durable_flow.runtime.history._children import child_of
+from durable_flow.runtime.history.waiters import awaited_by
 
 _SHORT_RUN, _LONG_RUN = timedelta(seconds=15), timedelta(minutes=5)
 _MOST_LOOKS = 20  # workflows: a request may have thousands of children

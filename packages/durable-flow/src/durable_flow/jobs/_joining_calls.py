@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
-from durable_core._flow.history import JOINED_READ, calls_in, last_cancelled
-from durable_core.hooks.note import Notes
+from durable_flow.runtime.history._calls import JOINED_READ, calls_in, last_cancelled
+from durable_flow.runtime.hooks.note import Notes
 
 
 @dataclass(frozen=True, slots=True)

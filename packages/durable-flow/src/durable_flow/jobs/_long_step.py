@@ -3,8 +3,8 @@
 import asyncio
 from datetime import timedelta
 
-from durable_core import raise_if_cancelled
 from durable_core.errors import Interruption, Misconfigured
+from durable_flow.runtime import raise_if_cancelled
 
 WITHIN = timedelta(days=1)
 _LONGEST_WITHIN = timedelta(days=365)

@@ -10,14 +10,17 @@ from collections.abc import Mapping
 from typing import cast
 
 from durable_core import Store, keys
-from durable_core._flow import copying, refuse_real_store, starter_of
-from durable_core._flow.history import has_ended_as_cancelled, start_without_options
-from durable_core._flow.jobs import CANCELLED_JOB
+from durable_core.backend.thresholds import copying
 from durable_core.contract import Start, Tags, offers
 from durable_core.errors import Misconfigured
-from durable_core.history.starts import StartNote, start_note
 from durable_flow._history.reruns import rerun_message
 from durable_flow._history.withdrawals import why_not_rerun
+from durable_flow.runtime._operations.simulated import refuse_real_store
+from durable_flow.runtime.history._cancellation import has_ended_as_cancelled
+from durable_flow.runtime.history._forks import start_without_options
+from durable_flow.runtime.history._jobs import CANCELLED_JOB
+from durable_flow.runtime.history._start_checks import starter_of
+from durable_flow.runtime.history.starts import StartNote, start_note
 
 
 def refusal(workflow: str, why: str) -> Misconfigured:

@@ -8,11 +8,11 @@
 from collections.abc import Collection
 from typing import cast
 
-from durable_core._flow.functions import start_checks, step_factories
 from durable_core.errors import Misconfigured
 from durable_flow._client_hooks import has_applications_context
 from durable_flow.jobs._job import Job
 from durable_flow.jobs._workflow import JobWorkflow
+from durable_flow.runtime._functions.step_contexts import start_checks, step_factories
 
 ONLY_FOR_JOBS = "a client's step_context= applies only to its jobs"
 
@@ -31,8 +31,8 @@ def refuse_uncovered_steps(functions: Collection[object], cause: str, remedy: st
 def _check_beside_jobs(functions: Collection[object]) -> None:
     if any(job.host.restores_context for job in map(_as_job, functions) if job is not None):
         remedy = (
-            "start the worker inside `with durable_core.execution.step_context(...)`, and give "
-            "that the same function, or contextlib.nullcontext if the steps need none"
+            "start the worker inside `with durable_flow.runtime.execution.step_context(...)`, "
+            "and give that the same function, or contextlib.nullcontext if the steps need none"
         )
         refuse_uncovered_steps(functions, ONLY_FOR_JOBS, remedy)
 

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from typing import Literal, cast, get_args, get_origin
 
-from durable_core._flow import SCALARS
-from durable_core._flow.values import (
+from durable_core.engines.values import (
+    SCALARS,
     Comparison,
     Path,
     annotation_of,

@@ -17,13 +17,16 @@ from datetime import timedelta
 from enum import StrEnum
 from time import monotonic
 
-from durable_core import NotAsked, Store, cancel, keys, status
-from durable_core._flow import refuse_real_store
-from durable_core._flow.history import POSTPONED, calls_in, has_waiting_key, last_cancelled, role_of
-from durable_core._flow.jobs import AT_CLOSED_LIMIT
+from durable_core import NotAsked, Store, keys
 from durable_core.contract import Listed, Pass
 from durable_core.errors import Fenced, Misconfigured
 from durable_flow._history.withdrawals import WITHDRAWN, is_withdrawn, may_have_begun
+from durable_flow.runtime import cancel, status
+from durable_flow.runtime._operations.simulated import refuse_real_store
+from durable_flow.runtime.history._calls import calls_in, has_waiting_key, last_cancelled
+from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history._jobs import AT_CLOSED_LIMIT
+from durable_flow.runtime.history._traces import POSTPONED
 
 # A worker also takes a job for a moment, only to find that it must wait for a limit or a delay.
 _PATIENCE = timedelta(seconds=2)

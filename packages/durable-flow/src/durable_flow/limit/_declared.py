@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterator, Sequence
 from inspect import iscoroutinefunction
 from typing import Never, TypeAlias, cast
 
-from durable_core import Run
 from durable_core.contract import KeptSlots, offers
 from durable_core.errors import Misconfigured, shortened
-from durable_core.events import log
 from durable_flow._history.limits import DECLARED
 from durable_flow.limit._limit import Limit
+from durable_flow.runtime import Run
+from durable_flow.runtime.events import log
 
 Limits: TypeAlias = Limit | Sequence[Limit | None] | None
 DeclaredLimits: TypeAlias = Limits | Callable[..., Limits]

@@ -4,7 +4,7 @@ from collections import OrderedDict
 from datetime import datetime, timedelta
 
 from durable_core.contract import Wait
-from durable_core.hooks.gate import GatedCall
+from durable_flow.runtime.hooks.gate import GatedCall
 
 
 class Line:

@@ -5,17 +5,20 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 
-import durable_core
+import durable_flow.runtime
 from durable_core import Failed, Finished, Store, keys
-from durable_core._flow import agrees_with_load, can_schedule, load_at_least, unparsed
-from durable_core._flow.history import CANCELLED_MENTION, is_cancelled_by_deadline, is_group
 from durable_core.contract import Listed, Tags, ValueSearch, offers
+from durable_core.engines.stores import agrees_with_load, can_schedule, load_at_least
 from durable_core.errors import Misconfigured
-from durable_core.history import parent_of
 from durable_core.parsing import parsed
 from durable_flow._timeline.status import ended_at, has_record, read_status
 from durable_flow.runs._cursor import write_cursor
 from durable_flow.runs._info import AnyRun, RunInfo, RunStatus, Values
+from durable_flow.runtime.client._result import unparsed
+from durable_flow.runtime.history import parent_of
+from durable_flow.runtime.history._cancellation import CANCELLED_MENTION
+from durable_flow.runtime.history._child_ids import is_group
+from durable_flow.runtime.history._deadlines import is_cancelled_by_deadline
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +102,7 @@ async def _read_end(
         return None
     if not needs_value and await _has_surely_succeeded(store, listed.workflow):
         return Finished(None)
-    return await durable_core.result(store, listed.workflow, unparsed)
+    return await durable_flow.runtime.result(store, listed.workflow, unparsed)
 
 
 async def _has_surely_succeeded(store: Store, workflow: str) -> bool:

@@ -7,19 +7,20 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal, Self, TypeAlias, cast
 
-import durable_core
+import durable_flow.runtime
 from durable_core import Failed, Store, keys
-from durable_core._flow import agrees_with_load, unparsed
-from durable_core._flow.history import CANCELLED_MENTION
 from durable_core.codec import as_name
 from durable_core.contract import RecordSearch, StartOrder, State, ValueSearch, offers
+from durable_core.engines.stores import agrees_with_load
 from durable_core.errors import shortened
-from durable_core.history.tags import TagValue, tags_as_text, tags_in
 from durable_flow._timeline.status import has_catalog
 from durable_flow.runs._cursor import read_cursor
 from durable_flow.runs._describe import Parsers, check_store, describe
 from durable_flow.runs._info import AnyRun
 from durable_flow.runs._status_filter import StatusFilter, check_status, matches
+from durable_flow.runtime.client._result import unparsed
+from durable_flow.runtime.history._cancellation import CANCELLED_MENTION
+from durable_flow.runtime.history.tags import TagValue, tags_as_text, tags_in
 
 _Position: TypeAlias = tuple[datetime, str]
 
@@ -115,7 +116,7 @@ async def _from_catalog(
 ) -> AsyncGenerator[Sequence[_Position]]:
     positions: list[_Position] = []
     after = None
-    while page := await durable_core.workflows(
+    while page := await durable_flow.runtime.workflows(
         store, prefix=query.prefix, tags=query.tags, state=state, after=after, limit=_BATCH
     ):
         positions += [(one.first, one.workflow) for one in page if one.first is not None]
@@ -152,7 +153,7 @@ async def _describe_each(
     async def describe_if_likely(workflow: str, started: datetime) -> AnyRun | None:
         # Under a codec, `_screen` keeps every ended run. Its outcome alone costs one query.
         if status == "cancelled":
-            end = await durable_core.result(store, workflow, unparsed)
+            end = await durable_flow.runtime.result(store, workflow, unparsed)
             if not isinstance(end, Failed):
                 return None
         return await describe(store, workflow, parsers, started)

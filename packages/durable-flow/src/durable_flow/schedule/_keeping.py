@@ -12,10 +12,11 @@ from datetime import datetime, timedelta
 from itertools import islice
 from typing import Never, TypeAlias
 
-from durable_core import Durable, NotAsked, delete, status
+from durable_core import Durable, NotAsked
 from durable_core.contract import Catalog, Listed, offers
-from durable_core.events import log
 from durable_core.keys import SCHEDULE
+from durable_flow.runtime import delete, status
+from durable_flow.runtime.events import log
 from durable_flow.schedule._cron import normalize
 from durable_flow.schedule._declaring import Target, apply_plan, checked_input, follow_job, id_of
 from durable_flow.schedule._moving import complete_move

@@ -1,7 +1,7 @@
 """The *memo* of a cancelled schedule: the state that it resumes from once retention has deleted it.
 
 The memo is the last entry in the stream of an id without records, which no list shows and retention
-leaves alone. `durable_core.delete` of the schedule deletes the memo.
+leaves alone. `durable_flow.runtime.delete` of the schedule deletes the memo.
 
 Clauses: [RUN-SCHEDULE-CANCELLED]
 """
@@ -10,9 +10,10 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 
-from durable_core import Durable, NotParsed, client
-from durable_core._flow.history import memo_id
+from durable_core import Durable, NotParsed
 from durable_core.contract import E, Streams, offers
+from durable_flow.runtime import client
+from durable_flow.runtime.history._schedules import memo_id
 from durable_flow.schedule._reading import latest_state
 from durable_flow.schedule._state import State
 

@@ -10,14 +10,16 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Protocol, runtime_checkable
 
-from durable_core import Durable, NotAsked, NotParsed, send
-from durable_core._flow import describe_start, starter_of, without_metadata
+from durable_core import Durable, NotAsked, NotParsed
 from durable_core.codec import plain
 from durable_core.contract import E, Starter, Written
-from durable_core.events import log
-from durable_core.history.starts import StartOptions
+from durable_core.engines.values import without_metadata
 from durable_core.keys import CANCEL, INPUT, OUTCOME
 from durable_core.parsing import parsed
+from durable_flow.runtime import send
+from durable_flow.runtime.events import log
+from durable_flow.runtime.history._start_checks import describe_start, starter_of
+from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.schedule._memo import stopped
 from durable_flow.schedule._options import pack_input, unpack_input
 from durable_flow.schedule._plan import Plan, problem_with

@@ -6,9 +6,9 @@ The schedule is not moved back: the clock may be wrong now, and runs would then 
 from datetime import datetime, timedelta
 from functools import lru_cache
 
-from durable_core._flow.history import command_line
-from durable_core.events import log
+from durable_core.engines.records import command_line
 from durable_core.keys import SCHEDULE
+from durable_flow.runtime.events import log
 from durable_flow.schedule._plan import Plan, times
 
 _TOLERANCE = timedelta(minutes=1)  # for the small steps in which a clock is synchronized

@@ -7,13 +7,15 @@ from dataclasses import replace
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_core import Durable, status
-from durable_core._flow import describe_start, prefers, starter_of
-from durable_core._flow.history import memo_id
+from durable_core import Durable
 from durable_core.contract import Catalog, E, NamedQueue, Starter, offers
-from durable_core.events import log
-from durable_core.history.starts import StartOptions
+from durable_core.engines.stores import prefers
 from durable_core.keys import INPUT, SCHEDULE
+from durable_flow.runtime import status
+from durable_flow.runtime.events import log
+from durable_flow.runtime.history._schedules import memo_id
+from durable_flow.runtime.history._start_checks import describe_start, starter_of
+from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.schedule._memo import read_memo
 from durable_flow.schedule._moving import Move, complete_move, in_queue_of, make_move
 from durable_flow.schedule._overlap import exists, find_open_run

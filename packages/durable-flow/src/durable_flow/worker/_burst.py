@@ -17,9 +17,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
 
-from durable_core._flow.worker import Loop, ServedQueue
 from durable_core.contract import Catalog, Durable, E, offers
-from durable_core.events import log
+from durable_flow.runtime.events import log
+from durable_flow.runtime.worker._loop import Loop
+from durable_flow.runtime.worker._queues import ServedQueue
 
 _PAUSE = 0.2  # seconds between two searches that find nothing
 

@@ -19,8 +19,8 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from typing import Never
 
-from durable_core import Worker
-from durable_core.worker.supervision import Control
+from durable_flow.runtime import Worker
+from durable_flow.runtime.worker.supervision import Control
 
 _DEFAULT = (2000, 10, 10)
 # More containers than the passes of a worker have at a time. It is no round number, so that it

@@ -4,10 +4,12 @@ import math
 import time
 from typing import Never
 
-from durable_core import Worker
-from durable_core._flow.worker import label_of, left_threads_of, name_step
-from durable_core.events import log
-from durable_core.worker.supervision import RunningStep
+from durable_core.engines.failures import name_step
+from durable_flow.runtime import Worker
+from durable_flow.runtime.events import log
+from durable_flow.runtime.worker._controls import left_threads_of
+from durable_flow.runtime.worker._running import label_of
+from durable_flow.runtime.worker.supervision import RunningStep
 from durable_flow.worker._exit import exit_now
 
 _POLL = 0.05  # seconds

@@ -3,7 +3,7 @@
 import logging
 from typing import Final
 
-from durable_core.events import log
+from durable_flow.runtime.events import log
 
 
 class _DefaultLevel(str):

@@ -2,7 +2,7 @@
 
 import threading
 
-from durable_core.events import log
+from durable_flow.runtime.events import log
 from durable_flow.worker._exit import exit_now
 
 _TIME_TO_EXIT = 10.0  # seconds after the grace period; a worker takes up to 5 to give up its turns

@@ -9,10 +9,10 @@ from typing import Never
 
 from durable_core import Durable
 from durable_core.contract import Catalog, offers
-from durable_core.events import log
 
 # A package comes before its modules, or two threads that import them can deadlock.
 from durable_flow import schedule as schedule
+from durable_flow.runtime.events import log
 from durable_flow.schedule._keeping import Declaration
 from durable_flow.schedule._listing import describe_schedule, listed_schedules
 from durable_flow.schedule._oversleeping import warn_of_oversleeping

@@ -12,15 +12,16 @@ from operator import attrgetter
 from types import ModuleType
 from typing import Never, TypeAlias, cast
 
-from durable_core import Durable, Run
+from durable_core import Durable
 from durable_core.errors import Misconfigured, shortened
-from durable_core.events import Observer, log
 
 # A package comes before its modules, or two threads that import them can deadlock.
 from durable_flow import jobs as jobs
 from durable_flow.entities import Entity
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._job import Job
+from durable_flow.runtime import Run
+from durable_flow.runtime.events import Observer, log
 from durable_flow.workflows import Workflow
 
 WorkflowFunction: TypeAlias = Callable[[Run[Never]], Awaitable[object]]

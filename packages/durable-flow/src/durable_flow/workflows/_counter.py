@@ -11,10 +11,11 @@ from dataclasses import asdict, dataclass
 from datetime import timedelta
 from typing import cast
 
-from durable_core import Store, client
+from durable_core import Store
 from durable_core.contract import Published, Streams
 from durable_core.errors import Fenced
 from durable_flow._history.ids import counter_id
+from durable_flow.runtime import client
 
 # Stores list a claimed id as running. An expired claim is not listed, and may still write until
 # the next claim fences it. [CKP-RECORD-LAPSED]

@@ -19,11 +19,11 @@ from typing import (
     get_type_hints,
 )
 
-from durable_core._flow.values import parameter_annotation
+from durable_core.engines.values import parameter_annotation
 from durable_core.errors import Misconfigured
-from durable_core.events import log
 from durable_core.parsing import signature_of
-from durable_core.run import Run
+from durable_flow.runtime.events import log
+from durable_flow.runtime.run import Run
 from durable_flow.workflows._blocking_run import BlockingRun
 
 _RUNS: tuple[type[object], ...] = (Run, BlockingRun)

@@ -14,14 +14,17 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TypeAlias
 
-from durable_core._flow import WithAttributes, attempting, begun_again, can_read
-from durable_core._flow.history import has_begun_again
-from durable_core._flow.values import log_other_inputs
 from durable_core.codec import plain
 from durable_core.contract import Client, JoinedReader, Recorded, offers
+from durable_core.engines.failures import WithAttributes
+from durable_core.engines.stores import can_read
 from durable_core.errors import DurableError
-from durable_core.run.current import current_run
 from durable_flow._values.differences import find_difference
+from durable_flow.runtime._operations.carrying import attempting
+from durable_flow.runtime.client._repeated_starts import begun_again
+from durable_flow.runtime.client._start import log_other_inputs
+from durable_flow.runtime.history._records import has_begun_again
+from durable_flow.runtime.run.current import current_run
 
 ReadInput: TypeAlias = Callable[[str, object], Mapping[str, object]]
 """Parses the stored input of a workflow, and returns its values under their names in an error."""

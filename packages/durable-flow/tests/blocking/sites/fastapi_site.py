@@ -7,7 +7,7 @@ from datetime import timedelta
 from fastapi import FastAPI
 from sqlalchemy import create_engine, text
 
-import durable_core
+import durable_flow.runtime
 from durable_flow.blocking import BlockingClient
 
 URL = os.environ["DATABASE_URL"]
@@ -21,8 +21,8 @@ async def order(run):
 
 @asynccontextmanager
 async def lifespan(app):
-    async with durable_core.serve(URL, order) as app.state.store:
-        await durable_core.start(app.state.store, "order/0", 0)
+    async with durable_flow.runtime.serve(URL, order) as app.state.store:
+        await durable_flow.runtime.start(app.state.store, "order/0", 0)
         yield
 
 
@@ -31,7 +31,7 @@ asgi = FastAPI(lifespan=lifespan)
 
 @asgi.get("/start/{number}")
 async def start(number: int):
-    return (await durable_core.start(asgi.state.store, f"order/{number}", number)).first
+    return (await durable_flow.runtime.start(asgi.state.store, f"order/{number}", number)).first
 
 
 @asgi.get("/join/{number}")

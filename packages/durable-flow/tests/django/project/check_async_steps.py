@@ -12,10 +12,10 @@ from ledger.models import Entry
 from ledger.workflows import book
 
 from durable_core import Finished, Retry
-from durable_core.events import log
 from durable_flow import workflow
 from durable_flow.django import client
 from durable_flow.django.testing import InMemoryWorker, crash_everywhere
+from durable_flow.runtime.events import log
 
 pytestmark = pytest.mark.django_db
 

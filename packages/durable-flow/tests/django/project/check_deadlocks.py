@@ -9,8 +9,8 @@ from ledger.models import Entry, Remark
 
 from durable_conformance.servers._server import wait_until
 from durable_core import Finished
-from durable_core.history._calls import WAITING_PREFIX
 from durable_flow.django import atomic, job
+from durable_flow.runtime.history._calls import WAITING_PREFIX
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

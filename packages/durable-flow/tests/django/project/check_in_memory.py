@@ -11,13 +11,14 @@ from ledger.models import Entry
 from ledger.workflows import book, write
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker
+from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.context import carrying
 from durable_flow.django import client, job
 from durable_flow.django.testing import InMemoryWorker, crash_everywhere
 from durable_flow.jobs import eager
+from durable_flow.runtime import Worker
 from durable_flow.store import current_store
 
 pytestmark = pytest.mark.django_db

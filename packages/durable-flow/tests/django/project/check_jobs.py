@@ -16,7 +16,7 @@ from django.utils.translation import gettext_lazy
 from ledger.jobs import write, write_and_give_up, write_form, write_later, write_once
 from ledger.models import Entry
 
-from durable_core import Finished, Retry, start
+from durable_core import Finished, Retry
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_flow import OtherInput, workflow
 from durable_flow.blocking import BlockingRun
@@ -24,6 +24,7 @@ from durable_flow.django import atomic, client, job
 from durable_flow.django.testing import InMemoryWorker
 from durable_flow.jobs import eager
 from durable_flow.limit import Limit
+from durable_flow.runtime import start
 from durable_flow.store import current_store
 
 JOBS = (write, write_later, write_once, write_form, write_and_give_up)

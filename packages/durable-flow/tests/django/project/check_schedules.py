@@ -8,12 +8,12 @@ from django.core import checks
 from django.core.management import call_command
 from pasting import each_awkward_name, pasted
 
-from durable_core import Run, Worker, status
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.django import client, job
 from durable_flow.django._schedules import apply_schedules
 from durable_flow.django.testing import InMemoryWorker
+from durable_flow.runtime import Run, Worker, status
 from durable_flow.schedule import pause
 from durable_flow.schedule._declaring import apply_plan
 from durable_flow.schedule._plan import Plan

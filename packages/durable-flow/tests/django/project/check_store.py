@@ -12,11 +12,12 @@ from ledger.workflows import book, write
 from psycopg import sql
 from psycopg.conninfo import conninfo_to_dict
 
-from durable_core import Finished, start
+from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.django import atomic, client, store_url
 from durable_flow.django._settings import _postgres_url
+from durable_flow.runtime import start
 
 pytestmark = pytest.mark.django_db(transaction=True, databases="__all__")
 

@@ -14,6 +14,7 @@ from ledger import tasks
 from ledger.models import Entry
 
 import durable_core
+import durable_flow.runtime
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core import SizeLimits
 from durable_core.errors import Cancelled, Misconfigured
@@ -170,7 +171,7 @@ def test_a_task_that_never_ended_has_an_error(settle):
 def test_a_task_that_a_shutdown_stops_runs_again(settle, finished):
     async def interrupt():
         async with durable_core.open(store_url(), **store_options()) as store:
-            async with durable_core.Worker(store, grace=timedelta(0)).running(run_task):
+            async with durable_flow.runtime.Worker(store, grace=timedelta(0)).running(run_task):
                 await asyncio.to_thread(tasks.began.wait, 60)
 
     result = tasks.until_stopped.enqueue()
@@ -194,7 +195,7 @@ def test_a_task_holds_its_workflow_for_hours(settings, monkeypatch, options, hou
 
     monkeypatch.setattr(MemoryCheckpointer, "extend", note)
     # so that it asks before it begins, and not with its first heartbeat
-    monkeypatch.setattr("durable_core._claim._SPARE_LEASES", 1_000)
+    monkeypatch.setattr("durable_flow.runtime._claim._SPARE_LEASES", 1_000)
     with InMemoryWorker(run_task) as worker:
         tasks.double.enqueue(1)
         worker.settle()

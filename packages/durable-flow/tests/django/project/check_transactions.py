@@ -9,11 +9,12 @@ import pytest
 from django.db import DatabaseError, IntegrityError, connection, connections, transaction
 from ledger.models import Entry
 
-from durable_core import Finished, GiveUp, Retry, checkpoint, last_checkpoint
+from durable_core import Finished, GiveUp, Retry
 from durable_core.errors import Misconfigured
-from durable_core.history.messages import replies_of
 from durable_flow import workflow
 from durable_flow.django import atomic, client, store_url
+from durable_flow.runtime import checkpoint, last_checkpoint
+from durable_flow.runtime.history.messages import replies_of
 from durable_flow.saga import Saga
 
 pytestmark = pytest.mark.django_db(transaction=True, databases="__all__")

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Literal, NamedTuple, TypeAlias
 
-import durable_core
+import durable_flow.runtime
 from durable_console._service.reading import other_queues
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.entities import read_roles
@@ -15,10 +15,12 @@ from durable_console._service.reading.former_children import (
     may_have_former_children,
 )
 from durable_console._service.text.formatting import count
-from durable_core import NotParsed, Store, history, keys
-from durable_core._flow.history import role_of, started_by
+from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed
 from durable_flow._history.entities import line_of
+from durable_flow.runtime import history
+from durable_flow.runtime.history._children import started_by
+from durable_flow.runtime.history._entities import role_of
 
 Children: TypeAlias = Literal["delete", "keep"]
 
@@ -51,7 +53,7 @@ async def read_deletable(store: Store, workflows: Sequence[str]) -> list[Listed]
     """Returns the status of each. Raises: `ValueError` for one that this store cannot delete."""
     found: list[Listed] = []
     for batch in _batches(workflows):
-        statuses = await together(*(durable_core.status(store, one) for one in batch))
+        statuses = await together(*(durable_flow.runtime.status(store, one) for one in batch))
         found += filter(None, statuses)
     for one in found:
         other_queues.check_can_change(store, one)
@@ -79,7 +81,9 @@ async def delete_descendants(store: Store, workflow: str, former: FormerChildren
     records = 0
     for level in reversed(levels):
         for batch in _batches([one.workflow for one in level]):
-            records += sum(await together(*(durable_core.delete(store, one) for one in batch)))
+            records += sum(
+                await together(*(durable_flow.runtime.delete(store, one) for one in batch))
+            )
     return records
 
 
@@ -130,7 +134,7 @@ async def _read(
 async def _requests_of(store: Store, line: str) -> list[_Relative]:
     requests: list[_Relative] = []
     after = None
-    while page := await durable_core.workflows(store, prefix=f"{line}/", after=after):
+    while page := await durable_flow.runtime.workflows(store, prefix=f"{line}/", after=after):
         roles = await read_roles(store, [one.workflow for one in page])
         requests += [
             _Relative(workflow, line, is_request=True)

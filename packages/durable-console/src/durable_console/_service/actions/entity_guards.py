@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-import durable_core
+import durable_flow.runtime
 from durable_console._service.reading.entities import has_name_of_entity, read_role
 from durable_console._service.reading.queries import name_of
 from durable_console._service.text.formatting import count
 from durable_core import Store
-from durable_core._flow.history import Role, command_line, shell_option
 from durable_core.contract import Listed
+from durable_core.engines.records import command_line, shell_option
 from durable_flow._history.entities import line_of
+from durable_flow.runtime.history._entities import Role
 
 
 async def check_start(store: Store, workflow: str) -> None:
@@ -49,7 +50,7 @@ async def check_send(store: Store, workflow: str) -> None:
         raise ValueError(
             f"{workflow} is a request of an entity: send the message to {line_of(workflow)}"
         )
-    one = await durable_core.status(store, workflow)
+    one = await durable_flow.runtime.status(store, workflow)
     if (one is None or one.state == "finished") and await has_name_of_entity(store, workflow):
         raise ValueError(
             f"the entity {name_of(workflow)} has no state for {workflow}: a key begins with the "

@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from difflib import get_close_matches
 
-from durable_core import NotParsed, Store, history
-from durable_core._flow.history import Inspection, command_line, ignores_cancel
+from durable_core import NotParsed, Store
 from durable_core.contract import Listed
+from durable_core.engines.records import command_line
 from durable_flow._history.entities import WHOLE_REQUEST
 from durable_flow._history.finishes import finishes_in
 from durable_flow._history.sagas import UNDO, decisions_in
+from durable_flow.runtime import history
+from durable_flow.runtime.history._entities import ignores_cancel
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 _MOST_NAMED = 10
 _SIMILARITY = 0.8

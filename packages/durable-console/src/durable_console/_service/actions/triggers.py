@@ -6,8 +6,9 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from durable_console._service.summaries import schedules
-from durable_core import Store, keys, status
+from durable_core import Store, keys
 from durable_flow._timeline.status import ended_at
+from durable_flow.runtime import status
 
 OUTLOOK: Mapping[str, str] = {
     "allow": "It starts when a worker is free.",

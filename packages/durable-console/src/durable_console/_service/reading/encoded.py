@@ -8,12 +8,13 @@ from datetime import datetime
 from functools import partial
 from typing import cast
 
-from durable_core import NotParsed, Store, keys, status
-from durable_core._flow.history import is_of_other_codec
-from durable_core._flow.values import BY_HAND
+from durable_core import NotParsed, Store, keys
 from durable_core.contract import Failure, Listed, Written
 from durable_core.history.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
 from durable_flow._history.jobs import ENQUEUED_BY, POSITIONAL
+from durable_flow.runtime import status
+from durable_flow.runtime.history._by_hand import BY_HAND
+from durable_flow.runtime.history._codec_note import is_of_other_codec
 
 ADVICE = "pass the application's codec or store with --app module:attribute"
 UNREADABLE = f"(encoded: {ADVICE})"

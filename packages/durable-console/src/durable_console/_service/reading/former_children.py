@@ -11,13 +11,16 @@ from collections import defaultdict
 from contextlib import suppress
 from datetime import datetime
 
-import durable_core
+import durable_flow.runtime
 from durable_console._service.reading.concurrency import together
 from durable_console._service.text.formatting import count
-from durable_core import NotParsed, Store, history, keys
-from durable_core._flow import load_at_least, prefers
-from durable_core._flow.history import has_begun_again, has_waiting_key, role_of
+from durable_core import NotParsed, Store, keys
 from durable_core.contract import RecordSearch
+from durable_core.engines.stores import load_at_least, prefers
+from durable_flow.runtime import history
+from durable_flow.runtime.history._calls import has_waiting_key
+from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history._records import has_begun_again
 
 _PAGE = 200  # workflows
 
@@ -69,7 +72,7 @@ class FormerChildren:
 async def _search(store: Store) -> dict[str, list[str]]:
     by_parent: defaultdict[str, list[str]] = defaultdict(list)
     after = None
-    while page := await durable_core.workflows(store, after=after, limit=_PAGE):
+    while page := await durable_flow.runtime.workflows(store, after=after, limit=_PAGE):
         workflows = [one.workflow for one in page]
         if prefers(checkpointer := store.checkpointer, RecordSearch, to="load"):
             workflows = [*await checkpointer.having(keys.PARENT, workflows)]

@@ -1,7 +1,12 @@
 """The children for which the slot of a failed or deleted holder stays taken."""
 
-from durable_core._flow import children_in_store, has_failed, is_still_held, read_bequest
 from durable_core.contract import Durable, KeptSlot
+from durable_flow.runtime._operations.held_children import (
+    children_in_store,
+    has_failed,
+    is_still_held,
+    read_bequest,
+)
 
 
 async def kept_for(store: Durable, limit: str, slot: KeptSlot) -> list[str]:

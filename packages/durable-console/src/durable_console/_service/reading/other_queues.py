@@ -10,9 +10,9 @@ from durable_console._service.reading import queries
 from durable_console._service.reading.catalogs import name_catalog
 from durable_console._service.reading.encoded import Revealing
 from durable_core import NotAsked, NotParsed, Store, keys
-from durable_core._flow import note_revival
-from durable_core._flow.history import wake_request_key
 from durable_core.contract import Listed, Locator, NamedQueue, Reviver, offers
+from durable_flow.runtime._operations.revivals import note_revival
+from durable_flow.runtime.history._backoffs import wake_request_key
 
 _AFTER_SURROGATES = 0xE000
 

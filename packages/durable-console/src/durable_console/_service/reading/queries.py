@@ -15,9 +15,7 @@ from durable_console._service.reading.awaited_ends import is_for_end
 from durable_console._service.reading.kept_slots import kept_for
 from durable_console._service.text import formatting
 from durable_console._service.text.causes import causes, describes, with_shared_parts, without_key
-from durable_core import NotParsed, Retry, Store, result, status
-from durable_core._flow import unparsed, without_metadata
-from durable_core._flow.history import shell_option, signal_of
+from durable_core import NotParsed, Retry, Store
 from durable_core.contract import (
     Failed,
     KeptSlots,
@@ -30,10 +28,15 @@ from durable_core.contract import (
     Written,
     offers,
 )
+from durable_core.engines.records import shell_option
+from durable_core.engines.values import without_metadata
 from durable_core.errors import Misconfigured
 from durable_flow._history.limits import period_of, without_suffix
 from durable_flow._timeline.entities import is_idle_line
 from durable_flow.inputs import parse_answer, parse_time
+from durable_flow.runtime import result, status
+from durable_flow.runtime.client._result import unparsed
+from durable_flow.runtime.history._later_waits import signal_of
 
 LATE = timedelta(minutes=1)
 """A workflow that is due for longer than this needs attention: no worker takes it."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from durable_core import Store, keys
-from durable_core._flow import agrees_with_load
-from durable_core._flow.history import CANCELLED_MENTION
 from durable_core.contract import RecordSearch, ValueSearch, offers
+from durable_core.engines.stores import agrees_with_load
+from durable_flow.runtime.history._cancellation import CANCELLED_MENTION
 
 _AT_ONCE = 500  # workflows in one search
 

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 
 from durable_console._service.recovery.pivots import pivot_in
 from durable_core import keys
-from durable_core._flow.history import Inspection
 from durable_core.contract import Listed, Written
 from durable_flow._timeline.entities import is_cancel_ignored
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 
 def is_ended_by_cancel(one: Listed, history: Mapping[str, Written], wait: str) -> bool:

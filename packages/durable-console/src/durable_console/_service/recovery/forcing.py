@@ -8,8 +8,8 @@ from durable_console._service.reading.encoded import check_codec
 from durable_console._service.recovery.cautions import find_cautions
 from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.retries import calls_to_run
-from durable_core._flow import request_force
 from durable_core.contract import Listed
+from durable_flow.runtime._operations.retry_checks import request_force
 
 
 async def describe_repeats(families: Families, one: Listed) -> str:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from durable_core import keys
-from durable_core._flow.history import HoldUp, Inspection
 from durable_core.contract import Written
+from durable_flow.runtime.history._cancellation import HoldUp
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 
 def hold_up_in(history: Mapping[str, Written]) -> HoldUp | None:

@@ -18,12 +18,16 @@ from typing import NamedTuple, TypeVar
 
 from durable_console._service.reading import other_queues
 from durable_console._service.reading.screening import may_have_record
-from durable_core import NotParsed, Store, history, keys, status
-from durable_core._flow import is_left_over, load_at_least
-from durable_core._flow.history import MOST_WAITS, end_key, is_of_other_codec
+from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed, Locator, RecordSearch, State, offers
-from durable_core.history.reader import Reader
+from durable_core.engines.stores import load_at_least
 from durable_core.history.sealing import CODEC_NOTE
+from durable_flow.runtime import history, status
+from durable_flow.runtime._operations.family import is_left_over
+from durable_flow.runtime.history._children import end_key
+from durable_flow.runtime.history._codec_note import is_of_other_codec
+from durable_flow.runtime.history._records import MOST_WAITS
+from durable_flow.runtime.history.reader import Reader
 
 T = TypeVar("T")
 R = TypeVar("R")

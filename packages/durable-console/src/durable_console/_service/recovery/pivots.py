@@ -7,9 +7,9 @@ from itertools import dropwhile
 from typing import Literal
 
 from durable_core import keys
-from durable_core.history import History
 from durable_flow._history.finishes import BEGUN, finishes_in
 from durable_flow._history.sagas import UNDOING, noted_open
+from durable_flow.runtime.history import History
 
 _BEFORE = "Its saga has not reached its point of no return, so a cancellation undoes it"
 

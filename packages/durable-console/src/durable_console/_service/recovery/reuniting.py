@@ -9,10 +9,12 @@ from typing import assert_never
 from durable_console._service.reading.encoded import check_codec
 from durable_console._service.recovery.parted_children import Loss, PartedChild
 from durable_console._service.text.formatting import count
-from durable_core import Store, history, keys
-from durable_core._flow import repeat_report
-from durable_core._flow.history import command_line, start_request_key
+from durable_core import Store, keys
 from durable_core.contract import Listed
+from durable_core.engines.records import command_line
+from durable_flow.runtime import history
+from durable_flow.runtime._operations.family import repeat_report
+from durable_flow.runtime.history._children import start_request_key
 
 START_CHILDREN = "--start-children"
 MAY_RUN_AGAIN = "A child that has finished and passed its retention would then run again."

@@ -20,15 +20,14 @@ from durable_console._service.recovery.parted_children import (
     may_wait_for_child,
 )
 from durable_console._service.recovery.reuniting import describe
-from durable_core import NotParsed, Store, status
-from durable_core._flow.history import (
-    Inspection,
-    child_of,
-    command_line,
-    first_attempt_key,
-)
+from durable_core import NotParsed, Store
 from durable_core.contract import Listed, State
+from durable_core.engines.records import command_line
 from durable_flow._timeline.status import ended_at
+from durable_flow.runtime import status
+from durable_flow.runtime.history._children import child_of
+from durable_flow.runtime.history.reader._inspected_call import first_attempt_key
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 CAUTION = "That may run a failed child again, so first check the effect of any lost attempt."
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import logging
 
 from durable_console._service.reading.encoded import ADVICE
-from durable_core import NotParsed, Store, last_told
+from durable_core import NotParsed, Store
 from durable_core.contract import Published, Streams, offers
+from durable_flow.runtime import last_told
 
 log = logging.getLogger("durable_console")
 

@@ -9,9 +9,10 @@ from datetime import datetime
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.screening import may_have_record
 from durable_console._service.text.formatting import grouped
-from durable_core import NotParsed, Store, history
+from durable_core import NotParsed, Store
 from durable_core.contract import Listed, RecordSearch, offers
 from durable_flow._history.sagas import FIRST_DECISION, dropped_in, left_out_in
+from durable_flow.runtime import history
 
 _LATEST = 1_000  # workflows that are searched
 _MOST_READ = 200  # histories of undone sagas

@@ -13,10 +13,10 @@ from durable_console._service.reading import encoded, queries
 from durable_console._service.reading.known_names import known_names
 from durable_console._service.status import attempts
 from durable_core import NotParsed, Store, keys
-from durable_core._flow.history import job_name
 from durable_core.contract import Listed
-from durable_core.history.reasons import JOB_STEP, split_reason
 from durable_flow._timeline.timeline import Timeline, build_timeline
+from durable_flow.runtime.history._handlers import job_name
+from durable_flow.runtime.history.reasons import JOB_STEP, split_reason
 
 Noun: TypeAlias = Literal["job", "workflow"]
 

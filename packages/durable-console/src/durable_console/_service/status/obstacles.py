@@ -18,9 +18,10 @@ from durable_console._service.reading.concurrency import together
 from durable_console._service.status import activity
 from durable_console._service.text.formatting import count, grouped
 from durable_core import Store
-from durable_core._flow.history import POSTPONED, command_line, shell_option
 from durable_core.contract import LimitSeen, Listed, WaitList, offers
+from durable_core.engines.records import command_line, shell_option
 from durable_flow._history.limits import period_of
+from durable_flow.runtime.history._traces import POSTPONED
 
 Kind: TypeAlias = Literal["paused", "no worker", "unknown name", "full", "limit"]
 

@@ -8,9 +8,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from durable_console._service.reading import other_queues
-from durable_core import Store, history, status
-from durable_core._flow.history import has_ended_as_cancelled
+from durable_core import Store
 from durable_core.contract import Listed
+from durable_flow.runtime import history, status
+from durable_flow.runtime.history._cancellation import has_ended_as_cancelled
 
 _CONCURRENT_READS = 50
 

@@ -14,9 +14,10 @@ from zoneinfo import ZoneInfo
 
 from durable_console._service.reading.search import WorkflowFilter
 from durable_console._service.text.prefixes import common_prefix
-from durable_core import Store, status
+from durable_core import Store
 from durable_core.contract import Listed
 from durable_flow._history.ids import due_time, offset_in_id, run_id, scheduled_cursor
+from durable_flow.runtime import status
 
 if TYPE_CHECKING:
     from durable_flow.schedule import Scheduled

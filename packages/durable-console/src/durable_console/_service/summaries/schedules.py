@@ -13,10 +13,11 @@ from durable_console._service.reading.encoded import check_codec
 from durable_console._service.status.obstacles import Conditions, Obstacle
 from durable_console._service.summaries.schedule_runs import last_runs
 from durable_console._service.text.formatting import count, grouped
-from durable_core import Store, keys, status
-from durable_core._flow.history import command_line
+from durable_core import Store, keys
 from durable_core.contract import Listed
+from durable_core.engines.records import command_line
 from durable_flow._timeline.status import ended_at
+from durable_flow.runtime import status
 
 if TYPE_CHECKING:
     from durable_flow.schedule import BackfillCount, Scheduled

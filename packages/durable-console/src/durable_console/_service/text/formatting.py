@@ -9,9 +9,9 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from typing import cast
 
 from durable_core.contract import State, Torn
-from durable_core.history.reasons import JOB_STEP
 from durable_flow._history.limits import is_declared_limit
 from durable_flow._timeline.wording import error_first
+from durable_flow.runtime.history.reasons import JOB_STEP
 
 STATES: tuple[State, ...] = (
     "failed",

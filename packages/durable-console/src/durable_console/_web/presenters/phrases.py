@@ -17,9 +17,9 @@ from durable_console._service.status.remarks import Remarks
 from durable_console._service.text.formatting import distance, headline, is_named_step
 from durable_console._web.pages import page_of_obstacle, visible
 from durable_console._web.presenters.inline import ago, clipped, link, span, until
-from durable_core._flow.history import held_at
 from durable_core.contract import Listed, Wait
 from durable_flow._timeline.waits import overdue_steps, running_steps, snoozes_until
+from durable_flow.runtime.history._held import held_at
 
 _NO_CHILDREN: Mapping[str, str] = MappingProxyType({})
 

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from durable_console._service.reading import queries
 from durable_console._service.text.formatting import choices, count
-from durable_core.client.answer_types import AnswerField, AnswerType
 from durable_flow._timeline.timeline import Row
+from durable_flow.runtime.client.answer_types import AnswerField, AnswerType
 
 _TYPE_NAMES = {
     "str": "text",

@@ -9,14 +9,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 from importlib import import_module
 
-from durable_core._flow import ENTRY_POINTS
 from durable_core.backend import urls
+from durable_core.engines.stores import ENTRY_POINTS
 from durable_core.errors import Misconfigured
-from durable_core.events import log
 
 # A package comes before its modules, or two threads that import them can deadlock.
 from durable_flow import inputs as inputs
 from durable_flow.inputs._objects import make_working_directory_importable
+from durable_flow.runtime.events import log
 from durable_flow.worker._frameworks import Framework, load_framework
 from durable_flow.worker._limits import Limits
 from durable_flow.worker._logging import configure_logging

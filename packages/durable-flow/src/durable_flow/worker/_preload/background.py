@@ -8,8 +8,8 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
 
-from durable_core._flow.functions import futures_in_executors
-from durable_core.events import log
+from durable_flow.runtime._introspection.threads import futures_in_executors
+from durable_flow.runtime.events import log
 from durable_flow.worker._preload.checks import list_unshareable
 from durable_flow.worker._preload.descriptors import list_connections
 from durable_flow.worker._preload.heap import find_instances

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from durable_core.errors import Misconfigured
-from durable_core.events import log
+from durable_flow.runtime.events import log
 from durable_flow.worker._preload.descriptors import DESCRIPTORS, Connection, list_sqlite_files
 from durable_flow.worker._preload.heap import (
     find_instances,

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from types import BuiltinMethodType, MethodType
 
-from durable_core.events import log
+from durable_flow.runtime.events import log
 
 # Their handlers flush or close only what belongs to the process that runs them.
 _HARMLESS_PACKAGES = (

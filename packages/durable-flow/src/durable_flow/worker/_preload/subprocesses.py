@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from durable_core.events import log
+from durable_flow.runtime.events import log
 from durable_flow.worker._preload.descriptors import STANDARD_STREAMS
 from durable_flow.worker._preload.heap import find_instances
 from durable_flow.worker._processes.orphans import list_children

@@ -7,8 +7,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-from durable_core._flow.functions import values_on_stack
-from durable_core.events import log
+from durable_flow.runtime._introspection.threads import values_on_stack
+from durable_flow.runtime.events import log
 from durable_flow.worker._preload.heap import attributes_of, is_tied_to_process, unfrozen
 
 _FLAGS = 6  # the position in a thread's `stat`, after its name

@@ -21,7 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeAlias
 
-from durable_core._flow.functions import calls_steps
+from durable_flow.runtime._introspection.stacks import calls_steps
 from durable_flow.worker._processes.messages import Overdue
 
 Stack: TypeAlias = list[tuple[str, int, str, str]]  # file, line, function and module

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
-from durable_core.events import log
+from durable_flow.runtime.events import log
 from durable_flow.worker._processes.messages import Held
 from durable_flow.worker._processes.orphans import Orphans
 from durable_flow.worker._processes.process import Process

@@ -4,8 +4,8 @@ import math
 import time
 from typing import Never
 
-from durable_core.events import log
-from durable_core.worker.supervision import Control
+from durable_flow.runtime.events import log
+from durable_flow.runtime.worker.supervision import Control
 from durable_flow.worker._limits import Limits
 from durable_flow.worker._processes.memory import resident_bytes
 from durable_flow.worker._processes.messages import Channel, WantsReplacement

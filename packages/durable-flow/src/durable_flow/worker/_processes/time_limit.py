@@ -16,12 +16,16 @@ from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from typing import Never
 
-from durable_core import Worker
-from durable_core._flow.functions import bare_traceback, mark_killed, scope_of_turn, step_factories
-from durable_core._flow.worker import label_of, left_threads_of, name_step
-from durable_core.events import PassBegan, StepBegan, StepRecorded, log
+from durable_core.engines.failures import mark_killed, name_step
 from durable_core.keys import call_of
-from durable_core.worker.supervision import Control, RunningStep
+from durable_flow.runtime import Worker
+from durable_flow.runtime._functions.sentry import scope_of_turn
+from durable_flow.runtime._functions.step_contexts import step_factories
+from durable_flow.runtime._introspection.stacks import bare_traceback
+from durable_flow.runtime.events import PassBegan, StepBegan, StepRecorded, log
+from durable_flow.runtime.worker._controls import left_threads_of
+from durable_flow.runtime.worker._running import label_of
+from durable_flow.runtime.worker.supervision import Control, RunningStep
 from durable_flow.worker._hung_threads import hung_at
 from durable_flow.worker._processes.last_stacks import LastStacks, take_stacks
 from durable_flow.worker._processes.messages import Channel, Deadline, Overdue, Resumed, Retire

@@ -6,7 +6,7 @@ from http import HTTPStatus
 import django
 from django.utils.safestring import mark_safe
 
-from durable_core import raise_if_cancelled
+from durable_flow.runtime import raise_if_cancelled
 from ledger.models import Entry
 
 if django.VERSION >= (6,):

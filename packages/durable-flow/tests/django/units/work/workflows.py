@@ -10,9 +10,10 @@ from pathlib import Path
 from asgiref.sync import sync_to_async
 from django.db import connection, connections
 
-from durable_core import Retry, Run, StepFailed, in_thread
+from durable_core import Retry, StepFailed
 from durable_flow import Limit, workflow
 from durable_flow.django import _connection_limit
+from durable_flow.runtime import Run, in_thread
 
 ONCE = Retry(attempts=1)
 

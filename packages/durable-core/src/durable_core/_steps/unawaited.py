@@ -1,0 +1,120 @@
+"""Detects a call of the run that the workflow forgot to await.
+
+    run.step("mail", mail)  # without `await`, no mail is sent
+    return "done"
+
+Test: `test_await_that_is_forgotten_is_an_error`.
+
+[RUN-AWAIT] A workflow fails if the workflow function returns with a call never awaited: such a call
+    did nothing. The workflow also fails if the function uses a call as a bool or a str before
+    awaiting the call. The error names the call.
+"""
+
+from collections.abc import Callable, Coroutine, Generator
+from functools import wraps
+from inspect import CORO_CREATED, currentframe, getcoroutinelocals, getcoroutinestate
+from operator import attrgetter
+from typing import Protocol, TypeAlias, TypeVar, cast
+
+from durable_core import keys
+from durable_core._values.subclasses import as_name
+from durable_core.errors import Misconfigured
+
+Method = TypeVar("Method", bound=Callable[..., Coroutine[object, object, object]])
+
+NotAwaited: TypeAlias = "dict[str, Unawaited]"
+"""The calls that were made and have not begun, by their keys."""
+
+
+class Unawaited(Coroutine[object, object, object]):
+    """A call of the run: a coroutine that raises when used as a bool or a str.
+
+    Otherwise, `if run.awaiting("approved", bool):` would always be true, and the workflow would
+    proceed to the payment.
+    """
+
+    __slots__ = ("coroutine",)
+
+    def __init__(
+        self, not_awaited: NotAwaited, key: object, coroutine: Coroutine[object, object, object]
+    ) -> None:
+        self.coroutine = coroutine
+        not_awaited[key if type(key) is str else keys.INPUT] = self
+
+    # The coroutine's own method, without a Python frame in between.
+    __await__ = cast(
+        "Callable[..., Generator[object, None, object]]",
+        property(attrgetter("coroutine.__await__")),
+    )
+
+    def send(self, value: object) -> object:
+        """As a coroutine; a separate task calls this."""
+        return self.coroutine.send(value)
+
+    # The old form, `throw(type, value, traceback)`, is not supported.
+    def throw(self, error: BaseException, /) -> object:  # type: ignore[override] # pyright: ignore[reportIncompatibleMethodOverride]
+        """As a coroutine."""
+        return self.coroutine.throw(error)
+
+    def close(self) -> None:
+        """As a coroutine."""
+        self.coroutine.close()
+
+    def __getattr__(self, name: str) -> object:
+        """Forwards to the coroutine, for tools that show what a task runs."""
+        return getattr(self.coroutine, name)
+
+    def __bool__(self) -> bool:
+        # asyncio asks this before it shows a task.
+        caller = (frame := currentframe()) and frame.f_back
+        module = "" if caller is None else str(caller.f_globals.get("__name__"))
+        if module.partition(".")[0] in ("asyncio", "anyio"):
+            return True
+        raise self.abandon("used the result of")
+
+    def __str__(self) -> str:
+        return str(bool(self))
+
+    def abandon(self, action: str) -> Misconfigured:
+        """Closes the call. Returns the error for a workflow that did `action` without an await."""
+        key = getcoroutinelocals(self.coroutine).get("key")
+        arguments = "..." if key is None else f"{key!r}, ..."
+        call = f"run.{self.__name__}({arguments})"
+        self.close()
+        return Misconfigured(
+            f"the workflow function {action} {call}, and never awaited it: write `await {call}`"
+        )
+
+
+class _Run(Protocol):
+    _not_awaited: NotAwaited
+
+
+def must_be_awaited(method: Method) -> Method:
+    """Makes a method of `Run` return an `Unawaited`."""
+
+    @wraps(method)
+    def call(run: _Run, *args: object, **options: object) -> object:
+        key = args[0] if args else options.get("key")
+        if type(key) is not str and isinstance(key, str):  # [RUN-VALUE-SUBCLASS]
+            key = as_name(key)
+            if args:
+                args = (key, *args[1:])
+            else:
+                options["key"] = key
+        return Unawaited(run._not_awaited, key, method(run, *args, **options))  # pyright: ignore[reportPrivateUsage]
+
+    return cast("Method", call)  # it has the same signature
+
+
+def check_all_awaited(not_awaited: NotAwaited, workflow: str) -> None:
+    """Raises `Misconfigured` if a workflow function that has returned forgot to await a call.
+
+        asyncio.create_task(run.step("mail", mail)).cancel()
+
+    This call never began either, but nobody forgot the call: the task has closed the coroutine.
+    Test: `test_await_by_a_task_is_enough`.
+    """
+    for call in not_awaited.values():
+        if getcoroutinestate(call.coroutine) == CORO_CREATED:
+            raise call.abandon(f"of {workflow!r} called")

@@ -1,0 +1,14 @@
+"""The rules that core's engine and flow's engine share, so that each is written once.
+
+These modules are for `durable-flow` and `durable-console`, which require the same version of core.
+Their names may change in any release. Each name is imported when it is first used.
+
+| module | job |
+| --- | --- |
+| `claim` | how long a pass may still act, and how it repeats a request to the store |
+| `steps` | checks a step, retries it, and stores its result |
+| `failures` | describes, marks and logs a failure |
+| `records` | the stored forms of attempts, failures, signals and outcomes |
+| `values` | reads declared types, and checks a value against them |
+| `stores` | what an engine asks about a store, beyond the contract |
+"""

@@ -1,0 +1,73 @@
+"""How an engine checks a step, retries it and stores its result."""
+
+lazy from durable_core._again import Again, AgainWithCopy
+lazy from durable_core._backoff import (
+    SOON,
+    STUCK_AT,
+    Forever,
+    as_policy,
+    is_retryable,
+    report_if_stuck,
+    requested_delay,
+    while_function_is_missing,
+    while_store_is_away,
+)
+lazy from durable_core._engine.active_pass import refuse_in_small_engine
+lazy from durable_core._outcomes import folded
+lazy from durable_core._steps.checks import (
+    check_result_type,
+    checked_policy,
+    exception_types,
+    final_member,
+    parser_of,
+    result_as_declared,
+)
+lazy from durable_core._steps.declared_effects import returning_declared
+lazy from durable_core._steps.results import Planned, record_result
+lazy from durable_core._steps.storing import (
+    MOST_BYTES,
+    as_stored,
+    has_json_codec,
+    plain_form_in,
+    store_details,
+)
+lazy from durable_core._steps.unawaited import (
+    NotAwaited,
+    Unawaited,
+    check_all_awaited,
+    must_be_awaited,
+)
+
+__all__ = [
+    "MOST_BYTES",
+    "SOON",
+    "STUCK_AT",
+    "Again",
+    "AgainWithCopy",
+    "Forever",
+    "NotAwaited",
+    "Planned",
+    "Unawaited",
+    "as_policy",
+    "as_stored",
+    "check_all_awaited",
+    "check_result_type",
+    "checked_policy",
+    "exception_types",
+    "final_member",
+    "folded",
+    "has_json_codec",
+    "is_retryable",
+    "must_be_awaited",
+    "parser_of",
+    "plain_form_in",
+    "record_result",
+    "refuse_in_small_engine",
+    "report_if_stuck",
+    "requested_delay",
+    "result_as_declared",
+    "returning_declared",
+    "store_details",
+    "while_function_is_missing",
+    "while_store_is_away",
+]

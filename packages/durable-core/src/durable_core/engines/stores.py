@@ -1,0 +1,46 @@
+"""What an engine asks about a store, beyond the contract."""
+
+lazy from durable_core.backend._callers import (
+    DjangoConnection,
+    OpenTransactions,
+    django_transaction,
+    listen_to_statements,
+    sqlite_connections,
+)
+lazy from durable_core.backend._excerpts import excerpts_of, load_at_least
+lazy from durable_core.backend._joined import can_read, can_schedule, is_joined
+lazy from durable_core.backend._reading import only_reading, waived_refusals
+lazy from durable_core.backend._schemes import ENTRY_POINTS, STORES
+lazy from durable_core.backend._wrappers import (
+    agrees_with_load,
+    files,
+    looks_up,
+    prefers,
+    starts_only_once,
+)
+lazy from durable_core.backend.crossings import on_behalf_of_step
+lazy from durable_core.backend.footing import log_loss
+
+__all__ = [
+    "ENTRY_POINTS",
+    "STORES",
+    "DjangoConnection",
+    "OpenTransactions",
+    "agrees_with_load",
+    "can_read",
+    "can_schedule",
+    "django_transaction",
+    "excerpts_of",
+    "files",
+    "is_joined",
+    "listen_to_statements",
+    "load_at_least",
+    "log_loss",
+    "looks_up",
+    "on_behalf_of_step",
+    "only_reading",
+    "prefers",
+    "sqlite_connections",
+    "starts_only_once",
+    "waived_refusals",
+]

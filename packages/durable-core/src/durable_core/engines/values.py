@@ -1,0 +1,168 @@
+"""How an engine reads declared types, and checks a value against them."""
+
+lazy from durable_core._introspection.compiled import compiled_function_in
+lazy from durable_core._introspection.decorators import starts_event_loop
+lazy from durable_core._introspection.lazy_imports import member_of, resolved
+lazy from durable_core._values import classes, hints
+lazy from durable_core._values.aliases import computed_keys, config_of, input_paths
+lazy from durable_core._values.ambiguity import comparing_with
+lazy from durable_core._values.classes import (
+    SCALARS,
+    annotation_of,
+    cached_by_annotation,
+    cached_by_class,
+    fields_of,
+    is_mapping,
+    is_sequence,
+    is_set,
+    real_class,
+    stored_keys,
+)
+lazy from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
+lazy from durable_core._values.constructors import nodes_of, runs_own_code
+lazy from durable_core._values.conversions import unread
+lazy from durable_core._values.copies import copy_of, is_json
+lazy from durable_core._values.declared_forms import (
+    BASE64,
+    DICTS,
+    SETS,
+    declared_keys,
+    is_path_class,
+    read_base64,
+    read_key,
+)
+lazy from durable_core._values.hints import (
+    ANY,
+    class_of,
+    is_union,
+    members_of,
+    name_of,
+    parameter_annotation,
+    return_annotation,
+    signature_of,
+    unwrap,
+    written_annotations,
+)
+lazy from durable_core._values.mocks import is_mock, parser_of_mock
+lazy from durable_core._values.notes import Refusal, metadata_of, with_metadata, without_metadata
+lazy from durable_core._values.plain_form import (
+    is_dict,
+    is_list,
+    is_plain,
+    is_same_value,
+    parts_by_place,
+    plain,
+)
+lazy from durable_core._values.plans import comes_back, planned_instance, planned_list
+lazy from durable_core._values.readers import (
+    LISTS,
+    OrNone,
+    declared_type,
+    field_types,
+    form_of,
+    moment,
+)
+lazy from durable_core._values.redaction import redacted, safe_cause
+lazy from durable_core._values.rounding import would_round
+lazy from durable_core._values.sent_types import TYPED_KEYS, has_typed_keys
+lazy from durable_core._values.step_functions import (
+    function_of,
+    is_async,
+    is_async_def,
+    is_plain_def,
+)
+lazy from durable_core._values.storable import check_storable
+lazy from durable_core._values.subclasses import as_base, as_name, as_queue
+lazy from durable_core._values.verification import (
+    read_instance,
+    verified,
+    verify,
+    verify_planned_list,
+)
+
+__all__ = [
+    "ANY",
+    "BASE64",
+    "DICTS",
+    "LISTS",
+    "SCALARS",
+    "SETS",
+    "TYPED_KEYS",
+    "Changed",
+    "Comparison",
+    "OrNone",
+    "Path",
+    "Refusal",
+    "annotation_of",
+    "as_base",
+    "as_name",
+    "as_queue",
+    "cached_by_annotation",
+    "cached_by_class",
+    "check_storable",
+    "class_of",
+    "classes",
+    "comes_back",
+    "comparing_with",
+    "compiled_function_in",
+    "computed_keys",
+    "config_of",
+    "copy_of",
+    "declared_keys",
+    "declared_type",
+    "difference_from_record",
+    "field_types",
+    "fields_of",
+    "form_of",
+    "function_of",
+    "has_typed_keys",
+    "hints",
+    "input_paths",
+    "is_async",
+    "is_async_def",
+    "is_dict",
+    "is_json",
+    "is_list",
+    "is_mapping",
+    "is_mock",
+    "is_path_class",
+    "is_plain",
+    "is_plain_def",
+    "is_same_value",
+    "is_sequence",
+    "is_set",
+    "is_union",
+    "member_of",
+    "members_of",
+    "metadata_of",
+    "moment",
+    "name_of",
+    "nodes_of",
+    "parameter_annotation",
+    "parser_of_mock",
+    "parts_by_place",
+    "plain",
+    "planned_instance",
+    "planned_list",
+    "read_base64",
+    "read_instance",
+    "read_key",
+    "real_class",
+    "redacted",
+    "resolved",
+    "return_annotation",
+    "runs_own_code",
+    "safe_cause",
+    "signature_of",
+    "starts_event_loop",
+    "stored_keys",
+    "unread",
+    "unwrap",
+    "verified",
+    "verify",
+    "verify_planned_list",
+    "with_metadata",
+    "without_metadata",
+    "would_round",
+    "written_annotations",
+]

@@ -1,8 +1,0 @@
-"""For integrations with ORMs: steps whose writes commit with the step's record.
-
-Applications use `durable_flow.django.atomic` or `durable_flow.sqlalchemy.transactional`.
-"""
-
-from durable_core._steps.transactional import Recorder, TransactionalStep
-
-__all__ = ["Recorder", "TransactionalStep"]

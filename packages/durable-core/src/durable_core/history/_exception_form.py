@@ -1,0 +1,298 @@
+"""The stored form of an exception, and the exception that a replay rebuilds.
+
+[RUN-CAUGHT-CLASS] The replayed exception has the class, the message, the arguments and the
+    attributes of the original. An attribute that is no plain value, such as a response, keeps only
+    its own numbers and texts. If the class is not loaded, or cannot be instantiated, the nearest
+    base class is used, with `StepFailed` in place of `Exception`.
+
+Nothing is imported or unpickled, and no constructor of an exception runs: a record must not be
+able to run code.
+"""
+
+import dataclasses
+import math
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from operator import attrgetter
+from types import GetSetDescriptorType, MemberDescriptorType, SimpleNamespace
+from typing import cast
+
+from durable_core._details import Details, attach_details
+from durable_core._failure_report import MAX_REASON, is_exception_group, message_of
+from durable_core._introspection.lazy_imports import import_if_postponed
+from durable_core._marks import NOT_STORED
+from durable_core._values.classes import SCALARS
+from durable_core._values.plain_form import is_dict, is_list, plain
+from durable_core.errors import StepFailed
+from durable_core.history._details import as_field, details_in
+from durable_core.keys import storable
+from durable_core.parsing import check_parser, parsed
+
+_MOST_ITEMS = 100
+_MOST_PARTS = 1_000
+_DEEPEST = 6
+# by name, as some of these modules are slow to import
+_PARSED = frozenset(
+    {"datetime:date", "datetime:time", "datetime:timedelta", "decimal:Decimal", "uuid:UUID"}
+    | {"enum:Enum", "pydantic.main:BaseModel"}
+)
+# Only a factory can make one. Test: `test_a_validation_error_keeps_its_errors`.
+_VALIDATION_ERROR = "pydantic_core._pydantic_core:ValidationError"
+_NOT_KEPT = (*NOT_STORED, "__notes__", "__weakref__", "__dict__", "_durable_details")
+
+
+class PartlyRecorded(SimpleNamespace):
+    """Stands in for an attribute of a replayed exception that had no stored form.
+
+        try:
+            await run.step("fetch", fetch)
+        except httpx.HTTPStatusError as error:
+            await run.step("report", report, error.response.status_code)
+
+    A response cannot be stored, but a replay needs the status. So the response's numbers and texts
+    are kept, and any other attribute raises an error that says why.
+    Test: `test_a_response_keeps_its_status`.
+    """
+
+    def __getattr__(self, name: str) -> object:
+        raise AttributeError(
+            f"{name!r} was not recorded with the exception that this replay raises: read it in "
+            "the step, and return it or raise it as a plain value"
+        )
+
+
+# Writing
+
+
+def form_of_exception(
+    error: BaseException, store_details: Callable[[object], Details] = lambda _: None
+) -> dict[str, object]:
+    """Returns the form that `rebuild` needs, in the types of JSON. Details are kept whole."""
+    return _Writer(store_details).exception(error, 0)
+
+
+def bare_form(form: object, text: str) -> dict[str, object]:
+    """Returns a form with only the classes and details of another form, and a message."""
+    classes = cast("Mapping[str, object]", form)["classes"]
+    return {"classes": classes, "text": text} | as_field(details_in(form))
+
+
+class _Writer:
+    """Writes the parts of one exception, up to a limit."""
+
+    def __init__(self, store_details: Callable[[object], Details]) -> None:
+        self._store_details = store_details
+        self._parts = 0
+
+    def exception(self, error: BaseException, depth: int) -> dict[str, object]:
+        classes = [kind for kind in type(error).__mro__ if issubclass(kind, Exception)]
+        form: dict[str, object] = {
+            "classes": [_path_of(kind) for kind in classes[:-1] or classes],  # without `Exception`
+            "text": message_of(error),
+        }
+        if is_exception_group(error):
+            members = [self.exception(member, depth) for member in error.exceptions]
+            return form | {"text": storable(error.message), "members": members}
+        if _path_of(type(error)) == _VALIDATION_ERROR:
+            return form | {"args": self._value(list(error.__reduce__()[1]), -1)}
+        form["args"] = [self._value(one, depth + 1) for one in error.args[:_MOST_ITEMS]]
+        form["attributes"] = {
+            name: self._value(value, depth + 1)
+            for name, value in _attributes_of(error, BaseException)
+        }
+        if error.__cause__ is not None:
+            form["cause"] = self._value(error.__cause__, depth + 1)
+        return form | as_field(self._store_details(error))
+
+    def _value(self, value: object, depth: int) -> object:
+        """Returns a scalar, a list, or a dict that says what it stands for."""
+        self._parts += 1
+        if type(value) in SCALARS:
+            return _scalar(value)
+        if depth > _DEEPEST or self._parts > _MOST_PARTS:
+            return {"object": {}}
+        if isinstance(value, Exception):
+            return {"exception": self.exception(value, depth)}
+        if type(value) is bytes:
+            return {"bytes": value[:MAX_REASON].hex()}
+        if is_list(value) and len(value) <= _MOST_ITEMS:
+            items = [self._value(item, depth + 1) for item in value]
+            return {"tuple": items} if isinstance(value, tuple) else items
+        if is_dict(value) and len(value) <= _MOST_ITEMS:
+            return {"dict": [self._value(list(pair), depth) for pair in value.items()]}
+        if _has_parser(type(value)):
+            with suppress(Exception):  # it has a part without a plain form
+                return {"class": _path_of(type(value)), "value": plain(value)}
+        scalars = {
+            name: _scalar(one)
+            for name, one in _attributes_of(value, object)
+            if type(one) in SCALARS and not name.startswith("_")
+        }
+        return {"object": scalars}
+
+
+def _scalar(value: object) -> object:
+    if isinstance(value, str):
+        return storable(value[:MAX_REASON])
+    if isinstance(value, float) and not math.isfinite(value):
+        return {"float": str(value)}
+    return value
+
+
+def _attributes_of(holder: object, base: type) -> Iterator[tuple[str, object]]:
+    """Returns an object's own attributes, with its slots and fields such as `errno`."""
+    attributes: dict[str, object] = {}
+    for kind in type(holder).__mro__:
+        for name, member in vars(kind).items() if kind not in base.__mro__ else ():
+            if isinstance(member, (MemberDescriptorType, GetSetDescriptorType)):
+                with suppress(Exception):  # it is empty
+                    # `str` of an `OSError` tells a missing file name from `None`
+                    if (value := getattr(holder, name)) is not None or kind is not OSError:
+                        attributes[name] = value
+    with suppress(TypeError):  # it has no dict
+        attributes |= vars(holder)
+    kept = [(name, value) for name, value in attributes.items() if name not in _NOT_KEPT]
+    return iter(kept[:_MOST_ITEMS])
+
+
+def _path_of(kind: type) -> str:
+    return f"{kind.__module__}:{kind.__qualname__}"
+
+
+def _has_parser(kind: type) -> bool:
+    return not _PARSED.isdisjoint(map(_path_of, kind.__mro__)) or dataclasses.is_dataclass(kind)
+
+
+# Reading
+
+
+def rebuild(workflow: str, key: str, form: object) -> Exception:
+    """Returns the exception that a step raised on an earlier pass, as far as that is possible.
+
+        try:
+            await run.step("ship", ship)  # has raised `Away`, whose class a deploy has removed
+        except ConnectionError:  # the base of `Away`
+            await run.step("refund", refund)
+
+    The replay has to enter the same `except` block, and so raises the nearest base class that
+    exists. Test: `test_a_class_that_is_gone_is_replaced_by_its_base`.
+    """
+    fields = cast("Mapping[str, object]", form)  # as `form_of_exception` made it
+    paths = cast("list[str]", fields["classes"])
+    name = paths[0].replace(":", ".").rpartition(".")[2]
+    for path in paths:
+        kind = _find_exception(path)
+        if kind is not None:
+            with suppress(Exception):  # it is a class of an extension module
+                return _Reader(workflow, key).exception(kind, name, fields)
+    failed = StepFailed(workflow, key, name, str(fields["text"]))
+    return attach_details(failed, fields.get("details"))
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Reader:
+    """Reads the form that `_Writer` has written for a step."""
+
+    workflow: str
+    key: str
+
+    def exception(self, kind: type[Exception], name: str, form: Mapping[str, object]) -> Exception:
+        text = str(form["text"])
+        if "members" in form:
+            forms = cast("list[object]", form["members"])
+            members = [rebuild(self.workflow, self.key, member) for member in forms]
+            group = cast("type[ExceptionGroup[Exception]]", kind)  # as only a group has members
+            return ExceptionGroup.__new__(group, text, members)
+        if _path_of(kind) == _VALIDATION_ERROR:
+            factory: Callable[..., Exception] = attrgetter("from_exception_data")(kind)
+            return factory(*cast("list[object]", self._value(form["args"])))
+        error = self._fill(_allocate(kind), form)
+        if kind.__name__ != name or message_of(error) != text:
+            with suppress(Exception):  # the class is final
+                return self._fill(_allocate(_subclass(kind, name, text)), form)
+        return error
+
+    def _fill(self, error: Exception, form: Mapping[str, object]) -> Exception:
+        attributes = cast("Mapping[str, object]", form.get("attributes", {}))
+        for name, stored in {**attributes, "args": {"tuple": form.get("args", [])}}.items():
+            with suppress(AttributeError, TypeError):  # it is read-only
+                object.__setattr__(error, name, self._value(stored))
+        if "cause" in form and isinstance(cause := self._value(form["cause"]), Exception):
+            object.__setattr__(error, "__cause__", cause)
+        return attach_details(error, form.get("details"))
+
+    def _value(self, stored: object) -> object:
+        if is_list(stored):
+            return [self._value(item) for item in stored]
+        match stored:
+            case {"tuple": object() as items}:
+                return tuple(cast("list[object]", self._value(items)))
+            case {"dict": object() as pairs}:
+                return dict(cast("list[tuple[object, object]]", self._value(pairs)))
+            case {"bytes": str(digits)}:
+                return bytes.fromhex(digits)
+            case {"float": str(text)}:
+                return float(text)
+            case {"exception": object() as form}:
+                return rebuild(self.workflow, self.key, form)
+            case {"class": str(path), "value": object() as value}:
+                kind = _find_in_module(path)
+                if kind is not None and _has_parser(kind):
+                    with suppress(Exception):  # the class has changed since
+                        return parsed(self.workflow, self.key, check_parser(kind), value)
+                return PartlyRecorded()
+            case {"object": object() as scalars}:
+                fields = cast("Mapping[str, object]", scalars)
+                return PartlyRecorded(**{name: self._value(one) for name, one in fields.items()})
+            case _:
+                return stored
+
+
+def _subclass(kind: type[Exception], name: str, text: str) -> type[Exception]:
+    """Returns a subclass with another name, whose instances have this message."""
+
+    def message(_: Exception) -> str:
+        return text
+
+    return type(name, (kind,), {"__str__": message, "__module__": kind.__module__})
+
+
+def _allocate(kind: type[Exception]) -> Exception:
+    """Returns an empty instance, without running any code of the class."""
+    builtin = next(base for base in kind.__mro__ if base.__module__ == "builtins")
+    return cast("type[Exception]", builtin).__new__(kind)  # `Exception` precedes `object`
+
+
+def _find_in_module(path: str) -> type | None:
+    module, _, qualified_name = path.partition(":")
+    import_if_postponed(module)  # the `except` clause would do that too late
+    found: object = sys.modules.get(module)
+    for name in qualified_name.split("."):
+        found = getattr(found, "__dict__", {}).get(name)
+    return found if isinstance(found, type) else None
+
+
+def _find_exception(path: str) -> type[Exception] | None:
+    """Returns a loaded class: the newest, if a function has defined several.
+
+        def connect():
+            class Away(Exception): ...
+
+    No module has `Away` as an attribute, so the subclasses of `Exception` are searched. Otherwise a
+    replay would miss `except Away`. Test: `test_a_group_keeps_its_members_and_their_causes`.
+    """
+    found = _find_in_module(path)
+    if found is not None:
+        return found if issubclass(found, Exception) else None
+    module, _, qualified_name = path.partition(":")
+    same_name: list[type[Exception]] = []
+    unvisited = [Exception]
+    for kind in unvisited:
+        unvisited += type.__subclasses__(kind)
+        if kind.__qualname__ == qualified_name:
+            same_name.append(kind)
+    # a script is `__main__` in one process, and imported by its name in another
+    in_module = [kind for kind in same_name if kind.__module__ == module]
+    in_script = [kind for kind in same_name if "__main__" in (module, kind.__module__)]
+    return next(reversed(in_module or in_script), None)

@@ -1,0 +1,250 @@
+"""Finds the recorded calls that lie ahead of a replay.
+
+A call that the replay has not reached may lie ahead, or a deploy may have removed the call.
+
+[RUN-HISTORY-AHEAD] A recorded step or child lies ahead until the replay has made that call, or has
+    *passed* it: a call that was recorded later has ended. A `tell`, a tag, the clock and a call in
+    the handler of the workflow's own exception pass nothing. An answer, a supplied or rejected
+    result, a tag, a call inside a step, a call that the recorded order skips, and a record from
+    before a forced retry or a `give_up` never lie ahead.
+
+A stored history may have a step that was added without a patch, and so was recorded later too:
+
+    history    charge, ship           new code    charge, audit, check, ship
+    then       charge, ship, audit                               ^ `ship` still lies ahead
+
+For a cancellation, which may undo, a step therefore passes only what the same pass has recorded:
+see `find_calls`. For new work that would stop each workflow that is long past a renamed step.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property, partial
+from itertools import islice
+from typing import NamedTuple
+
+from durable_core import keys
+from durable_core.engines.records import NEW_ROUND
+from durable_flow.runtime import history
+from durable_flow.runtime._engine.order.order import Order
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._engine.suspension import Calls
+from durable_flow.runtime.history._cancellation import GIVE_UP
+from durable_flow.runtime.history._forks import copied_from_pass
+from durable_flow.runtime.history._later_waits import signal_of
+from durable_flow.runtime.history._records import without_backlog
+from durable_flow.runtime.history._refusals import FORCED, IN_HANDLER
+
+_OF_WAITS = (keys.SLEEP, keys.UNTIL, keys.READ, keys.ANSWERED)
+_OF_LIBRARY = "durable:"  # as the decisions of a saga, which looks for them itself
+_OF_OPERATOR = (FORCED, GIVE_UP, keys.UNSEEN)  # who has chosen to leave the recorded path
+_UNKNOWN_PASS = -1
+
+
+@dataclass(frozen=True, slots=True)
+class Reach:
+    """How far a replay has got: how many calls were made, and which calls are open."""
+
+    calls: int
+    open: frozenset[str]
+
+
+class Result(NamedTuple):
+    """The record of a step or a child, and the name of that call."""
+
+    key: str
+    call: str
+
+
+class HistoryAhead:
+    """Finds the recorded calls that lie ahead of one pass.
+
+    `called` are the names of the workflow's calls, in order. This class reads the store only if the
+    history has a record that the workflow has not reached.
+    """
+
+    def __init__(self, calls: Calls, records: Records, order: Order) -> None:
+        self._calls = calls
+        self._records = records
+        self._order = order
+        self._unreached: dict[str, str] | None = None  # the calls, by the keys of their records
+        self._writers: Mapping[str, int | None] = {}
+        self._writers_token: int | None = None  # a kept pass has another one in each turn
+        self._reach: Reach | None = None
+
+    def reach(self, called: Collection[str]) -> Reach | None:
+        """Returns where the replay is, or `None` if nothing can lie ahead any more."""
+        if not self._find_unreached(called):
+            return None
+        # a fan-out whose steps all fail shares one
+        if self._reach is None or self._reach.calls != len(called):
+            self._reach = Reach(len(called), frozenset(self._order.parking.by_key))
+        return self._reach
+
+    def _find_unreached(self, called: Collection[str]) -> dict[str, str]:
+        known = calls_in(self._records.loaded) if self._unreached is None else self._unreached
+        each_of = self._calls.each_of
+        self._unreached = {
+            key: call for key, call in known.items() if call not in called and call not in each_of
+        }
+        return self._unreached
+
+    async def _find(self, reach: Reach, called: Collection[str]) -> set[str]:
+        """Returns the calls that lay beyond a reach and are still unreached."""
+        if self._find_unreached(called):
+            await self._load_writers()
+        unreached = self._unreached = {
+            key: call for key, call in self._find_unreached(called).items() if key in self._writers
+        }
+        if not unreached:
+            return set()
+        made = islice(called, reach.calls)
+        ended = dict.fromkeys(one for one in made if self._calls.ordered_as(one) not in reach.open)
+        found: set[str] = set()
+        later_passes: set[int | None] = set()
+        for key, call in reversed(calls_in(self._records).items()):
+            if key in unreached and self._writers[key] not in later_passes:
+                found.add(call)
+            elif call in ended:
+                if self._passes_all_before(key):
+                    break
+                later_passes.add(self._writers.get(key, _UNKNOWN_PASS))
+        return found
+
+    async def _load_writers(self) -> None:
+        async with self._loading:  # or each of many parallel calls would read the whole history
+            token = self._records.claim.holder.token
+            if self._writers_token != token:
+                self._writers = await load_writers(self._records)
+                self._writers_token = token
+
+    @cached_property
+    def _loading(self) -> asyncio.Lock:
+        return asyncio.Lock()
+
+    async def find_result(self, results: Iterable[Result]) -> str | None:
+        """Returns the call of the first result that is no answer and no supplied value."""
+        for result in results:
+            await self._load_writers()
+            if not self.is_answer(result.key):
+                return result.call
+        return None
+
+    def results_ahead(
+        self, called: Collection[str], passes_nothing: Callable[[str], bool], *, is_cleanup: bool
+    ) -> Iterator[Result]:
+        """Yields what may lie ahead, with the answers among it. [RUN-HISTORY-AHEAD]
+
+        The search begins at the newest record, where unchanged code ends it at once. For the
+        cleanup of a cancellation, `missed` judges the records from before it.
+        """
+        calls = self._calls
+        for key in reversed(list(self._records.without_backlog())):
+            if key.startswith(_OF_OPERATOR) or (is_cleanup and key == keys.CANCELLED):
+                break
+            if key in called:  # in data format 1 that may be a name such as "child:1"
+                call = key
+            elif keys.is_reserved(call := keys.call_of(key).removeprefix(keys.ANSWERED)):
+                continue
+            if key == keys.INPUT or (key != call and key.startswith(keys.CLOCK)):
+                continue
+            if call in called or call in calls.each_of:
+                is_open = calls.ordered_as(call) in self._order.parking.by_key
+                if not is_open and not passes_nothing(call):
+                    break
+            elif self._has_to_be_reached(key, call):
+                yield Result(key, call)
+
+    def results_of_other_kind(self, call: str) -> list[Result]:
+        """Returns what is recorded under the name of a call that has found no result of its own.
+
+            await run.child("charge", payment, 1)  # was a step, and would charge again
+
+        Test: `test_a_rollback_mends_it`.
+        """
+        records = self._records
+        ends = [call, keys.CHILD + call]
+        if records.has_failures and (failure := records.failure_of(call)) is not None:
+            ends.append(failure)
+        return [
+            Result(key, call)
+            for key in ends
+            if key in records.loaded
+            and not any(later.startswith(_OF_OPERATOR) for later in records.after(key))
+        ]
+
+    def _has_to_be_reached(self, key: str, call: str) -> bool:
+        records = self._records
+        is_result = key == call or key.startswith((keys.FAILED, keys.CHILD, keys.START))
+        if not is_result or call.startswith(_OF_LIBRARY):
+            return False
+        if records.get(IN_HANDLER + call) or keys.TAGGED + call in records:
+            return False
+        is_rejected = key == call and self._was_rejected(call)  # and repeated under a new name
+        return not is_rejected and not self._was_skipped(call)
+
+    def _was_rejected(self, step: str) -> bool:
+        """Tells a rejection from a revival, which has the same record but precedes the result.
+
+        Test: `test_a_step_that_was_revived_lies_ahead_too`.
+        """
+        records = self._records
+        rounds = {key for key in history.attempt_keys(records, step) if records[key] is None}
+        return bool(rounds) and not rounds.isdisjoint(records.after(step))
+
+    def _was_skipped(self, call: str) -> bool:
+        """Returns whether an earlier pass has found a parallel call removed, and gone on."""
+        skipped = self._order.log.skipped_before
+        return call in skipped or keys.EACH + call.rpartition(" ")[0] in skipped
+
+    async def find_calls(self, called: Collection[str], reach: Reach | None = None) -> list[str]:
+        """Returns the names of the recorded calls that lie ahead of a reach, or of the replay."""
+        if (reach := reach or self.reach(called)) is None:
+            return []
+        ahead = await self._find(reach, called)
+        ahead.update(self._order.log.skipped)  # other branches have got past these
+        return [call for call in self.unreached(called) if call in ahead]
+
+    def unreached(self, called: Collection[str]) -> list[str]:
+        """Returns all calls that a pass has recorded and this one has not made."""
+        return list(dict.fromkeys(self._find_unreached(called).values()))
+
+    def _passes_all_before(self, key: str) -> bool:
+        """Returns whether a record is that of a wait, or says that a step was revived."""
+        if key.startswith(keys.AGAIN):
+            return self._records[key] == NEW_ROUND
+        return key.startswith(_OF_WAITS) or self.is_answer(key)
+
+    def is_answer(self, key: str) -> bool:
+        """Returns whether a record is the answer of a wait, after a search."""
+        records = self._records
+        if keys.is_reserved(key):
+            return False
+        is_of_client = key not in self._writers and key not in records.written
+        is_signalled = bool(records.signals.of(key)) or signal_of(key) != key
+        return is_of_client or keys.UNTIL + key in records or is_signalled
+
+
+def calls_in(records: history.History) -> dict[str, str]:
+    """Returns the names of the calls that have records, by the records' keys."""
+    searched = without_backlog(records)
+    names = {key: keys.call_of(key).removeprefix(keys.ANSWERED) for key in searched}
+    names.pop(keys.INPUT, None)
+    return {key: name for key, name in names.items() if not keys.is_reserved(name)}
+
+
+async def load_writers(records: Records) -> dict[str, int | None]:
+    """Returns the tokens of the passes that wrote the records, and leaves out a client's answers.
+
+    Only `history` tells an answer from a step: an answer has no token. Neither has anything that a
+    fork copied, so a fork lists the answers among its copies under `keys.FORK`.
+    """
+    load_history = partial(records.checkpointer.history, records.workflow)
+    stored = await records.claim.insist(None, load_history)
+    copied = copied_from_pass(records)
+    return {
+        key: written.token
+        for key, written in stored.items()
+        if written.token is not None or keys.is_reserved(key) or key in copied
+    }

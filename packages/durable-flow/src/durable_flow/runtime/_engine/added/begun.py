@@ -1,0 +1,109 @@
+"""Finds the calls that an earlier pass has visibly begun, and that are therefore not new.
+
+    await run.step("log", log)  # recorded, and a deploy has removed it
+    await run.awaiting("packed", bool)  # the workflow has paused here
+
+"log" lies ahead of each replay. But the workflow has been at "packed" before, so it is past "log".
+Test: `test_a_removed_step_before_a_call_that_has_begun_is_harmless`.
+
+[RUN-HISTORY-BEGUN] A call is not new if it has a record of an attempt, a deadline or a marker, or
+    if the store lists it among the waits of the last pause. Under `resume`, and in a store without
+    a `Catalog`, nothing lists those, so a wait without a timeout is never new.
+[RUN-HISTORY-UNMARKED] A step inside a step has a marker, but stored histories may lack it. In a
+    history without any such marker, a step is not new if it is given the run, or if its code names
+    `step`, `each`, `transact` or `tell`. That does not hold if the workflow has paused further on,
+    or was held at its last attempt.
+"""
+
+import asyncio
+from collections.abc import Collection, Iterator
+from functools import cached_property, partial
+from types import CodeType
+
+from durable_core import keys
+from durable_core.contract import Catalog, Listed
+from durable_core.engines.values import function_of
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._functions.scope import running
+from durable_flow.runtime._operations.store_calls import listed_in
+from durable_flow.runtime.history._cancellation import BEGUN
+from durable_flow.runtime.history._commits import UNANSWERED
+from durable_flow.runtime.history._held import held_at
+from durable_flow.runtime.history._interruptions import read_interruptions
+from durable_flow.runtime.history._refusals import IN_HANDLER
+from durable_flow.runtime.history._sagas import AWAITS
+
+_MAKE_CALLS = frozenset(["step", "each", "transact", "tell"])
+
+
+class BegunCalls:
+    """Reads the store's listing at most once."""
+
+    def __init__(self, records: Records) -> None:
+        self._records = records
+        self._outer_steps: set[str] = set()  # those that may make calls themselves
+        self._listed: Listed | None = None
+        self._is_loaded = False
+        self._loading = asyncio.Lock()
+
+    def note_step(self, key: str, function: object, args: Collection[object]) -> None:
+        """Notes whether a step may have made the calls that seem to lie ahead of it.
+
+            await run.step("checkout", checkout, run)  # has crashed after its own step "charge"
+
+        Test: `test_a_step_goes_on_whose_inner_step_has_no_marker`.
+        """
+        code = getattr(function_of(function), "__code__", None)
+        names = code.co_names if type(code) is CodeType else ()
+        run = running.get()
+        has_run = run is not None and any(arg is run() for arg in args)
+        if has_run or not _MAKE_CALLS.isdisjoint(names):
+            self._outer_steps.add(key)
+
+    async def has(self, call: str, called: Collection[str], catalog: Catalog | None) -> bool:
+        """Returns whether an earlier pass has begun a call. `called` are the calls of this one."""
+        if call in self._with_records:
+            return True
+        listed = None if catalog is None else await self._look_up(catalog)
+        if listed is not None and any(wait.key == call for wait in listed.waiting):
+            return True
+        if call not in self._outer_steps or self._marks_inner_steps:
+            return False
+        return listed is None or not _is_between_steps(listed, called)
+
+    async def _look_up(self, catalog: Catalog) -> Listed | None:
+        async with self._loading:
+            if not self._is_loaded:
+                look_up = partial(listed_in, catalog, self._records.workflow)
+                self._listed = await self._records.claim.insist(None, look_up)
+                self._is_loaded = True
+        return self._listed
+
+    @cached_property
+    def _marks_inner_steps(self) -> bool:
+        searched = self._records.loaded_without_backlog
+        return any(key.startswith(IN_HANDLER) and self._records[key] for key in searched)
+
+    @cached_property
+    def _with_records(self) -> set[str]:
+        searched = self._records.loaded_without_backlog
+        return {call for key in searched for call in self._calls_behind(key)}
+
+    def _calls_behind(self, key: str) -> Iterator[str]:
+        """Yields the calls of which a record shows that they have begun."""
+        if key.startswith(keys.BEGAN):
+            yield from (cut_off.step for cut_off in read_interruptions(key, self._records[key]))
+        elif key.startswith((keys.ATTEMPT, keys.CHECKPOINT, keys.BACKGROUND, UNANSWERED)):
+            yield key.split(":", 3)[-1]
+        elif key.startswith((BEGUN, AWAITS)):  # of a saga's `finish` or `finish_on`
+            yield key.removeprefix(BEGUN).removeprefix(AWAITS)
+        elif key.startswith(IN_HANDLER):
+            yield key.removeprefix(IN_HANDLER)
+        elif key.startswith((keys.AGAIN, keys.START, keys.UNTIL, keys.WAITS_FOR)):
+            yield keys.call_of(key)
+
+
+def _is_between_steps(listed: Listed, called: Collection[str]) -> bool:
+    """Returns whether the history cannot end inside a step, because no workflow pauses in one."""
+    waits = (wait.key for wait in listed.waiting if not keys.is_reserved(wait.key))
+    return held_at(listed) is not None or any(key not in called for key in waits)

@@ -1,0 +1,165 @@
+"""The branches of a workflow function: the tasks created by the function."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection, Iterator
+from contextvars import ContextVar
+from itertools import count
+from weakref import ref
+
+from durable_flow.runtime._introspection.cleanup_blocks import Site
+from durable_flow.runtime._introspection.tasks import (
+    Task,
+    awaited_by,
+    awaited_futures,
+    blocked_at,
+    is_in_task_group,
+)
+
+_LONGEST_PATH = 120
+
+ticks = count()
+"""Rising numbers, which show whether a task was created before or after some event."""
+
+
+class Branch:
+    """The place of a task in the tree of a workflow's tasks: `/watch#2/poll#1`.
+
+    The place is the same on every pass, and steps that a deploy adds do not change the place.
+
+    Attributes:
+        bug_at: When an exception that may be a bug has ended a task that this one has created, in
+            `ticks`, until the next step or child. [RUN-RETRY-GATHERED]
+        created_at: When the task was created, in `ticks`.
+        creator: The place of the task that has created this task. Use `living_creator`.
+        follows_bug: Whether the handler of what may be a bug has created the task, or an ancestor.
+            [RUN-RETRY-HANDLER]
+        former: The place in a stored order that names tasks and timers after the wrappers of a
+            monitoring tool, if different. [RUN-LOOP-WRAPPED]
+        is_marked: Whether the history shows that the shield around the task has begun.
+        site: Where the application has created the task, or else the nearest ancestor.
+        task: The task that was created for this place.
+    """
+
+    __slots__ = (
+        "_counts",
+        "bug_at",
+        "created_at",
+        "creator",
+        "follows_bug",
+        "former",
+        "is_marked",
+        "parent",
+        "path",
+        "site",
+        "task",
+    )
+
+    def __init__(self, path: str = "", parent: str | None = None) -> None:
+        self.parent = parent  # its path
+        self.path = path
+        self.bug_at: int | None = None
+        self.creator: Branch | None = None
+        self.created_at: int = next(ticks)
+        self.follows_bug: bool = False
+        self.former: Branch | None = None
+        self.is_marked: bool = False
+        self.site: Site | None = None
+        self.task: ref[Task] | None = None
+        self._counts: dict[str, int] = {}
+
+    @property
+    def living_task(self) -> Task | None:
+        """The `task`, unless it has ended."""
+        task = None if self.task is None else self.task()
+        return None if task is None or task.done() else task
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether the task runs eagerly, and its creator has yet to get it."""
+        return self.creator is not None and self.task is None
+
+    def living_creator(self) -> Branch | None:
+        """Returns the nearest ancestor whose task has not ended, and forgets the nearer ones.
+
+        Otherwise each task that creates its successor would keep all earlier places in memory.
+        Test: `test_a_chain_of_tasks_keeps_no_places_of_ended_ones`.
+        """
+        while self.creator and self.creator.task is not None and not self.creator.living_task:
+            self.creator = self.creator.creator
+        return self.creator
+
+    def living_ancestors(self) -> Iterator[Task]:
+        """Yields the tasks of the ancestors that have not ended, the nearest first."""
+        place = self.living_creator()
+        while place is not None:
+            if (task := place.living_task) is not None:
+                yield task
+            place = place.living_creator()
+
+    def take_bug(self) -> bool:
+        """Returns whether this is the first step or child since `bug_at`, maybe in a new task."""
+        for place in (self, self.creator):
+            if place is None or place.bug_at is None:
+                continue
+            if place is self or place.bug_at < self.created_at:
+                place.bug_at = None
+                return True
+        return False
+
+    def keep_former(self) -> None:
+        """Begins to count apart for `former`, because the next name differs between the two.
+
+            await asyncio.sleep(1)  # in a task whose coroutine a monitoring tool has wrapped
+
+        A stored order may name this timer after the wrapper, and a replay has to find the timer by
+        that name. Test: `test_timers_that_were_named_after_a_wrapper_fire_again`.
+        """
+        if self.former is None:
+            self.former = Branch(self.path, self.parent)
+            self.former._counts.update(self._counts)
+
+    def child(self, function: str) -> Branch:
+        """Returns the place of the next task that this one creates for a function.
+
+            async def poll():
+                asyncio.create_task(poll())
+
+        A long path is replaced by a hash, or the path would grow with each task.
+        Test: `test_the_path_of_a_branch_stays_short_in_a_chain_of_tasks`.
+        """
+        path = self.path
+        if len(path) > _LONGEST_PATH:
+            path = "/" + hashlib.sha256(path.encode()).hexdigest()[:16]
+        return Branch(f"{path}/{function}#{self._count(function)}", self.path)
+
+    def name_timer(self, setter: str) -> str:
+        """Returns the name of the next timer that this task sets in some way.
+
+        In a loop only the last number changes, also if each round has a separate task.
+        """
+        number = self._count(setter)
+        return f"{setter}{self.path}" if number == 1 else f"{setter}{self.path}#{number}"
+
+    def _count(self, what: str) -> int:
+        number = self._counts[what] = self._counts.get(what, 0) + 1
+        return number
+
+
+branch: ContextVar[Branch] = ContextVar("durable_branch")
+"""The place of the current task, in a lane."""
+
+
+def waits_outside(task: Task, branches: Collection[Task]) -> bool:
+    """Returns whether a task waits for something other than a branch or a primitive.
+
+    In general we cannot know what will wake a task. So this recognizes the usual ways to wait for a
+    branch, and treats all others as outside. If the guess is wrong, the pass only waits longer than
+    needed: no branch is stopped too early.
+    """
+    if awaited_by(task) is None:
+        return True
+    if blocked_at(task) is not None or is_in_task_group(task):
+        return False
+    return not all(future in branches for future in awaited_futures(task))

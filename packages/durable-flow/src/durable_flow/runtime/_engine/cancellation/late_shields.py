@@ -1,0 +1,133 @@
+"""Records that a running child has come into a shield, or to a saga's point of no return.
+
+    shipping = asyncio.create_task(run.child("ship", ...))
+    await run.sleep("packing", HOUR)
+    await asyncio.shield(shipping)  # then a deploy adds a bug above, and `cancel` comes
+
+That pass sees neither the call nor the shield, and would cancel the child.
+Tests: `test_cancel_unreached_children.py`, `test_cancel_late_shields.py`.
+
+[RUN-CANCEL-LATE-SHIELD] If a running child comes into a shield, or the saga around it calls
+    `finish` or `finish_on`, the history shows that before another step or child begins, and before
+    the pass ends. A cancelled workflow that does not reach the child's call spares it from then on.
+    Beside a `finish` it does so unless that step was refused or given up, and beside a `finish_on`
+    only if the signal has come first.
+"""
+
+import asyncio
+from collections.abc import Collection, Container
+from contextlib import suppress
+from contextvars import Context
+
+from durable_core import keys
+from durable_core.errors import Fenced
+from durable_flow.runtime._engine.branches import Branch, branch
+from durable_flow.runtime._engine.cancellation.shield_marks import is_in_shield
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._engine.suspension import Call, Calls
+from durable_flow.runtime.history._cancellation import IN_SHIELD
+from durable_flow.runtime.history._sagas import AT_FINISH, places_at_no_return
+
+
+class LateShields:
+    """Watches the running children of one pass that have no marker of a shield.
+
+    To look at each child whenever the workflow moves would take quadratic time. So only a call of
+    `asyncio.shield`, which the loop's host sees by its future, or a saga, makes a look due.
+    Test: `test_twin_the_end_of_a_child_causes_no_look_at_the_others`.
+    """
+
+    def __init__(self, calls: Calls, records: Records) -> None:
+        self._calls = calls
+        self._records = records
+        self._watched: dict[Call, Branch | None] = {}
+        self._is_look_due = False
+        self._unsaved: dict[str, str | None] = {}  # the markers
+        self._saving: asyncio.Task[None] | None = None
+        self._writing = asyncio.Lock()
+
+    def watch(self, child: Call) -> None:
+        """Begins to watch the running task's child, until `forget`."""
+        if IN_SHIELD + child.key in self._records:
+            return
+        self._watched[child] = branch.get(None)
+        self._calls.lane.when_shielding = self.look_soon
+        self._calls.when_suspending = self._look
+        self._look_at(child)  # a shield may have come during the start, or earlier in a replay
+        self._save_soon()
+
+    def forget(self, child: Call) -> None:
+        """Ends `watch`."""
+        self._watched.pop(child, None)
+
+    def look_soon(self) -> None:
+        """Looks at the children once the running task has paused."""
+        if self._watched and not self._calls.state.is_over:
+            self._is_look_due = True
+            self._save_soon()
+
+    def _look(self) -> None:
+        if self._is_look_due:
+            self._is_look_due = False
+            for child in list(self._watched):
+                self._look_at(child)
+
+    def _look_at(self, child: Call) -> None:
+        if is_in_shield(child.task, self._watched[child], self._calls):
+            self._unsaved[IN_SHIELD + child.key] = None
+            self.forget(child)
+            return
+        sagas = self._calls.sagas
+        place = None if sagas is None else sagas.finishing_block(child.task)
+        if place is not None and AT_FINISH + child.key not in self._records:
+            self._unsaved[AT_FINISH + child.key] = place
+
+    @property
+    def is_unsaved(self) -> bool:
+        """Whether `save` may have something to write."""
+        return self._is_look_due or bool(self._unsaved)
+
+    async def save(self) -> None:
+        """Writes the markers that are due."""
+        self._look()
+        async with self._writing:
+            while self._unsaved:
+                marker, value = next(iter(self._unsaved.items()))
+                await self._records.note(marker, value)
+                del self._unsaved[marker]
+
+    def _save_soon(self) -> None:
+        """Saves in the background, since a step of another branch may keep the pass busy."""
+        if self.is_unsaved and (self._saving is None or self._saving.done()):
+            self._saving = asyncio.Task(self._save_quietly(), context=Context())
+
+    async def _save_quietly(self) -> None:
+        with suppress(Exception, Fenced):  # the next `save` meets it too
+            while self.is_unsaved:
+                await self.save()
+
+    def stop(self) -> asyncio.Task[None] | None:
+        """Cancels the work in the background, and returns its task."""
+        task, self._saving = self._saving, None
+        if task is not None:
+            task.cancel()
+        return task
+
+
+def unreached_in_shield(
+    records: Records, called: Container[str], signals: Collection[str]
+) -> list[str]:
+    """Returns the calls that a pass has not made, and whose running children it has to spare.
+
+    `signals` are the waits of `finish_on` whose signals have come before the cancellation.
+    """
+    children = records.children().items()
+    running = [key for key, child in children if f"{keys.ENDED}{child}" not in records]
+    unreached = [key for key in running if key not in called]
+    places = places_at_no_return(records, signals) if unreached else []
+    return [
+        key
+        for key in unreached
+        if IN_SHIELD + key in records
+        or (AT_FINISH + key in records and records[AT_FINISH + key] in places)
+    ]

@@ -1,0 +1,78 @@
+"""Finds the timeouts that limit how long a cancellation waits for a shield.
+
+    await asyncio.wait_for(asyncio.shield(run.child("approval", ...)), 5)  # nobody approves
+
+`Cancelled` waits for the shield, and a timer yields to `Cancelled`, so each would wait for the
+other. Tests: `test_cancel_shield_timeouts.py`. [RUN-CANCEL-SHIELD-TIMEOUT]
+"""
+
+from collections.abc import Collection, Iterable
+from weakref import WeakSet
+
+from durable_flow.runtime._engine.cancellation.strays import Strays
+from durable_flow.runtime._engine.lane.timers import Timer, Timers
+from durable_flow.runtime._engine.suspension import Call
+from durable_flow.runtime._introspection.cleanup_blocks import waiting_frames
+from durable_flow.runtime._introspection.tasks import Task, tasks_awaited_by
+from durable_flow.runtime._introspection.unwinding import awaits_only_once
+
+
+class ShieldTimeouts:
+    """The timers around the shielded calls of one pass.
+
+    Attributes:
+        below: For each timer, the tasks that the timer's task has awaited. A timer stays after its
+            end, because a function that has ended still waits for some shields.
+        with_steps: The tasks in which, or below which, a step was called.
+    """
+
+    def __init__(self, timers: Timers, strays: Strays) -> None:
+        self._timers = timers
+        self._strays = strays
+        self.below: dict[Timer, WeakSet[Task]] = {}
+        self.with_steps: WeakSet[Task] = WeakSet()
+
+    def note_pending(self) -> None:
+        """Notes the timers of an idle workflow."""
+        for timer in self._timers.pending.values():
+            self._note(timer)
+
+    def note_above(self, task: Task) -> None:
+        """Notes the timers above a task now, as a replay may end them before it is idle."""
+        for above in self._strays.lineage(task):
+            for timer in self._timers.set_by(above):
+                if task not in self.below.get(timer, ()):
+                    self._note(timer)
+
+    def _note(self, timer: Timer) -> None:
+        self.below[timer] = WeakSet(tasks_awaited_by(timer.task) - {timer.task})
+
+    def limiting(self, calls: Collection[Call]) -> dict[Timer, list[Call]]:
+        """Returns the timers that may end all the calls that they are around, with those calls."""
+        around = {timer: self._inside(timer, calls) for timer in self.below}
+        return {
+            timer: inside
+            for timer, inside in around.items()
+            if inside and all(self._may_end(timer, call) for call in inside)
+        }
+
+    def _inside(self, timer: Timer, calls: Iterable[Call]) -> list[Call]:
+        below = self.below[timer]
+        return [call for call in calls if call.task is timer.task or call.task in below]
+
+    def _may_end(self, timer: Timer, call: Call) -> bool:
+        """Returns whether a call might wait forever, and a timer would cut no branch in half.
+
+            await asyncio.wait_for(asyncio.shield(both_sides()), 5)  # "debit", a child, "credit"
+
+        The timeout would end the shield, and "credit" would raise `Cancelled`.
+        Test: `test_twin_a_shielded_branch_with_steps_runs_to_its_end`.
+        """
+        wait = call.wait
+        if wait is None or (wait.kind == "time" and wait is not call._pause):  # pyright: ignore[reportPrivateUsage]
+            return False
+        strays, below = self._strays, self.below[timer]
+        lineage = strays.lineage(call.task)
+        exposed = [task for task in lineage if not below.isdisjoint(strays.shielded_tasks(task))]
+        frames = (frame for task in exposed for frame in waiting_frames(task))
+        return self.with_steps.isdisjoint(exposed) and all(map(awaits_only_once, frames))

@@ -1,0 +1,222 @@
+"""Many children, a few at a time.
+
+Each ending child wakes the parent, which replays: with all children under one parent the cost would
+be quadratic. So a parent has a bounded number of children, and hands further items to *groups*. A
+group is a child workflow that every worker can run, and which does the same.
+
+[RUN-CHILDREN] Each item gets one child, at most `at_once` children run at a time, and the results
+    come in the order of the items. A failing child does not stop the other children. No workflow
+    involved has more than fifty children of the call, so the cost is linear in the number of
+    children.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from dataclasses import dataclass, replace
+from math import ceil
+from typing import TypedDict, cast
+
+from durable_core import keys
+from durable_core.engines.failures import details_of, leaves
+from durable_core.engines.records import as_field
+from durable_core.errors import NotEncodable, StepFailed, Suspended
+from durable_core.parsing import Parser
+from durable_flow.runtime import history
+from durable_flow.runtime._engine.children.children import Children
+from durable_flow.runtime._engine.children.group_input import WITH_OPTIONS, split_head
+from durable_flow.runtime._engine.children.options import ChildOptions
+from durable_flow.runtime._engine.replay import Replay, step_failed
+from durable_flow.runtime.history._child_ids import GROUP_CALL, ITEM_CALL
+
+_MOST_CHILDREN = 50
+# Where children run one after the other, small groups cost no concurrency, and replay less.
+_IN_SEQUENCE = 10
+
+
+class _Settings(TypedDict):
+    """The settings of one call's groups. A child's id is `prefix` and the item's number."""
+
+    key: str
+    prefix: str
+    queue: str
+    return_failures: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Batch:
+    """Items, their numbers in the whole call, and how many of their children run at a time."""
+
+    settings: _Settings
+    numbers: range
+    items: Sequence[object]
+    at_once: int
+    options: ChildOptions | None = None
+
+    def part(self, positions: slice, at_once: int) -> Batch:
+        """Returns a batch of some of the items."""
+        numbers = self.numbers[positions]
+        return replace(self, numbers=numbers, items=self.items[positions], at_once=at_once)
+
+    def as_input(self) -> list[object]:
+        """Returns the input of the group that runs this batch."""
+        numbers = [self.numbers.start, self.numbers.stop, self.numbers.step]
+        head = {WITH_OPTIONS: [self.settings, self.options]} if self.options else self.settings
+        return [head, numbers, list(self.items), self.at_once]
+
+    @classmethod
+    def from_input(cls, stored: object) -> Batch:
+        """Reads the result of `as_input`."""
+        head, numbers, items, at_once = cast(
+            "tuple[dict[str, object], list[int], list[object], int]", stored
+        )
+        pair = split_head(head)
+        settings, options = cast("tuple[_Settings, ChildOptions | None]", pair)  # as written above
+        return cls(settings, range(*numbers), items, at_once, options)
+
+
+class FanOut:
+    """Runs the children of a batch in one workflow. An *end* is as in an `ended:` record."""
+
+    def __init__(
+        self,
+        replay: Replay,
+        children: Children,
+        child_id: Callable[[str, str], str],
+        batch: Batch,
+        *,
+        cancellable: bool | None = None,
+        refusals: Sequence[NotEncodable] = (),
+    ) -> None:
+        self._refusals = refusals
+        self._cancellable = cancellable
+        self._replay = replay
+        self._children = children
+        self._child_id = child_id
+        self._batch = batch
+        self._key = batch.settings["key"]
+        self._ends: list[object] = [None] * len(batch.items)
+        self._failures: dict[int, StepFailed] = {}  # of calls, by the position of their first item
+
+    async def results(self, returns: Parser[object]) -> list[object]:
+        """Returns the result or the `StepFailed` of each item."""
+        workflow = self._replay.workflow
+        results: list[object] = []
+        for number, end in zip(self._batch.numbers, await self.ends(), strict=True):
+            key = ITEM_CALL.format(key=self._key, number=number)
+            match end:
+                case {"value": object() as value}:
+                    results.append(self._replay.read_child_result(key, returns, value))
+                case _:
+                    results.append(step_failed(workflow, key, end))
+        return results
+
+    async def ends(self) -> list[object]:
+        """Returns the end of each item's child. Raises a failure, unless failures are returned.
+
+            await run.children("page", render, range(1_000))
+
+        More than fifty items go to groups, because this workflow replays whenever a child of its
+        own ends. Test: `test_ten_times_the_children_load_about_ten_times_the_records`.
+
+        If several children fail, the workflow gets one failure, but reviving the workflow revives
+        all failed children.
+        Test: `test_a_failed_child_stops_no_other_and_is_revived_with_its_parent`.
+        """
+        count = len(self._batch.items)
+        at_once = min(self._batch.at_once, count)
+        if count <= _MOST_CHILDREN:
+            positions = iter(range(count))
+            await _run_all([self._run_items(positions) for _ in range(at_once)])
+        elif at_once == 1:
+            size = max(_IN_SEQUENCE, ceil(count / _IN_SEQUENCE))
+            for first in range(0, count, size):
+                await self._run_group(slice(first, first + size), 1)
+        else:
+            # every group takes items from all over the list, so that the first ones begin first
+            groups = _count_groups(count, at_once)
+            shares = [len(range(first, at_once, groups)) for first in range(groups)]
+            parts = [slice(first, None, groups) for first in range(groups)]
+            await _run_all(list(map(self._run_group, parts, shares, strict=True)))
+        if self._failures and not self._batch.settings["return_failures"]:
+            # so that reviving this workflow revives them
+            for failed in self._failures.values():
+                self._replay.just_failed.add(failed.key)
+                self._replay.note_step_failed(failed.key)
+            raise self._failures[min(self._failures)]
+        return self._ends
+
+    async def _run_items(self, positions: Iterator[int]) -> None:
+        """Runs one child after the other. Several of these share the positions."""
+        batch = self._batch
+        for position in positions:
+            number = batch.numbers[position]
+            child = f"{batch.settings['prefix']}{number}"
+            try:
+                value: object = await self._children.call(
+                    ITEM_CALL.format(key=self._key, number=number),
+                    child,
+                    batch.items[position],
+                    None,
+                    batch.settings["queue"],
+                    batch.options,
+                    cancellable=self._cancellable,
+                    is_failure_returned=batch.settings["return_failures"],
+                    refusals=self._refusals,
+                )
+            except StepFailed as failed:
+                self._note_failure(slice(position, position + 1), failed)
+            else:
+                self._ends[position] = {"value": value}
+
+    async def _run_group(self, positions: slice, at_once: int) -> None:
+        part = self._batch.part(positions, at_once)
+        key = GROUP_CALL.format(key=self._key, number=part.numbers[0])
+        try:
+            ends: list[object] = await self._children.call(
+                key,
+                self._child_id(keys.GROUP, key),
+                part.as_input(),
+                None,
+                cancellable=self._cancellable,
+                refusals=self._refusals,
+            )
+        except StepFailed as failed:
+            self._note_failure(positions, failed)
+        else:
+            self._ends[positions] = ends
+
+    def _note_failure(self, positions: slice, failed: StepFailed) -> None:
+        self._failures[positions.start] = failed
+        end = history.RecordedFailure(failed.kind, failed.message).as_record()
+        end |= as_field(details_of(failed))
+        self._ends[positions] = [end] * len(self._batch.numbers[positions])
+
+
+def describe_batch(
+    key: str, prefix: str, items: list[object], at_once: int, queue: str, return_failures: bool
+) -> Batch:
+    """Returns the batch of a whole call."""
+    keys.check_workflow(f"{prefix}{len(items)}")
+    settings = _Settings(key=key, prefix=prefix, queue=queue, return_failures=return_failures)
+    return Batch(settings, range(len(items)), items, at_once)
+
+
+def _count_groups(items: int, at_once: int) -> int:
+    """Returns among how many parallel groups to divide items.
+
+    The groups get equally many, so the smallest share of `at_once` sets the pace: the share should
+    divide evenly. Secondly, the number should be near to what makes further groups unnecessary.
+    """
+    needed = ceil(items / _MOST_CHILDREN)
+    possible = range(2, min(at_once, _MOST_CHILDREN) + 1)
+    return min(possible, key=lambda groups: (at_once % groups, abs(groups - needed)))
+
+
+async def _run_all(branches: Sequence[Coroutine[object, object, None]]) -> None:
+    """Runs branches in parallel. The first error cancels the others, and is raised unchanged."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            for branch in branches:
+                group.create_task(branch)
+    except BaseExceptionGroup as errors:
+        raise min(leaves(errors), key=lambda error: isinstance(error, Suspended)) from None

@@ -1,0 +1,203 @@
+"""Keeps the unrecorded exceptions of steps, and writes those that `failures` makes due.
+
+Clauses: [RUN-CAUGHT]
+"""
+
+import asyncio
+from collections.abc import Collection
+from dataclasses import dataclass
+from functools import partial
+
+from durable_core.engines.records import Caught, as_caught, shorten
+from durable_core.errors import NotEncodable
+from durable_flow.runtime import history
+from durable_flow.runtime._engine.branches import branch
+from durable_flow.runtime._engine.failures.unread import Visibility
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._engine.suspension import Calls
+from durable_flow.runtime._introspection.tasks import Task
+from durable_flow.runtime._operations.details import store_details
+
+
+@dataclass(slots=True)
+class Raised:
+    """The exceptions of one step since its last record, and the task that got the last one.
+
+    `path` is the path of the task's branch, and `cause` the number of what the lane had let in
+    last. `at` is the moment, by the claim's monotonic clock.
+    """
+
+    caught: list[Caught]
+    task: Task
+    visibility: Visibility
+    path: str
+    cause: int
+    at: float
+    first_position: int = 0  # among the step's `again:` records, once a write is sent
+
+
+class Unrecorded:
+    """The exceptions of one pass, by step, on their way from the workflow into the history.
+
+    Args:
+        protected: The steps that run in spite of a cancellation. [RUN-CANCEL-CLEANUP]
+        admitted: The calls that do so because of a shield. [RUN-CANCEL-SHIELD]
+
+    Attributes:
+        errors: The last exception of each step, while unrecorded.
+        raised: What else is known about each exception.
+        repeating: The failed steps that the workflow has called again.
+        due: The steps whose exceptions are to be recorded before the next work.
+        recorded: The last recorded exception of each step.
+        for_cleanup: The steps whose record no `except` block has called for.
+    """
+
+    def __init__(
+        self,
+        calls: Calls,
+        records: Records,
+        protected: Collection[str],
+        admitted: Collection[str],
+    ) -> None:
+        self._calls = calls
+        self._records = records
+        self._writing: asyncio.Lock | None = None
+        self.errors: dict[str, Exception] = {}
+        self.raised: dict[str, Raised] = {}
+        self.repeating: set[str] = set()
+        self.due: dict[str, None] = {}
+        self.recorded: dict[str, Exception] = {}
+        self.for_cleanup: set[str] = set()
+        self._protected = protected
+        self._admitted = admitted
+
+    @property
+    def is_left_to_cancellation(self) -> bool:
+        """Whether the next pass raises `Cancelled` at a failed step, so that no record is needed.
+
+        It does not if a step of a cleanup has failed, or is about to act on a failure:
+
+            try:
+                await run.step("ship", ship)  # raises, and the workflow is cancelled meanwhile
+            except ConnectionError:
+                await run.step("refund", refund)  # is protected, and runs
+
+        Test: `test_an_exception_that_a_protected_step_acts_on_is_recorded`.
+
+        A shielded branch acts on the failure too.
+        Test: `test_a_shielded_branch_may_catch_the_exception_of_a_step`.
+        """
+        records = self._records
+        is_pending = history.is_cancellation_pending(records)
+        return is_pending and not self._admitted and all(map(records.result_of, self._protected))
+
+    def add(self, step: str, error: Exception, cause: Exception) -> None:
+        """Notes that the running task gets an error because a step has raised `cause`."""
+        store = partial(store_details, self._records.checkpointer, self._records.workflow)
+        caught = self.raised[step].caught if step in self.raised else []
+        caught.append(as_caught(cause, store))
+        task = self._calls.current_task()
+        visibility = Visibility(task, error)
+        path = branch.get().path
+        now = self._records.claim.monotonic()
+        self.raised[step] = Raised(caught, task, visibility, path, self._calls.lane.causes, now)
+        self.errors[step] = error
+
+    def note_repetition(self, step: str) -> bool:
+        """Returns whether a call repeats a step whose exception needs no record so far.
+
+            while True:
+                with suppress(ConnectionError):
+                    return await run.step("ship", ship)
+
+        Test: `test_a_loop_that_repeats_the_name_leaves_no_record`.
+        """
+        if step not in self.errors or step in self.due:
+            return False
+        self.repeating.add(step)
+        self.raised[step].caught[-1].is_repeated = True
+        return True
+
+    def note_recorded(self, step: str, error: Exception, is_for_cleanup: bool) -> None:
+        """Notes an exception that has a record, from this pass or an earlier pass."""
+        self.recorded[step] = error
+        self.for_cleanup.discard(step)
+        if is_for_cleanup:
+            self.for_cleanup.add(step)
+
+    def keep_position(self, step: str) -> None:
+        """Gives the exception of a step a position in the recorded order."""
+        if self._calls.order is not None:
+            self._calls.order.keep_return(self._calls.ordered_as(step))
+
+    def steps_in_view(self) -> list[str]:
+        """Returns the steps whose unrecorded exceptions the workflow may act on.
+
+        The workflow cannot act while an exception lies in a task that has ended, and nobody has
+        looked at the exception.
+        """
+        for step in [step for step in self.repeating if step in self._records]:
+            self._forget(step)  # it has succeeded after all
+        return [
+            step
+            for step, raised in self.raised.items()
+            if not raised.visibility.is_unseen
+            and step not in self.due
+            and step not in self.repeating
+        ]
+
+    def _forget(self, step: str) -> None:
+        self.errors.pop(step, None)
+        self.raised.pop(step, None)
+        self.repeating.discard(step)
+
+    def make_due(self, steps: list[str], *, is_for_cleanup: bool) -> None:
+        """Notes that the exceptions of some steps have to be recorded."""
+        for step in steps:
+            self.due[step] = None
+            self.raised[step].caught[-1].is_for_cleanup = is_for_cleanup
+            self.keep_position(step)
+
+    async def record_due(self) -> None:
+        """Records the due exceptions, unless the next pass raises `Cancelled` at their steps."""
+        if not self.due or self.is_left_to_cancellation:
+            return
+        self._writing = self._writing or asyncio.Lock()
+        async with self._writing:
+            while self.due:
+                step = next(iter(self.due))
+                await self._record(step)
+                del self.due[step]
+
+    async def _record(self, step: str) -> None:
+        """Writes a record for each exception that a step has raised since its last record.
+
+            raise ConnectionError("away", huge_response)  # in a step function
+
+        If the store refuses the exception, the record keeps only the class and the beginning of the
+        message. Otherwise the workflow's next call would raise `NotEncodable`.
+        Test: `test_an_exception_that_the_store_refuses_is_recorded_in_short`.
+        """
+        records = self._records
+        raised = self.raised[step]
+        if not raised.first_position:  # a write that was cancelled may have arrived
+            raised.first_position = history.attempt_count(records, step) + 1
+        records.caught.skip_own(step)
+        for position, caught in enumerate(raised.caught, raised.first_position):
+            key = history.attempt_key(step, position)
+            try:
+                await records.record(key, caught.as_record(position))
+            except NotEncodable:  # it is too large, or the codec refuses an attribute
+                await records.record(key, shorten(caught).as_record(position))
+        self.note_recorded(step, self.errors[step], raised.caught[-1].is_for_cleanup)
+        self._forget(step)
+
+    def ended_tasks(self) -> list[Task]:
+        """Returns the tasks that have ended, and that this object keeps."""
+        return [raised.task for raised in self.raised.values() if raised.task.done()]
+
+    def clear(self) -> None:
+        """Lets go of the tasks and frames of a pass that is over."""
+        self.errors.clear()
+        self.raised.clear()
+        self.recorded.clear()

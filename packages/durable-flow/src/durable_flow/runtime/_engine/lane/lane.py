@@ -1,0 +1,494 @@
+"""`Lane`: runs the callbacks of one pass, and knows its tasks."""
+
+import asyncio
+import sys
+from asyncio.tasks import sleep
+from collections import deque
+from collections.abc import Callable, Coroutine
+from contextvars import Context, copy_context
+from functools import partial
+from time import monotonic
+from typing import TypeVar, cast
+from weakref import ref
+
+from durable_core.engines.failures import may_be_bug
+from durable_flow.runtime._engine.branches import Branch, branch, ticks
+from durable_flow.runtime._engine.lane.completions import Completions
+from durable_flow.runtime._engine.lane.groups import order_calling_group
+from durable_flow.runtime._engine.lane.habits import Habits
+from durable_flow.runtime._engine.lane.host import Arguments, Function, LoopHost, guest
+from durable_flow.runtime._engine.lane.onlookers import Onlooker, mark_onlookers
+from durable_flow.runtime._engine.lane.timers import Callback, Timer, Timers
+from durable_flow.runtime._engine.lane.wait_tasks import create_wait_task, is_wait
+from durable_flow.runtime._engine.lane.wrapped_tasks import (
+    AnyCoroutine,
+    layers_of,
+    note_wrapping,
+    place_of,
+)
+from durable_flow.runtime._functions.scope import scope
+from durable_flow.runtime._introspection.futures import error_in, is_of_as_completed, is_onlooker
+from durable_flow.runtime._introspection.owners import note_callers_as_wrappers
+from durable_flow.runtime._introspection.tasks import Task, outermost_coroutine
+
+T = TypeVar("T")
+
+_MOST_ROUNDS = 200  # after so many, a task counts as spinning: see `Lane._has_round`
+_SLICE = 0.002  # seconds after which the rest of the application runs
+_FEW_TASKS = 64  # up to so many, those that have ended are not worth a search
+_ROUNDING = 1e-6  # seconds: see `Lane.fire`
+
+
+def context_for_step() -> Context:
+    """Returns a copy of the current context, whose tasks and timers are outside any lane."""
+    context = copy_context()
+    context.run(guest.set, None)
+    return context
+
+
+class Lane:
+    """Runs the callbacks of one pass, and lets in one cause at a time.
+
+    A *cause* is a call that returns, a timer, or a wakeup from outside. The lane is *quiet* when
+    all that follows from the last one is done.
+
+    Attributes:
+        mark: The value of `scope` in the branches of the pass.
+        host: The wrappers of the loop, from `start` until `close`.
+        ahead: The seconds that branches add to the loop's clock: a replay fires timers early.
+        causes: How many causes the lane has let in.
+        is_timing_out: Whether the current cause is a timeout that a branch has set.
+        has_met_bug: Whether a branch has had a `Branch.bug_at`. Most passes have none.
+        when_quiet: Is called whenever the lane is quiet, and returns whether the callback has made
+            a cause.
+        when_due: Is called when a timer is due. Without this callback, timers fire by themselves.
+        when_set: Is called when a branch has set a timer.
+        when_shielding: Is called for each call of `asyncio.shield`.
+        around_creation: Creates each task of a branch, by calling the given function.
+    """
+
+    def __init__(self, mark: object) -> None:
+        self._loop = asyncio.get_running_loop()
+        self.mark = mark
+        self.host: LoopHost | None = None
+        self.timers: Timers = Timers()
+        self.habits: Habits = Habits()
+        self.completions: Completions = Completions()
+        self.ahead: float = 0.0
+        self.causes: int = 0
+        self.is_timing_out: bool = False
+        self.has_met_bug: bool = False
+        self._around_loop = sys.exception()
+        self.when_quiet: Callable[[], bool] | None = None
+        self.when_due: Callable[[], None] | None = None
+        self.when_set: Callable[[], None] | None = None
+        self.when_shielding: Callable[[], None] | None = None
+        self.around_creation: Callable[[Callable[[], Task]], Task] | None = None
+        self._ready: deque[Callback] = deque()
+        self._arrived: deque[Callback] = deque()  # from outside, while the lane did not run
+        self._paused: list[Callback] = []
+        self._pause_limit: asyncio.Handle | None = None
+        self._sole: Task | None = None  # the only task that may run next
+        self._behind_sole: list[Callback] = []
+        self._tasks: dict[ref[Task], Context] = {}
+        self._prune_at = _FEW_TASKS
+        self._unarmed: list[Timer] = []
+        self._starting = 0  # eager tasks that run inside the task that creates them
+        self._rounds = 0  # since the last cause
+        self._is_running = False
+        self._is_scheduled = False
+        self._is_wrapped = False  # its first task, by a task factory or a monitoring tool
+        self._is_eager = False  # the task factory has started that task eagerly
+
+    def start(self, coroutine: Coroutine[object, object, T]) -> asyncio.Task[T]:
+        """Creates the first task of the lane, which has to await `entered`. `close` must follow."""
+        try:
+            self.host = LoopHost.enter(self._loop)
+            context = copy_context()
+            context.run(guest.set, self)
+            context.run(branch.set, Branch())
+            # not every task factory takes a context
+            task = context.run(asyncio.create_task, coroutine)
+            self._is_wrapped = outermost_coroutine(task) is not coroutine
+            mark_onlookers(task)
+            return task
+        except BaseException:
+            coroutine.close()
+            self.close()
+            raise
+
+    async def entered(self) -> None:
+        """Returns once the lane runs the calling task.
+
+            async with asyncio.timeout(5):  # the workflow's first line, under `eager_task_factory`
+                await run.step("quote", quote)
+
+        An eager task begins outside the lane, where the order would not record this timer.
+        Test: `test_a_timer_that_an_eager_body_sets_first_is_repeated`.
+        """
+        if not self._is_running:
+            self._is_eager = True
+            await sleep(0)
+        if self._is_wrapped:
+            note_callers_as_wrappers(Lane._run_round)
+
+    def close(self) -> None:
+        """Leaves all that comes later to the event loop."""
+        self.when_due = self.when_set = None  # `when_quiet` may yet have calls to release
+        self.around_creation = self.when_shielding = None
+        self.timers.is_expected = self.timers.when_ended = None
+        self.completions.close()
+        self._tasks.clear()
+        self._end_reservation()
+        self.resume()
+        self.fire_due()
+        host, self.host = self.host, None
+        if host is not None:
+            host.leave()
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether nothing else of the pass will run once the calling task waits."""
+        return not self._ready and not self._starting
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the lane has more to run than a callback that spins, as anyio's does to cancel.
+
+            def spin():
+                loop.call_soon(spin)
+
+            spin()
+            await run.awaiting("paid", bool)
+
+        If `spin` counted, the pass would suspend only after a lease duration.
+        Test: `test_a_callback_that_spins_does_not_keep_the_pass_from_suspending`.
+        """
+        has_ready = bool(self._ready) and self._rounds < _MOST_ROUNDS
+        return has_ready or bool(self._arrived or self._behind_sole)
+
+    def runs_branch(self) -> bool:
+        """Returns whether the caller is a branch, and not inside a call."""
+        return self._is_running and scope.get() is self.mark
+
+    def later(self, seconds: float, function: Function, *args: object) -> asyncio.Handle:
+        """Schedules a callback of the engine, outside the lane."""
+        if seconds <= 0:
+            return self._loop.call_soon(function, *args, context=Context())
+        return Context().run(self._loop.call_later, seconds, function, *args)
+
+    # Callbacks
+
+    async def until_quiet(self) -> None:
+        """Waits until all that is under way in the lane has run."""
+        quiet = asyncio.Event()
+        self.later(0, quiet.set)
+        await quiet.wait()
+
+    def call_soon(self, function: Function, args: Arguments, context: Context | None) -> Callback:
+        """Implements `loop.call_soon`.
+
+            async with asyncio.timeout(0):
+                await run.step("quote", quote)
+
+        asyncio schedules a timeout whose time is over with `call_soon`. The lane makes the callback
+        a timer, which the order records and a replay fires again.
+        Test: `test_a_timeout_that_fired_as_the_step_began_fires_again`.
+        """
+        if args and isinstance(args[0], asyncio.Task):
+            self._note_ended(cast("Task", args[0]))  # of any result
+        owner = None if args else getattr(function, "__self__", None)
+        if context is None:
+            context = copy_context()
+            if isinstance(owner, asyncio.Timeout) and self.runs_branch():  # its time is over
+                return self.call_at(self._loop.time(), function, args, context)
+        elif isinstance(owner, asyncio.Task):  # its first step
+            self.adopt(owner, context)  # pyright: ignore[reportUnknownArgumentType] - any result
+        elif len(args) == 1 and is_onlooker(function):
+            function = Onlooker(function)
+        elif is_of_as_completed(function) and self.runs_branch():
+            report = Callback(function, args, context)
+            if self.completions.add_report(report, self._ready):
+                self.wake()
+                return report
+        callback = Callback(function, args, context)
+        if self._sole is not None and context is self._tasks.get(ref(self._sole)):
+            self._end_reservation()
+            self._ready.appendleft(callback)
+        else:
+            (self._ready if self._is_running else self._arrived).append(callback)
+        if not self._is_scheduled:
+            # Even while it runs: `nest_asyncio` may run the loop inside the lane.
+            # Test: `test_a_body_may_run_the_loop_inside_itself`.
+            self.wake()
+        return callback
+
+    def handled_exception(self) -> BaseException | None:
+        """Returns the exception that the running branch handles, and not one around the loop.
+
+            try:
+                import uvloop
+            except ImportError:
+                asyncio.run(main())
+
+        Test: `test_twin_a_worker_may_run_inside_an_except_block`.
+        """
+        handled = sys.exception()
+        return None if handled is self._around_loop else handled
+
+    def _note_ended(self, task: Task) -> None:
+        """Notes if the workflow learns that a branch has ended with an exception of its own.
+
+            outcomes = await asyncio.gather(ship(run), return_exceptions=True)
+            if isinstance(outcomes[0], Exception):
+                await run.step("refund", refund)  # in no handler
+
+        Test: `test_a_fix_does_not_ship_after_a_refund_for_a_gathered_bug`.
+        """
+        if not may_be_bug(error_in(task)):
+            return
+        context = task.get_context()
+        if context.get(scope) is self.mark and (creator := context[branch].creator) is not None:
+            creator.bug_at = next(ticks)
+            self.has_met_bug = True
+
+    def wake(self) -> None:
+        """Makes the lane run, and call `when_quiet`."""
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._run, context=Context())  # outside the lane
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether callbacks wait for `resume`."""
+        return self._pause_limit is not None
+
+    def pause(self, seconds: float) -> None:
+        """Delays the callback about to run, until `resume` or for so many seconds."""
+        self._paused += self._ready
+        self._ready.clear()
+        self._pause_limit = self.later(seconds, self.resume)
+
+    def resume(self) -> None:
+        """Runs next the callback that `pause` has delayed."""
+        if self._pause_limit is not None:
+            self._pause_limit.cancel()
+            self._pause_limit = None
+            self._ready.extendleft(reversed(self._paused))
+            self._paused.clear()
+            self.wake()
+
+    def reserve_for(self, task: Task) -> None:
+        """Runs nothing else until the calling task runs again, as if it had not waited.
+
+        A `def` workflow needs this while its thread runs: `passes.read_ahead` has the workflow.
+        Test: `test_the_task_does_not_run_while_the_thread_does`.
+        """
+        self._sole = task
+        self._behind_sole += self._ready
+        self._ready.clear()
+
+    def _end_reservation(self) -> None:
+        if self._sole is not None:
+            self._sole = None
+            self._ready.extendleft(reversed(self._behind_sole))
+            self._behind_sole.clear()
+            self.wake()
+
+    def _run(self) -> None:
+        self._is_scheduled = False
+        was_running, self._is_running = self._is_running, True
+        ends = monotonic() + _SLICE
+        try:
+            while self._has_round():
+                self._run_round()
+                if self._rounds > _MOST_ROUNDS or monotonic() >= ends:
+                    break
+        finally:
+            self._is_running = was_running
+            if self._unarmed:
+                self._arm()
+            has_work = self._ready or self._arrived or self.when_quiet is not None
+            if has_work and self._sole is None:
+                self.wake()
+
+    def _has_round(self) -> bool:
+        """Returns whether there is more to run, and lets in the next cause when that is due.
+
+            quote = asyncio.create_task(run.step("quote", quote))
+            while not quote.done():
+                await asyncio.sleep(0)
+
+        This branch *spins*: the lane is never quiet, so the step would never return. After
+        `_MOST_ROUNDS` the lane therefore lets in the next cause anyway.
+        Test: `test_a_branch_that_spins_does_not_keep_a_step_from_returning`.
+        """
+        if self._sole is not None:
+            if not self._sole.done():
+                return False
+            self._end_reservation()
+        is_next_cause_due = not self._ready or self._rounds >= _MOST_ROUNDS
+        if is_next_cause_due and self._let_in():
+            self._rounds = 0
+            self.causes += 1
+            return True
+        self._rounds = self._rounds + 1 if self._ready else 0
+        return bool(self._ready)
+
+    def _run_round(self) -> None:
+        ready = self._ready
+        for _ in range(len(ready)):
+            if not ready or (callback := ready.popleft()).function is None:
+                continue
+            try:
+                callback.context.run(callback.function, *callback.args)
+            except SystemExit, KeyboardInterrupt:
+                raise
+            except BaseException as error:
+                message = f"Exception in callback {callback.function!r}"
+                self._loop.call_exception_handler({"message": message, "exception": error})
+            finally:
+                del callback  # avoids a reference cycle: its task, an exception, this frame
+
+    def _let_in(self) -> bool:
+        """Lets in the next cause, and returns whether there is one."""
+        self.is_timing_out = False
+        arrived = self._arrived
+        waiting = len(arrived)
+        # calls that have ended report to the order first; a branch waits until that has settled
+        while arrived and arrived[0].context.get(scope) is not self.mark:
+            self._ready.append(arrived.popleft())
+        if len(arrived) < waiting:
+            return True
+        if self.when_quiet is not None and self.when_quiet():
+            return True
+        if arrived:
+            self._ready.append(arrived.popleft())
+            return True
+        is_spinning = self._rounds >= _MOST_ROUNDS
+        return bool(self._ready) and not is_spinning
+
+    # Tasks
+
+    def create_branch(self, coroutine: AnyCoroutine, create: Callable[[], object]) -> object:
+        """Implements `loop.create_task` for a branch.
+
+            asyncio.create_task(notify())  # starts eagerly, and awaits a future of the application
+            await run.awaiting("paid", bool)
+
+        The lane learns of a task from the task's first callback, but an eager task begins without a
+        callback. Unless the lane adopts the task here, the pass suspends without waiting for
+        `notify`. Test: `test_an_eager_branch_that_waits_outside_the_run_is_waited_for`.
+        """
+        layers = layers_of(coroutine)
+        self.completions.check_start(layers[-1])
+        order_calling_group()
+        place = place_of(layers, self.handled_exception())
+        token = branch.set(place)
+        self._starting += 1
+        try:
+            creates = cast("Callable[[], Task]", create)  # as `loop.create_task` says
+            if is_wait(layers[-1]):
+                creates = partial(create_wait_task, self._loop, creates, self._is_eager)
+            task = creates() if self.around_creation is None else self.around_creation(creates)
+        finally:
+            self._starting -= 1
+            branch.reset(token)
+        place.task = ref(task)
+        self.completions.note_task(task, place.created_at)
+        mark_onlookers(task)
+        note_wrapping(task, layers)
+        is_unknown = ref(task) not in self._tasks and not task.done()
+        if is_unknown and (context := task.get_context()).get(guest) is self:
+            self.adopt(task, context)
+        return task
+
+    def adopt(self, task: Task, context: Context) -> None:
+        """Notes a task of the pass."""
+        self._tasks[ref(task)] = context
+        if len(self._tasks) > self._prune_at:
+            self._prune_at = _FEW_TASKS + 2 * len(self._living())
+
+    def set_aside(self, task: Task) -> Context | None:
+        """Forgets a task, and returns the context with which to `adopt` the task again."""
+        return self._tasks.pop(ref(task), None)
+
+    def branches(self) -> list[Task]:
+        """Returns the workflow's tasks that are not inside a call, in order of starting."""
+        return [task for task, context in self._living() if context.get(scope) is self.mark]
+
+    def paths(self) -> dict[Task, str]:
+        """Returns the path of each task, also of one that is inside a call."""
+        return {task: context[branch].path for task, context in self._living() if branch in context}
+
+    def _living(self) -> list[tuple[Task, Context]]:
+        living: list[tuple[Task, Context]] = []
+        for reference, context in list(self._tasks.items()):
+            if (task := reference()) is None or task.done():
+                del self._tasks[reference]
+            else:
+                living.append((task, context))
+        return living
+
+    # Timers
+
+    def call_at(self, when: float, function: Function, args: Arguments, context: Context) -> Timer:
+        """Implements `loop.call_at` for a branch."""
+        timer = Timer(function, args, context, self.timers, when, when - self.ahead)
+        self.timers.add(timer)
+        self._unarmed.append(timer)  # in a replay most are cancelled before the lane stops
+        if self.when_set is not None:
+            self.when_set()
+        return timer
+
+    def reset(self, timer: Timer, seconds: float) -> None:
+        """Makes a pending timer due in so many seconds."""
+        if timer.alarm is not None:
+            timer.alarm.cancel()
+        timer.time = self.true_time() + seconds
+        timer.alarm = self.later(seconds, self._ring, timer)
+        self.timers.due.pop(timer, None)
+        if seconds <= 0:
+            self.timers.due[timer] = None
+
+    def _arm(self) -> None:
+        for timer in self._unarmed:
+            if timer.is_pending and timer.alarm is None:
+                timer.alarm = self.later(timer.time - self.true_time(), self._ring, timer)
+        self._unarmed.clear()
+
+    def _ring(self, timer: Timer) -> None:
+        if self.when_due is None:
+            self.fire(timer)
+        else:
+            self.timers.due[timer] = None
+            self.when_due()
+
+    def fire(self, timer: Timer) -> None:
+        """Runs the callback of a timer next, due or not.
+
+            await asyncio.wait([slow], timeout=3600)  # a replay fires this timer without the wait
+            loop.time()
+
+        The branch has to see that the hour has passed, so the lane puts the clock of branches
+        ahead. Test: `test_only_branches_see_the_clock_that_a_replay_has_put_ahead`.
+
+        On a coarse clock, rounding may leave the time just short of the deadline, and anyio would
+        then set the timer again. So the lane adds `_ROUNDING`.
+        Test: `test_a_replay_puts_a_coarse_clock_past_the_deadline_of_a_timer`.
+        """
+        self.timers.remove(timer)
+        self.timers.extend_streak(timer)
+        self.ahead = max(self.ahead, timer.when() - self.true_time() + _ROUNDING)
+        self.is_timing_out = timer.kind in ("timeout", "scope", "wait")
+        self._ready.append(timer)
+        self.wake()
+
+    def fire_due(self) -> None:
+        """Fires all timers that are due."""
+        for timer in list(self.timers.due):
+            self.fire(timer)
+
+    def true_time(self) -> float:
+        """Returns the time of the loop's own clock, whoever asks."""
+        return self._loop.time() if self.host is None else self.host.true_time()

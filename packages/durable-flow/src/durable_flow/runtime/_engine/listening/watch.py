@@ -1,0 +1,114 @@
+"""`Watch`: decides which passes of a worker poll the store, with a bounded number of calls."""
+
+import asyncio
+from asyncio.tasks import sleep
+from collections.abc import Iterable
+from contextlib import suppress
+from contextvars import ContextVar, copy_context
+from typing import Protocol
+
+from durable_core.contract import RecordSearch
+from durable_core.engines.stores import agrees_with_load
+
+_PATIENCE = 5.0  # seconds for the replies to the searches
+_IN_TURN = 50  # passes that poll at one look, although nothing says that they have news
+_SEARCHES = 10  # at one look
+
+
+class Watched(Protocol):
+    """A pass that listens. `Listening` has the details."""
+
+    @property
+    def is_listening(self) -> bool: ...
+    @property
+    def is_waiting(self) -> bool: ...
+    @property
+    def is_cancellable(self) -> bool: ...
+    @property
+    def must_poll(self) -> bool: ...
+    def signs(self) -> Iterable[tuple[str, str]]: ...
+    def poll_soon(self) -> None: ...
+
+
+class Watch:
+    """Has passes poll the store. The task runs in the context in which the watch was made.
+
+        await run.step("render", render, cancellable=True)  # in many workflows of one worker
+
+    If each pass polled, the load on the store would grow with the number of passes. So waiting
+    passes take turns, and another pass polls only if a search finds a *sign*: a record that
+    suggests news. A cancellation is its own sign. All other news may come without a sign.
+    Tests: `test_only_the_cancelled_workflow_reads_its_records`, `test_many_waits_cost_few_calls`.
+    """
+
+    def __init__(self, checkpointer: object) -> None:
+        self.checkpointer = checkpointer
+        self._search = (
+            checkpointer if agrees_with_load(checkpointer, "having", RecordSearch) else None
+        )
+        self._context = copy_context()
+        self._passes: dict[Watched, None] = {}  # the one that has polled last is last
+        self._task: asyncio.Task[None] | None = None
+
+    def add(self, watched: Watched, interval: float) -> None:
+        """Watches a listening pass. All passes of a worker have the same interval, in seconds."""
+        self._passes[watched] = None
+        if self._task is None:
+            self._task = asyncio.Task(self._watch(interval), context=self._context)
+
+    def remove(self, watched: Watched) -> None:
+        """Stops watching a pass."""
+        self._passes.pop(watched, None)
+
+    def close(self) -> list[asyncio.Task[None]]:
+        """Cancels and returns the watching task, if any."""
+        task = self._task
+        self._task = None
+        if task is None:
+            return []
+        task.cancel()
+        return [task]
+
+    async def _watch(self, interval: float) -> None:
+        is_for_all = False
+        while self._passes:
+            await sleep(interval)
+            await self._look(is_for_all=is_for_all)
+            is_for_all = not is_for_all
+        self._task = None
+
+    async def _look(self, *, is_for_all: bool) -> None:
+        """Has some passes poll. Every second look skips those that only a cancellation concerns."""
+        passes = self._passes = {one: None for one in self._passes if one.is_listening}
+        first = [one for one in passes if one.is_waiting][:_IN_TURN]
+        polling = dict.fromkeys([*first, *(one for one in passes if one.must_poll)])
+        others = [one for one in passes if one not in polling and (is_for_all or one.is_waiting)]
+        self._poll(polling)
+        if not await self._poll_by_signs(others):
+            cancellable = (one for one in others if is_for_all and one.is_cancellable)
+            self._poll([*others[:_IN_TURN], *cancellable])  # [RUN-STEP-CANCELLABLE]
+
+    async def _poll_by_signs(self, passes: list[Watched]) -> bool:
+        """Searches for the most common signs, and returns whether the store could search."""
+        if self._search is None:
+            return False
+        by_key: dict[str, dict[str, list[Watched]]] = {}
+        with suppress(Exception):  # the heartbeat reports an outage
+            for one in passes:
+                for workflow, key in one.signs():
+                    by_key.setdefault(key, {}).setdefault(workflow, []).append(one)
+            async with asyncio.timeout(_PATIENCE):
+                for key in sorted(by_key, key=lambda key: -len(by_key[key]))[:_SEARCHES]:
+                    for workflow in await self._search.having(key, list(by_key[key])):
+                        self._poll(by_key[key][workflow])
+            return True
+        return False
+
+    def _poll(self, passes: Iterable[Watched]) -> None:
+        for one in filter(self._passes.__contains__, passes):
+            self._passes[one] = self._passes.pop(one)
+            one.poll_soon()
+
+
+shared_watch: ContextVar[Watch | None] = ContextVar("durable_watch", default=None)
+"""The watch of the worker which runs the pass."""

@@ -1,0 +1,174 @@
+"""Special case: a history that has results, but no recorded order. [RUN-ORDER-OLD]
+
+    async def branch(name):
+        await run.step(f"{name} 1", work)
+        await run.step(f"{name} 2", work)
+
+    await asyncio.gather(branch("a"), branch("b"))  # replayed inline: a 1, a 2, b 1, b 2
+
+Some histories have no order. On replay their calls returned *inline*: at once, without waiting for
+the other branches. Such a history has to take the same path today, so the recorded calls still
+return inline, and the order notes the inline returns. So do answers that had come before a
+workflow's first race began. Test: `test_a_history_without_an_order_replays_as_it_did_and_stays_so`.
+"""
+
+import asyncio
+from asyncio.tasks import sleep
+from contextlib import suppress
+from weakref import ref
+
+from durable_core.engines.failures import log
+from durable_flow.runtime._engine.order.parking import Parking
+from durable_flow.runtime._engine.order.recorded import OrderLog
+from durable_flow.runtime._engine.order.tickets import LIVE, Ticket
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._engine.suspension import Calls
+from durable_flow.runtime._introspection.tasks import Task
+from durable_flow.runtime.history._order import Entry, Event
+
+_MOST_INLINE_ROUNDS = 8  # a cancelled step that takes longer to end is waiting for something
+
+
+class OldHistory:
+    """Lets the calls of a history without an order return inline.
+
+    Attributes:
+        caller: The branch that still reacts to a replayed inline return.
+        running_alone: The added step for which the other branches pause.
+    """
+
+    def __init__(
+        self,
+        calls: Calls,
+        records: Records,
+        order: OrderLog,
+        parking: Parking,
+    ) -> None:
+        self._calls = calls
+        self._records = records
+        self._log = order
+        self._parking = parking
+        self._began_without_order = not order.exists
+        self._has_inline_return = False
+        self.caller: ref[Task] | None = None
+        self.running_alone: Ticket | None = None
+
+    @property
+    def _applies(self) -> bool:
+        return self._began_without_order and not self._parking.is_in_use
+
+    def returns_inline(self, key: str) -> bool:
+        """Returns whether a call that has a result returns without waiting."""
+        event, head = Event("returned", key), self._log.head
+        if head is not None and (head.event, head.is_inline) == (event, True):
+            self.caller = ref(self._calls.current_task()) if head.has_all_noted else None
+            self._log.advance()
+            return True
+        if not self._applies:
+            return False
+        needs_position = self._parking.open or key in self._log.known
+        if needs_position or not self._calls.lane.is_quiet:
+            self._parking.overlap_all()
+            self._log.insert(Entry(event, is_inline=True, has_all_noted=True))
+            self._log.require_open_calls()
+            self._has_inline_return = True
+        return True
+
+    # A cancellation took some rounds of the event loop, and a replay has to take as many
+
+    def note_interruption(self, ticket: Ticket) -> None:
+        """Begins to count the rounds that a cancelled call takes to end.
+
+            loser = asyncio.create_task(run.step("upload", upload))  # has a long cleanup
+            ...
+            await run.awaiting("stop", bool)  # returns inline
+            loser.cancel()
+
+        The count stops after `_MOST_INLINE_ROUNDS`, and such a loser is parked. Otherwise this pass
+        would spin during the whole cleanup, and each replay for as many rounds.
+        Test: `test_a_loser_with_a_long_cleanup_does_not_end_inline`.
+        """
+        if self._applies and not ticket.is_interrupted:
+            asyncio.get_running_loop().call_soon(self._count_rounds, ticket)
+
+    def _count_rounds(self, ticket: Ticket) -> None:
+        ticket.rounds += 1
+        if ticket in self._parking.open and ticket.rounds <= _MOST_INLINE_ROUNDS:
+            asyncio.get_running_loop().call_soon(self._count_rounds, ticket)
+
+    async def repeat_cancellation(self, event: Event) -> bool:
+        """Ends a cancelled call inline if an earlier pass did, and returns whether it has.
+
+        In the workflow of `cancels_inline`, the second race may be in another branch. That branch
+        does not wait for the loser, so the loser has to end after as many rounds as before.
+        Test: `test_a_loser_that_ended_inline_does_so_again_before_the_race_of_another_branch`.
+        """
+        entry = self._log.find(event)
+        for _ in range(0 if entry is None else entry.turns):
+            with suppress(asyncio.CancelledError):
+                await sleep(0)
+        return self._log.repeat_inline_cancellation(event)
+
+    def cancels_inline(self, ticket: Ticket, event: Event) -> bool:
+        """Ends a cancelled call inline if an inline return caused that, and returns whether so.
+
+            await race(run.awaiting("loser", int), run.awaiting("a", int))  # cancels the loser
+            await race(run.awaiting("b", int), run.awaiting("c", int))  # both are done, inline
+
+        Once a call has been parked, none returns inline any more. So the loser must not be parked.
+        Test: `test_a_loser_that_ends_inline_lets_the_next_race_return_inline`.
+        """
+        follows_inline_return = self._applies and self._has_inline_return
+        if not follows_inline_return or ticket.rounds > _MOST_INLINE_ROUNDS:
+            return False
+        self._log.insert(Entry(event, is_inline=True, turns=ticket.rounds))
+        return True
+
+    # A deploy has added a step between inline returns [RUN-ORDER-CHANGED]
+
+    def pause_for_added(self, ticket: Ticket) -> None:
+        """Lets an added step run alone if an inline return is next, or its branch has just had one.
+
+            async def first():
+                await run.step("log", log)  # added
+                await run.awaiting("a", str)  # returned inline, as "b" did
+
+            done, _ = await asyncio.wait([first_task, b_task], return_when=FIRST_COMPLETED)
+
+        Both tasks were done, because inline returns are not separated by quiet. So the step must
+        seem to take no time. In another branch the step may be a loser, which must not begin.
+        Test: `test_an_added_step_keeps_a_race_of_two_answers_that_came_early`.
+        """
+        lane = self._calls.lane
+        if not ticket.overlaps and lane.is_quiet:
+            # Nothing can overtake it, and it gets no position. [RUN-ORDER-ALONE]
+            # Test: `test_a_call_that_ran_alone_before_such_a_race_gets_no_position`.
+            return
+        head = self._log.head
+        is_next = head is not None and head.has_all_noted
+        caller = None if self.caller is None else self.caller()
+        is_past = caller is ticket.task and ticket.rank is LIVE
+        is_among_inline_returns = is_next or is_past
+        if is_among_inline_returns and not lane.is_paused:
+            self.running_alone = ticket
+            lane.pause(self._records.claim.alive.total_seconds())
+
+    def resume(self, ticket: Ticket) -> bool:
+        """Ends the pause for the step that runs alone, and returns whether it had lasted."""
+        self.running_alone = None
+        if self._calls.lane.is_paused:
+            self._calls.lane.resume()
+            return True
+        if not self._calls.state.is_over:
+            log.warning(
+                "%s: its replay has continued beside the new step %r, which took longer than a "
+                "lease duration, and may diverge. Put the step behind `run.patched`",
+                self._records.workflow,
+                ticket.key,
+            )
+        return False
+
+    def note_added_return(self, key: str) -> None:
+        """Gives the step that ran alone a position among the inline returns."""
+        if self._records.result_of(key) is not None:
+            self._log.insert(Entry(Event("returned", key), is_inline=True, has_all_noted=True))

@@ -1,0 +1,310 @@
+"""Keeps a suspended workflow function in memory, to avoid a replay.
+
+To the order of calls, a kept workflow is one long pass whose waits end late. So a kept workflow
+writes the same records as such a pass, and a replay takes the same path.
+
+[RUN-CACHE-SAME] By default a workflow is cached only if suspending would run none of the workflow's
+    code: no `finally`, no `with` other than a `TaskGroup`, and no `except` that could catch the
+    suspension is around a wait. A workflow that is cancelled, waits for anything outside the run,
+    has an asyncio timer pending, or has a background step to retry is never cached. A workflow that
+    runs code while cached is suspended immediately, and begins nothing.
+[RUN-CACHE-FRESH] A cached workflow resumes only if the stored history is still the cached history,
+    and others have added only messages, ends of children, and answers that the workflow waits for
+    or has read. After anything else, such as a record of another pass, a cancellation, a restart or
+    a deletion, and after the deadline, the workflow is replayed.
+[RUN-CACHE-COST] A turn of a cached workflow loads only the records since the last turn, and does
+    not inspect the calls that keep waiting.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Container, Mapping
+from contextlib import suppress
+from datetime import timedelta
+from typing import Protocol
+
+from durable_core import keys
+from durable_core.backend import sizes, thresholds
+from durable_core.contract import Pass, Wait
+from durable_core.engines.values import is_same_value
+from durable_core.errors import NotParsed
+from durable_flow.runtime import history
+from durable_flow.runtime._engine.passes.continuity import Continuity
+from durable_flow.runtime._engine.records.memory import memory_of
+from durable_flow.runtime._engine.replay import Replay
+from durable_flow.runtime._engine.suspension.call import Call
+from durable_flow.runtime._engine.suspension.dormant import RETRY
+from durable_flow.runtime._introspection.tasks import Task
+from durable_flow.runtime._introspection.unwinding import obstacle_in
+from durable_flow.runtime._operations.cancelled_above import cancelled_above
+from durable_flow.runtime.history._later_waits import next_wait
+from durable_flow.runtime.history.signals import holds_signals, signals_at
+from durable_flow.runtime.hooks._relay import Obstacle
+
+_EVERY_TURN = "every turn:"  # the cause of a step that asks for a slot of its limit again
+_FOLLOWING = "following:"  # the cause of the steps in line behind such a step
+_ROLL_CALL = timedelta(seconds=30)  # how often a turn wakes those, so that their deadlines move on
+_EXPENSIVE = 500  # the length of history at which the log explains why a workflow is replayed
+# Estimates of memory, in bytes.
+_PER_WORKFLOW = 20_000
+_PER_WAIT = 8_000
+
+
+class Policy(Protocol):
+    """Which workflows to keep. `WorkflowCache` documents the fields."""
+
+    @property
+    def min_records(self) -> int: ...
+    @property
+    def max_idle(self) -> timedelta: ...
+    @property
+    def defer_cleanup(self) -> bool: ...
+
+
+class Keeping:
+    """Decides whether a workflow that is about to suspend is kept, and wakes it in a later turn.
+
+    Attributes:
+        stopped: Is done when the workflow is kept, or has ended.
+        obstacle_in_thread: Looks for an obstacle, if the workflow function runs in a thread.
+    """
+
+    def __init__(self, replay: Replay, policy: Policy, answered: Container[str]) -> None:
+        self._replay = replay
+        self._answered = answered  # the keys of the answers that the workflow has got
+        self._calls = replay.calls
+        self._records = replay.records
+        self._policy = policy
+        self.stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._loaded_size: int | None = None
+        self._roll_call_at = replay.records.claim.holder.at
+        self._continuity: Continuity | None = None  # once the pass is kept
+        self.obstacle_in_thread: Callable[[Collection[Task]], Obstacle | None] | None = None
+
+    def stop(self, _: object = None) -> None:
+        """Notes that the workflow is kept, or has ended."""
+        if not self.stopped.done():
+            self.stopped.set_result(None)
+
+    @property
+    def size(self) -> int:
+        """An estimate of the bytes that the workflow holds."""
+        records = self._records
+        if self._loaded_size is None:
+            self._loaded_size = _size_of(records.loaded, records.loaded_without_backlog)
+            if records.backlog is not None:
+                self._loaded_size += records.backlog.size
+        waits = len(self._calls.dormant.calls)
+        new_size = _size_of(records.since, records.since)
+        return _PER_WORKFLOW + waits * _PER_WAIT + self._loaded_size + new_size
+
+    # When the workflow is about to suspend
+
+    def keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool:
+        """Makes the calls dormant if the workflow may be kept, and returns whether it may."""
+        if not self._is_worthwhile(waits.values()) or not self._is_at_rest():
+            return False
+        tasks = {*branches, *(call.task for call in waits)}
+        if self._has_obstacle(tasks):
+            return False
+        causes = [self._cause_of(call, wait) for call, wait in waits.items()]
+        if None in causes:
+            return False
+        for (call, wait), cause in zip(waits.items(), causes, strict=True):
+            self._calls.dormant.add(call, wait, cause or "")
+        self.stop()
+        return True
+
+    def _is_worthwhile(self, waits: Collection[Wait]) -> bool:
+        """Returns whether a replay is expensive, and a wakeup may come before the eviction."""
+        if len(self._records) < self._policy.min_records:
+            return False
+        evicted_at = self._records.claim.now() + self._policy.max_idle
+        # a wait for a limit has a type, and may end before its deadline
+        timers = [wait.due for wait in waits if wait.kind == "time" and not wait.type]
+        ends_soon = any(due is None or due <= evicted_at for due in timers)
+        return ends_soon or len(timers) < len(waits) + len(self._calls.dormant.calls)
+
+    def _is_at_rest(self) -> bool:
+        """Returns whether the replay is over, and only the end of a wait can move the workflow.
+
+            reminder = asyncio.create_task(run.step("remind", remind))  # raises once
+            await run.awaiting("paid", bool)
+
+        A kept pass would not retry "remind".
+        Test: `test_a_pass_with_a_failed_background_step_is_not_kept`.
+        """
+        records = self._records
+        if keys.CANCEL in records or records.has_former_names:
+            return False
+        if self._replay.failures.in_background():  # only a replay runs such a step again
+            return False
+        return self._replay.order.log.head is None and not self._calls.lane.timers.pending
+
+    def _has_obstacle(self, tasks: Collection[Task]) -> bool:
+        """Returns whether a suspension would run code of the workflow. [RUN-CACHE-SAME]
+
+            async with lock:  # a kept workflow would not release it
+                await run.awaiting("paid", bool)
+
+        Test: `test_a_body_whose_code_a_suspension_would_run_is_replayed`.
+        """
+        obstacle = self._find_obstacle(tasks)
+        if obstacle is not None and len(self._records.loaded) >= _EXPENSIVE:
+            found = f"each wakeup replays {len(self._records):,} records, because {obstacle.reason}"
+            sizes.warn_once(self._replay.workflow, "replay", found, obstacle.remedy)
+        return obstacle is not None
+
+    def _find_obstacle(self, tasks: Collection[Task]) -> Obstacle | None:
+        if self.obstacle_in_thread is not None:
+            return self.obstacle_in_thread(tasks) or self._failure_beside(tasks)
+        if self._policy.defer_cleanup:
+            return None
+        line = next(filter(None, map(obstacle_in, tasks)), None)
+        deferring = "or give the worker cache=WorkflowCache(defer_cleanup=True)"
+        return None if line is None else Obstacle.around(line, deferring)
+
+    def _failure_beside(self, tasks: Collection[Task]) -> Obstacle | None:
+        """Only a suspension shows that a collected failure waits, which has to be logged.
+
+        Test: `test_twin_a_collected_failure_that_waits_is_logged`.
+        """
+        has_branches = len(tasks) > 1 or bool(self._calls.dormant.calls)
+        if has_branches and self._replay.collected.failed:
+            reason = "the function waits in parallel after a failed call"
+            return Obstacle(reason, "Return `Again` to begin a new history")
+        return None
+
+    def _cause_of(self, call: Call, wait: Wait) -> str | None:
+        """Returns what ends a wait besides its deadline, or `None` if only a replay notices it."""
+        records = self._records
+        if wait is call._following:  # pyright: ignore[reportPrivateUsage]
+            return _FOLLOWING
+        if wait.kind == "value":
+            return wait.key
+        if wait.kind == "message":
+            return keys.INBOX
+        if wait.kind == "child":
+            is_revived = history.attempt_count(records, wait.key) > 0
+            return None if is_revived else records.child_end_key(wait.key)
+        if keys.SLEEP + wait.key in records:
+            return keys.SLEEP
+        return RETRY if wait.due == history.next_attempt_due(records, wait.key) else _EVERY_TURN
+
+    async def mark_history(self) -> None:
+        """Gives the history an id, by which `news` tells it from a later one with equal keys.
+
+            amount = await run.input(int)
+            await run.awaiting("paid", bool)  # `delete` and `start` bring another input meanwhile
+
+        The kept pass would go on with the old amount.
+        Test: `test_a_kept_pass_does_not_resume_in_a_new_history_with_equal_keys`.
+        """
+        if keys.CACHED not in self._records:
+            await self._records.note(keys.CACHED, self._records.claim.holder.token)
+        if self._continuity is None:
+            self._continuity = Continuity(self._records)
+            self._continuity.remember(self._records.loaded)
+
+    # In a later turn
+
+    async def news(
+        self, holder: Pass, given: Mapping[str, object] | None
+    ) -> dict[str, object] | None:
+        """Returns the records since the last load, or `None` if the workflow has to be replayed.
+
+        `given` is the whole history, if the history came with the turn.
+        """
+        records = self._records
+        if records.deadline is not None and records.deadline <= holder.at:
+            return None
+        known = len(records.loaded)
+        is_next_claim = holder.token == records.claim.holder.token + 1
+        continuity = self._continuity
+        if continuity is None or not await continuity.holds(holder, given):
+            return None
+        if given is None:
+            news = {key: records[key] for key in records.refreshed} if is_next_claim else {}
+            news |= await records.checkpointer.load(holder.workflow, skip=known + len(news))
+        else:
+            news = {key: given[key] for key in list(given)[known:]}
+        has_lost_records = not news.keys() >= records.since.keys()
+        if has_lost_records or (not is_next_claim and not self._has_own_values(news)):
+            if any(key not in news and key not in records.loaded for key in records.written):
+                await continuity.report_loss(holder, given)
+            return None
+        if keys.CANCEL in news or not all(map(self._is_expected, news)):
+            return None
+        if await self._is_overtaken_from_above(holder):
+            return None
+        continuity.remember(given)
+        return news
+
+    async def _is_overtaken_from_above(self, holder: Pass) -> bool:
+        """Returns whether a timer is due in a child of a cancelled workflow.
+
+        Clauses: [RUN-CANCEL-ARRIVAL-CHILD]
+        """
+        records = self._records
+        now = holder.at
+        dues = (wait.due for wait in self._calls.state.suspended)
+        if keys.PARENT not in records or not any(due is not None and due <= now for due in dues):
+            return False
+        return bool(await cancelled_above(records.checkpointer, holder.workflow, records, now))
+
+    def _has_own_values(self, news: Mapping[str, object]) -> bool:
+        """Returns whether the store has the same values as this pass for the last turn's records.
+
+            price = await run.step("quote", quote)  # a failover loses this record
+            await run.awaiting("accepted", bool)
+
+        Another worker runs "quote" again, and the kept pass would go on with the lost price.
+        Test: `test_a_kept_pass_is_replayed_if_its_lost_record_has_another_value_now`.
+        """
+        return all(is_same_value(news[key], own) for key, own in self._records.since.items())
+
+    def _is_expected(self, key: str) -> bool:
+        if key in self._records.written or key.startswith((keys.INBOX, keys.ENDED)):
+            return True
+        return key in self._answered or bool(self._calls.dormant.waiting_for(key))
+
+    def wake(self, news: Mapping[str, object]) -> None:
+        """Ends the waits that new records or the time have ended."""
+        self._loaded_size = (self._loaded_size or 0) + _size_of(news, news)
+        self.stopped = asyncio.get_running_loop().create_future()
+        self._records.extend(news)
+        order = self._replay.order
+        order.continues(news)
+        self._calls.continue_kept()
+        dormant = self._calls.dormant
+        causes = dict.fromkeys(cause for key in news for cause in self._causes_in(key))
+        causes[_EVERY_TURN] = None
+        if (now := self._records.claim.now()) - self._roll_call_at >= _ROLL_CALL:
+            self._roll_call_at = now
+            causes[_FOLLOWING] = None
+        with_news = [call for cause in causes for call in dormant.waiting_for(cause)]
+        for call in with_news:
+            call.is_woken_early = True
+        overdue = dormant.take_overdue()
+        for call in overdue:
+            call.is_woken_early = False
+        for call in dict.fromkeys([*with_news, *overdue]):
+            order.wakes(call.key, dormant.calls[call], is_overdue=not call.is_woken_early)
+            dormant.restore(call)
+            call.go_on()
+        dormant.start_timer()
+
+    def _causes_in(self, key: str) -> list[str]:
+        if not key.startswith(keys.INBOX):
+            return [key]
+        if holds_signals(self._records, key):
+            signals = signals_at(self._records, key)
+            return [next_wait(self._records, signal.key) for signal in signals]
+        return [keys.INBOX]
+
+
+def _size_of(records: Mapping[str, object], counted: Collection[str]) -> int:
+    value_bytes = 0
+    for key in counted:
+        with suppress(NotParsed):  # the workflow has not asked for it
+            value_bytes += thresholds.least_size(records[key])
+    return memory_of(len(counted), value_bytes)

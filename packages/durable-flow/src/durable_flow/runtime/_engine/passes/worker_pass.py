@@ -1,0 +1,325 @@
+"""Every question and command from a worker to a pass: `WorkerPass`.
+
+The worker uses no part of a pass, such as `calls` or `replay`, except the `records` that the worker
+itself has loaded. So the worker can be read without the engine, and a change to a part ends here.
+Test: `test_the_worker_reaches_into_no_part_of_a_pass`.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from datetime import datetime
+
+from durable_core.contract import E_contra, Wait
+from durable_core.errors import Fenced
+from durable_core.keys import CANCEL, FAILED_SINCE_CANCEL
+from durable_flow.runtime._engine.cancellation.cleanups import note_failed_cleanup
+from durable_flow.runtime._engine.cancellation.late_shields import unreached_in_shield
+from durable_flow.runtime._engine.cancellation.ways_on import WaysOn
+from durable_flow.runtime._engine.passes.active_pass import ActivePass
+from durable_flow.runtime._engine.records.hooks import OnFailure, OnRaised
+from durable_flow.runtime._engine.steps.attempt import StepAttempt
+from durable_flow.runtime._hold_slots import as_enclosing
+from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history._holds import Held
+from durable_flow.runtime.history._refusals import Refusal
+from durable_flow.runtime.history.signals import Signal
+from durable_flow.runtime.hooks._policies import StepPolicies
+
+
+class WorkerPass(ActivePass[E_contra]):
+    """A pass that a worker runs. A subclass, because `ActivePass` is public."""
+
+    def begin_turn(
+        self,
+        *,
+        failed_passes: int,
+        waits_for_other_code: bool,
+        will_retry: Callable[[BaseException], bool],
+        on_failure: OnFailure,
+        on_raised: OnRaised,
+    ) -> None:
+        """Connects the pass to a turn. A pass that the cache keeps has several turns.
+
+        Args:
+            failed_passes: How many passes in a row have failed before this pass.
+            waits_for_other_code: Whether `may_be_outdated` can be true.
+            will_retry: Says whether the worker retries the workflow after an error.
+            on_failure: See `PassHooks`.
+            on_raised: See `PassHooks`.
+        """
+        self.waits_for_other_code = waits_for_other_code
+        self.records.failed_passes = failed_passes
+        self.records.hooks.on_failure = on_failure
+        self.records.hooks.on_raised = on_raised
+        self._failures.will_retry = will_retry
+        self.replay.required.paused_in = self._durable
+
+    def forget_turn(self) -> None:
+        """Lets go of the turn, which the cache would otherwise keep alive with the pass."""
+        self.records.hooks.on_failure = None
+        self.records.hooks.on_raised = None
+        self._failures.will_retry = None
+
+    # While the pass runs
+
+    @property
+    def running_steps(self) -> tuple[str, ...]:
+        """The keys of the steps whose functions are running."""
+        return self.calls.executing_keys
+
+    @property
+    def attempts(self) -> Mapping[str, StepAttempt]:
+        """The current attempt of each step that is in flight."""
+        return self.steps.attempts
+
+    @property
+    def policies(self) -> StepPolicies:
+        """The policies of the steps that are not ordinary."""
+        return self.steps.policies
+
+    @property
+    def reached(self) -> Collection[str]:
+        """Is `Replay.reached`."""
+        return self.replay.reached
+
+    @property
+    def open_questions(self) -> tuple[Wait, ...] | None:
+        """The values that the workflow waits for now, or `None` while it reacts or ends."""
+        return self.calls.questions if self.calls.is_steady else None
+
+    def drain(self) -> None:
+        """Lets running `at_most_once` steps end when the pass is cancelled next."""
+        self._state.note_draining()
+
+    def lose(self, lost: Fenced) -> None:
+        """Ends the pass with this error, because another pass may have the workflow."""
+        self.calls.lose(lost)
+
+    # Wait lists and holds
+
+    @property
+    def may_be_in_wait_lists(self) -> bool:
+        """Whether this pass has come to a step with a limit, or an earlier one has waited there."""
+        return self.steps.limits.is_used
+
+    @property
+    def has_unreached_wait_lists(self) -> bool:
+        """Whether an earlier pass has waited for a limit to which this pass has not come."""
+        return bool(self.steps.limits.unreached_lists())
+
+    @property
+    def may_leave_wait_lists(self) -> bool:
+        """Whether a step has stopped waiting for a limit, and the pass goes on with another."""
+        return self.steps.limits.has_abandoned and self._is_busy_with_step
+
+    async def leave_wait_lists(self) -> None:
+        """Leaves the wait lists in which no step waits any more. The replay has to be over."""
+        await self.steps.limits.withdraw()
+
+    @property
+    def has_ended_holds(self) -> bool:
+        """Whether a block of `run.hold` has ended, and the pass goes on with a step outside."""
+        holds = self.replay.holds
+        return holds is not None and holds.is_unsettled and self._is_busy_with_step
+
+    async def free_ended_holds(self) -> None:
+        """Frees the slots of such blocks."""
+        if self.replay.holds is not None:
+            await self.replay.holds.settle()
+
+    def has_left(self, held: Held) -> bool:
+        """Returns whether the workflow has left the block of a hold without an exception."""
+        holds = as_enclosing(self.replay.holds)
+        return holds is not None and holds.has_left(held)
+
+    @property
+    def _is_busy_with_step(self) -> bool:
+        return self.calls.is_steady and bool(self.calls.executing_keys)
+
+    # The inbox, once the pass has ended
+
+    @property
+    def seen(self) -> str | None:
+        """The key of the last message that the workflow has read, as in `PassResult`."""
+        return self.waits.seen
+
+    @property
+    def has_answers(self) -> bool:
+        """Whether a wait of this pass has found its answer."""
+        return any(self.early.asked.values())
+
+    @property
+    def unanswered_waits(self) -> tuple[str, ...]:
+        """The names of this pass's waits for a value that had no answer when the turn began."""
+        return tuple(name for name in self.early.asked if name not in self.records.loaded)
+
+    def log_cancelled_signals(self) -> None:
+        """Logs the unread signals of a workflow that has ended as cancelled. [RUN-SIGNAL]"""
+        if self.is_cancellation_delivered:  # or the replay may have failed before it read them
+            self.early.log_unread_signals()
+
+    def discard_signals(self, seen: str | None) -> str | None:
+        """Logs the unread signals of a workflow that has returned, and moves `seen` past them."""
+        self.early.log_unread_signals()
+        return self.early.skip_signals(seen)
+
+    def note_pause(self, waits: Collection[Wait]) -> None:
+        """Reports a signal that may have been meant as a message. [RUN-SIGNAL-STRAY]"""
+        if self.records.has_signals and any(wait.kind == "message" for wait in waits):
+            self.early.report_unasked_signal()
+
+    async def prepare_again(self, seen: str | None) -> tuple[str | None, list[str]]:
+        """Returns how far a workflow that begins again has read, and the answers to be lost."""
+        await self.records.refresh()  # an answer may have come during the last step
+        seen = self.waits.prepare_again(seen)
+        discarded = await self.early.discarded(self.replay.called)
+        self.early.log_late_signals()
+        return seen, discarded
+
+    async def carry_over(
+        self, seen: str | None, *, used: Collection[Signal] = (), added: Collection[Signal] = ()
+    ) -> str | None:
+        """Gives the next run the unread signals, and returns the `after` of the restart."""
+        return await self.early.carry_over(seen, used=used, added=added)
+
+    async def record_answer_positions(self, *, has_failed: bool) -> None:
+        """Records where each answer that came early stands among the calls, for a fork."""
+        await self.early.record_positions(self.replay.called, has_failed=has_failed)
+
+    async def record_read_answers(self) -> None:
+        """Records how far answers have brought a pass that ends before the workflow does."""
+        await self.waits.record_read_answers()
+
+    async def tell_listeners(self, *, is_waiting: bool) -> None:
+        """Tells the listeners of the turn hook, as the one that notes which log lines were new."""
+        if not (listeners := self.records.hooks.listeners):
+            return
+        claim = self.records.claim
+        # The rest of the lease is for the decision, which a listener must not keep from the store.
+        until = asyncio.get_running_loop().time() + claim.alive.total_seconds() / 2
+        for listener in listeners.values():
+            with suppress(Exception, Fenced):
+                async with asyncio.timeout_at(until):
+                    await listener.after_turn(is_waiting=is_waiting)
+
+    # Failures
+
+    def take_background_failures(self) -> dict[str, Exception]:
+        """Returns, once, the steps whose exceptions have ended tasks that nobody has awaited."""
+        return self._failures.take_left_in_background()
+
+    @property
+    def has_final_failure(self) -> bool:
+        """Whether recorded exceptions have ended the workflow, and would end a retry too."""
+        return bool(self._failures.final_steps)
+
+    @property
+    def advice(self) -> str:
+        """The text that the reason of a final failure adds for the operator, or `""`."""
+        return self._failures.advice
+
+    def refusal_of(self, error: BaseException | None) -> Refusal | None:
+        """Is `Replay.refusal_of`."""
+        return self.replay.refusal_of(error)
+
+    @property
+    def just_failed(self) -> set[str]:
+        """The calls after whose failure the workflow has made no further call."""
+        return self.replay.just_failed
+
+    @property
+    def looks(self) -> Mapping[str, datetime]:
+        """When the calls that wait for revived children ask for them again, by name."""
+        return self.replay.looks
+
+    @property
+    def rejected_results(self) -> int:
+        """How many results in a row were unusable. Each counts as a failure. [RUN-REJECT]"""
+        return self.rejections.failures
+
+    async def warn_at_end(self, error: BaseException | None, *, is_retried: bool) -> None:
+        """Logs what the workflow's return, or its error, has left running or has interrupted."""
+        if CANCEL in self.records:
+            return
+        if error is not None:
+            self.steps.late.warn_of_failure(error)
+        if is_retried and error is not None:
+            self.steps.neighbours.warn(error)
+
+    async def record_failure(
+        self, error: BaseException | None, reason: str, *, is_permanent: bool
+    ) -> None:
+        """Records what a retry, or `revive`, has to know of a pass that has failed."""
+        await self.rejections.record()
+        if is_permanent:
+            await self.replay.reset_attempts(error, reason)
+            if error is not None:
+                await note_failed_cleanup(self.records, error)
+
+    # A cancelled workflow
+
+    def ways_on(self, error: BaseException | None) -> WaysOn | None:
+        """Returns how the workflow can get on, or `None` if the pass knew of no cancellation."""
+        if not self._cancellation.is_noticed:
+            return None
+        asking = [step for step, policy in self.policies.items() if policy.awaits_reply]
+        return WaysOn(
+            self.records, self._cancellation, self.replay.followers.is_refused, error, asking
+        )
+
+    @property
+    def shielded_children(self) -> Collection[str]:
+        """The children that a failed pass must not cancel, because its retry shields them."""
+        return self._cancellation.shields.spared_by_failure.union(self._unreached_in_shield())
+
+    def _unreached_in_shield(self) -> list[str]:
+        signals = self.replay.missed.deciding_signals()
+        return unreached_in_shield(self.records, self.replay.called, signals)
+
+    def hides_cancellation(self, error: BaseException | None) -> bool:
+        """Returns whether the function has raised a collected failure in place of `Cancelled`."""
+        if error is None or self._cancellation.cleanups.has_failed(error):
+            return False
+        return self._collected.hides_cancellation(error)
+
+    def skipped_cleanup(self, error: BaseException) -> str | None:
+        """Returns what an error comes before, if a cleanup may be lost. [RUN-CANCEL-REFUSED]
+
+            settings = load_settings()  # added, and raises
+            async with Saga(run) as saga: ...  # has charged
+
+        Test: `test_code_that_fails_above_its_recorded_steps_stays_failed`.
+        """
+        if role_of(self.records) == "request":  # it is cancelled only by a decision to skip it
+            return None
+        is_delivered = self._cancellation.is_delivered
+        if line := self._cancellation.unreached.skipped_by(error, is_delivered=is_delivered):
+            return f"its `except Cancelled` in {line} can run"
+        if is_delivered:
+            return None
+        called = self.replay.called
+        if running := self._unreached_in_shield():
+            return f"it has reached {running[0]!r}, whose child is running in a shield"
+        children = (key for key in self.records.children() if key not in called)
+        if unread := [*self.replay.unasked, *children]:
+            return f"it has reached {unread[0]!r}, which may have to be undone"
+        return None
+
+    def stays_failed(self, error: BaseException, *, is_redelivered: bool) -> bool:
+        """Returns whether protected steps have kept the cancellation out. [RUN-CANCEL-CLEANUP]
+
+        A second `cancel` ends such a workflow, unless one of those steps has yet to succeed.
+        """
+        if self._cancellation.cleanups.has_failed(error):
+            return True
+        ways_on = WaysOn(self.records, self._cancellation, self.replay.followers.is_refused, error)
+        is_first_failure = FAILED_SINCE_CANCEL not in self.records.loaded or is_redelivered
+        is_second_cancel = not is_first_failure and not ways_on.has_new_request
+        is_protected = bool(self._cancellation.cleanups.protected) and not is_second_cancel
+        return is_protected or bool(ways_on.failed_cleanup_steps())
+
+    def leave_only_cleanup_to_revive(self) -> None:
+        """Keeps `revive` from running a failed step again, unless it belongs to a cleanup."""
+        failures = self._failures
+        failures.final_steps = self._cancellation.cleanups.among(failures.final_steps)

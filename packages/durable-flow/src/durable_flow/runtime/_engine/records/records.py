@@ -1,0 +1,578 @@
+"""`Records`: a pass's view of the workflow's records, and the methods that add records."""
+
+from __future__ import annotations
+
+from bisect import bisect_right, insort
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, suppress
+from datetime import datetime, timedelta
+from functools import partial
+from itertools import chain, filterfalse, islice, takewhile
+from typing import TYPE_CHECKING, Generic
+
+from durable_core.backend import sizes, thresholds
+from durable_core.backend.crossings import on_behalf_of
+from durable_core.codec import Decoded, first_by_value
+from durable_core.contract import Checkpointer, E_contra, Failed, Pass, Recorded
+from durable_core.engines.failures import Details, details_of
+from durable_core.engines.records import (
+    LOST,
+    CaughtRecords,
+    as_field,
+    as_noted,
+    details_key,
+    too_large,
+)
+from durable_core.engines.stores import on_behalf_of_step
+from durable_core.engines.values import copy_of
+from durable_core.errors import Fenced, NotEncodable, StepFailed, TooLarge
+from durable_core.keys import (
+    AGAIN,
+    ATTEMPT,
+    BACKGROUND,
+    CANCEL,
+    CHILD,
+    DETAILS,
+    FAILED,
+    FORMAT,
+    HOLD,
+    INBOX,
+    LIFE,
+    READ,
+    REFUSED,
+    STARTING,
+    inbox_key,
+    inbox_number,
+)
+from durable_flow.runtime import history
+from durable_flow.runtime._claim import Claim
+from durable_flow.runtime._engine.records.backlog import Backlog, Backlogged
+from durable_flow.runtime._engine.records.hooks import PassHooks
+from durable_flow.runtime._functions.streams import Stream
+from durable_flow.runtime._operations.carrying import attempting
+from durable_flow.runtime._operations.details import store_details
+from durable_flow.runtime._operations.size_limits import last_read, limits_of
+from durable_flow.runtime._operations.store_calls import as_stored
+from durable_flow.runtime.history._cancellation import IN_SHIELD
+from durable_flow.runtime.history._context import Carried, context_of
+from durable_flow.runtime.history._deadlines import OVERDUE
+from durable_flow.runtime.history._entities import role_of, with_cancel_ignored
+from durable_flow.runtime.history._format1 import FormerNames
+from durable_flow.runtime.history._interruptions import Interrupted
+from durable_flow.runtime.history._records import (
+    BACKOFF,
+    NEXT_CONTEXT,
+    count_numbered,
+    format_1_keys,
+)
+from durable_flow.runtime.history._results import VALUE_PREFIXES
+from durable_flow.runtime.history._sagas import AT_FINISH, ENTERED
+from durable_flow.runtime.history.signals import _SignalIndex, holds_signals, unread_signals
+
+if TYPE_CHECKING:
+    # For pyright, a `cached_property` does not satisfy a property of `Notes`.
+    from builtins import property as cached_property
+
+    from durable_flow.runtime._engine.records.step_events import StepEvents
+    from durable_flow.runtime.events import Observer
+    from durable_flow.runtime.hooks._entities import Handover
+else:
+    from functools import cached_property
+
+_OF_ATTEMPTS = AGAIN, ATTEMPT, BACKGROUND, BACKOFF  # the records that an outage piles up
+_UNCOUNTED = *_OF_ATTEMPTS, ENTERED, AT_FINISH, IN_SHIELD  # by a limit on records
+
+
+class _Extended(Mapping[str, object]):
+    """Records that a store decodes on access, and later records."""
+
+    def __init__(self, first: Mapping[str, object]) -> None:
+        self._first = first
+        self._first_keys = first.keys()  # faster than a store's lazy mapping
+        self.added: dict[str, object] = {}
+
+    def __getitem__(self, key: str) -> object:
+        return self.added[key] if key in self.added else self._first[key]
+
+    def __contains__(self, key: object) -> bool:
+        return key in self.added or key in self._first_keys
+
+    def __iter__(self) -> Iterator[str]:
+        return chain(self._first, self.added)
+
+    def __len__(self) -> int:
+        return len(self._first) + len(self.added)
+
+
+class Records(Generic[E_contra]):
+    """The loaded records, and the records that came since.
+
+    Each caller gets a separate value, decoded on access or copied. [RUN-OWN-COPY] `loaded` and
+    `since` hold the originals.
+    """
+
+    cut_off: tuple[Interrupted, ...] = ()  # attempts for a worker to note, when the turn ends
+    backlog: Backlog | None = None  # the front of the loaded records, if the worker knows it
+    handover: Handover | None = None  # the worker sets it for an entity's request
+    read_upto: str = ""  # the last message read in this pass; `Waits` or a line's worker sets it
+    last_entry: str = ""  # a signal or a message
+    _unchecked_entries = 0  # messages and signals since the unread ones were counted
+    _attempt_records = 0  # as last counted
+    follows_unfinished_pass = True  # unless the worker knows that none has crashed or failed
+
+    def __init__(
+        self,
+        checkpointer: Checkpointer[E_contra],
+        claim: Claim,
+        loaded: Mapping[str, object],
+        observer: Observer | None,
+    ) -> None:
+        self.checkpointer: Checkpointer[E_contra] = checkpointer
+        self.claim: Claim = claim
+        self.workflow: str = claim.holder.workflow
+        self.hooks: PassHooks = PassHooks()
+        self.failed_passes = 0  # in a row, before this one; the worker sets it
+        self._observer = observer
+        self.events: StepEvents | None = self._create_events()
+        self.loaded: Mapping[str, object] = loaded
+        self._decodes_loaded = type(loaded) is Decoded  # so each access makes a new value
+        self._loaded_keys: Collection[str] = loaded.keys()  # faster than a store's lazy mapping
+        self.since: dict[str, object] = {}
+        self.written: set[str] = set()  # the keys among those that this pass has written
+        self._inbox: list[str] = []
+        self.loaded_without_backlog: Collection[str] = self._loaded_keys
+        if type(loaded) is Backlogged:
+            self._take_backlog(loaded)
+        searched = self.loaded_without_backlog
+        names = "\n".join(searched)  # one search takes less than one for each name
+        self.has_failures: bool = FAILED in names or AGAIN in names  # most workflows have none
+        self.hold_markers: list[str] = []  # the keys of those of `run.hold`
+        if HOLD in names:
+            self.hold_markers += (key for key in searched if key.startswith(HOLD))
+        self.caught: CaughtRecords = CaughtRecords()
+        self.has_signals: bool = False
+        if INBOX in names or self._inbox:
+            self._add_entries(searched)
+        has_format_1 = FORMAT in self._loaded_keys
+        self._of_format_1 = frozenset(takewhile(FORMAT.__ne__, loaded) if has_format_1 else ())
+        self._count = len(self._loaded_keys)
+        self.refreshed: list[str] = []  # the keys after the loaded ones, in the store's order
+        self.stream: Stream = Stream(checkpointer, claim.holder)
+        self._refreshed_at = claim.monotonic()
+        self._stale_after = claim.alive.total_seconds() / 20
+        self.deadline: datetime | None = None  # of the whole workflow; the worker sets it
+        self.is_new: bool = False  # whether this pass recorded something
+        self._child_ends: dict[str, str] = {}  # by the names of the calls
+        self._former_names: FormerNames | None = None
+        if has_format_1:
+            self._former_names = FormerNames(self.workflow, format_1_keys(loaded))
+
+    def _take_backlog(self, loaded: Backlogged) -> None:
+        self.backlog = loaded.backlog
+        self.loaded_without_backlog = loaded.without_backlog()
+        self._inbox = loaded.backlog.messages.copy()
+        self.last_entry = self._inbox[-1]
+        self._unchecked_entries = len(self._inbox)
+
+    @cached_property
+    def context(self) -> Carried:
+        """The context that the caller has sent along with this iteration of the workflow."""
+        signals = self.signals.of(NEXT_CONTEXT) if self.has_signals else ()
+        return context_of(self.workflow, self, signals)
+
+    @cached_property
+    def crossing_steps(self) -> set[str]:
+        """The steps of this pass that have written to another workflow. [RUN-CROSSING-OVERRUN]"""
+        return set()
+
+    async def check_claim(self) -> None:
+        """Raises `Fenced` if the pass was replaced. As before a step, a fresh claim is free."""
+        await self.claim.ready(self.checkpointer, key=None, within=None)
+
+    def crossing(self) -> AbstractContextManager[None]:
+        """Returns the block in which this pass writes to other workflows. [RUN-CROSSING]"""
+        return on_behalf_of(self.checkpointer, self._begin_crossing())
+
+    def crossings_of_step(self) -> AbstractContextManager[None]:
+        """Is `crossing` for all that a step's function writes, in any of its tasks and threads."""
+        return on_behalf_of_step(self.checkpointer, self._begin_crossing)
+
+    def _begin_crossing(self) -> Pass:
+        """Notes the step that makes a crossing, if any, and returns the pass that it names."""
+        if (attempt := attempting.get()) is not None:
+            self.crossing_steps.add(attempt.step)
+        return self.claim.holder
+
+    def _create_events(self) -> StepEvents | None:
+        if self._observer is None:
+            return None
+        from durable_flow.runtime._engine.records import step_events
+
+        return step_events.StepEvents(self._observer, self.claim.holder)
+
+    def extend(self, news: Mapping[str, object]) -> None:
+        """Begins another turn of a kept pass. `news` are all records after the loaded records."""
+        unknown = [key for key in news if key not in self]
+        if not isinstance(self.loaded, _Extended):
+            self.loaded = self._loaded_keys = _Extended(self.loaded)
+            self._decodes_loaded = False
+        self.loaded.added.update(news)
+        if isinstance(self.loaded_without_backlog, list):
+            self.loaded_without_backlog += news
+        else:
+            self.loaded_without_backlog = self._loaded_keys
+        self.since.clear()
+        self.written.clear()
+        self.refreshed.clear()
+        self._add_entries(unknown)
+        self._count = len(self.loaded)
+        self._refreshed_at = self.claim.monotonic()
+        self.is_new = False
+        self.events = self._create_events()
+        self.stream.continue_as(self.claim.holder)
+
+    @cached_property
+    def limits(self) -> sizes.SizeLimits:
+        """The size limits of the store."""
+        return limits_of(self.checkpointer)
+
+    @cached_property
+    def signals(self) -> _SignalIndex:
+        """The signals that were loaded, or have come since. [RUN-SIGNAL-COST]"""
+        return _SignalIndex()
+
+    def __len__(self) -> int:
+        return len(self._loaded_keys) + len(self.since)
+
+    def check_length(self, key: str) -> None:
+        """Refuses a new call if the history is at its limit, and warns of a long one. [RUN-SIZE]
+
+            except Cancelled:
+                await run.step("refund", refund)  # the history is at its limit
+
+        A cancelled workflow is exempt, to allow the cleanup.
+        Test: `test_a_history_at_its_limit_still_takes_a_cleanup`.
+
+        Attempts do not count, or an outage would end `Retry.forever()`. Unread messages and signals
+        do not count, because `Again` keeps them.
+        """
+        length = len(self)
+        limit = self.limits.records
+        if limit is not None:
+            own = length - len(self._inbox) + bisect_right(self._inbox, self.read_upto)
+            if own - self._attempt_records >= limit and CANCEL not in self:
+                self._check_limit(key, own, limit)
+        if length >= thresholds.LONG_HISTORY:
+            found = f"its history has {length:,} records, which each replay has to load"
+            sizes.warn_once(self.workflow, "history", found, thresholds.HISTORY_REMEDY)
+
+    def _check_limit(self, key: str, length: int, limit: int) -> None:
+        """Counts attempts and signals only if the answer depends on them: that reads all keys."""
+        self._attempt_records = sum(one.startswith(_UNCOUNTED) for one in self.without_backlog())
+        length -= self._attempt_records
+        if length >= limit and self.has_signals:
+            unread = unread_signals(self, read=set(self.without_backlog()))
+            length -= len({signal.entry for signal in unread})
+        if length >= limit:
+            found = f"the history has {length:,} records"
+            raise sizes.refusal(
+                self.workflow, key, found, limit, "records", thresholds.HISTORY_REMEDY
+            )
+
+    def __contains__(self, key: str) -> bool:
+        return key in self.since or key in self._loaded_keys
+
+    def __iter__(self) -> Iterator[str]:
+        return chain(self._loaded_keys, self.newer)
+
+    def without_backlog(self) -> Iterator[str]:
+        """Iterates over the keys, for a search that no message matters to. It may omit messages."""
+        newer = list(filterfalse(self._loaded_keys.__contains__, self.since))
+        return chain(self.loaded_without_backlog, newer)
+
+    def __getitem__(self, key: str) -> object:
+        """Returns a copy of a record.
+
+            while True:
+                with suppress(ConnectionError):
+                    lines = await run.step("fetch", fetch)
+                    await run.step("send", send, lines.pop())  # raises once
+                    break
+
+        The second call of "fetch" reads the record, which must still have all lines.
+        Test: `test_a_step_that_a_retry_loop_repeats_returns_its_record`.
+        """
+        if key in self.since:
+            return copy_of(self.since[key])
+        return self.loaded[key] if self._decodes_loaded else copy_of(self.loaded[key])
+
+    def get(self, key: str, default: object = None) -> object:
+        """Returns a record, or something else where there is none."""
+        if key in self.since:
+            return copy_of(self.since[key])
+        if key in self._loaded_keys:
+            return self.loaded[key] if self._decodes_loaded else copy_of(self.loaded[key])
+        return default
+
+    def adopt(self, prefix: str, name: str) -> None:
+        """Lets a sleep, a clock or a read find its record of data format 1, which has no prefix.
+
+            await run.sleep("nap", HOUR)  # format 1 has its deadline under "nap", like a result
+
+        A migration cannot rename these records: only the call shows that the records are not the
+        results of steps. Test: `test_a_migrated_history_goes_on_where_it_was`.
+
+        Clauses: [RUN-OLD-KEYS]
+        """
+        self.reserve(prefix, name)
+        if not self._of_format_1 or type(name) is not str:
+            return
+        if name in self._of_format_1 and prefix + name not in self:
+            self.since[prefix + name] = self.loaded[name]
+
+    def reserve(self, prefix: str, name: str) -> None:
+        """Takes a key for a call's record.
+
+        Raises: `ReservedKey` if a call of data format 1 has that key for its name.
+        """
+        if self._former_names is not None and type(name) is str:
+            self._former_names.reserve(prefix + name)
+
+    @property
+    def has_former_names(self) -> bool:
+        """Whether a key with a reserved prefix may be the name of a step. [RUN-OLD-KEYS]"""
+        return self._former_names is not None
+
+    def allows_reserved(self, name: str) -> bool:
+        """Returns whether a call may have a reserved name, as in data format 1. [RUN-OLD-KEYS]"""
+        return self._former_names is not None and self._former_names.allow(name)
+
+    @cached_property
+    def life(self) -> object:
+        """The id of the workflow's current iteration, or `None` in the first one of a `start`.
+
+        Each `Again` begins a new iteration. [DUR-RESTART]
+
+        Only the loaded records count: a superseded pass may later see records of the next
+        iteration, to which the pass does not belong.
+        """
+        return self.loaded.get(LIFE)
+
+    def parent_record(self, key: str) -> list[object]:
+        """Returns the `parent:` record for the child of a call."""
+        return history.parent_record(self.workflow, key, self.life)
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether the last refresh was a while ago: three seconds with a window of a minute."""
+        return self.claim.monotonic() - self._refreshed_at > self._stale_after
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether the workflow's deadline has passed."""
+        return self.deadline is not None and self.deadline <= self.claim.now()
+
+    async def cancel_for_deadline(self) -> None:
+        """Cancels the workflow, unless that is done already. [RUN-START-DEADLINE]"""
+        await self.note(CANCEL, OVERDUE)
+
+    def after(self, key: str) -> set[str]:
+        """Returns the keys that were recorded after a given key."""
+        known = [*self._loaded_keys, *self.since]
+        return set(known[known.index(key) + 1 :])
+
+    @property
+    def newer(self) -> list[str]:
+        """The keys of the records that were not there when the pass began."""
+        return [key for key in self.since if key not in self._loaded_keys]
+
+    def children(self) -> dict[str, object]:
+        """Returns the ids of the children, by the names of the starting calls."""
+        # as in `__init__`: most have none
+        names = "\n".join([*self.loaded_without_backlog, *self.since])
+        return history.children(self) if CHILD in names else {}
+
+    @property
+    def may_have_children(self) -> bool:
+        """Whether a call has started a child, or may have. True if in doubt."""
+        names = "\n".join([*self.loaded_without_backlog, *self.since])
+        return CHILD in names or STARTING in names
+
+    def failure_of(self, key: str) -> str | None:
+        """Returns the key of the record that has the failure which a step raises, or `None`."""
+        return self.caught.failure_key(self, key)
+
+    def result_of(self, key: str) -> str | None:
+        """Returns the key of the record that ends a call other than a sleep, or `None`."""
+        if self.has_failures and (failure := self.failure_of(key)) is not None:
+            return failure
+        for prefix in VALUE_PREFIXES:
+            record = prefix + key
+            if record in self.since or record in self._loaded_keys:
+                return record
+        end = self.child_end_key(key)
+        return end if end is not None and end in self else None
+
+    def child_end_key(self, call: str) -> str | None:
+        """Is `history.child_end_key`, but decodes the child's id only once."""
+        end = self._child_ends.get(call) or history.child_end_key(self, call)
+        if end is not None:
+            self._child_ends[call] = end
+        return end
+
+    async def note(self, key: str, value: object) -> None:
+        """Records a *marker*, which is for the engine alone.
+
+        A marker is no progress of the workflow, and observers do not hear of markers.
+        """
+        if key.startswith(HOLD):  # first, because a write that raises may have been made
+            self.hold_markers.append(key)
+        sent = self.claim.monotonic()
+        recorded = await self.claim.insist(
+            key, partial(self.checkpointer.record, self.claim.holder, key, value)
+        )
+        self.claim.wrote(sent)
+        self.since[key] = recorded.value
+        self.written.add(key)
+
+    async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
+        """Records a value.
+
+            await run.step("export", export)  # outlasts its claim; this worker gets the next one
+
+        The store refuses the result under the old claim. The write is repeated under the new claim,
+        or `export` would run again.
+        Test: `test_it_is_kept_if_it_comes_before_the_reply_with_the_later_turn`.
+        """
+        holder = self.claim.holder
+        try:
+            # another task may be publishing the entries of this step [RUN-TELL-KEPT]
+            # Test: `test_a_result_waits_for_entries_that_are_on_their_way`.
+            if self.stream.entries or self.stream.publishing.locked():
+                await self.claim.insist(key, self.stream.flush)
+            sent = self.claim.monotonic()
+            recorded = await self.claim.insist(
+                key, partial(self.checkpointer.record, holder, key, value, took=took)
+            )
+        except Fenced:
+            if not await self.claim._is_replaced(holder):  # pyright: ignore[reportPrivateUsage]
+                raise
+            return await self.record(key, value, took)
+        if not recorded.first:
+            recorded = first_by_value(self.checkpointer, value, recorded)
+        self.wrote(sent, key, recorded)
+        return recorded
+
+    async def record_attempt(
+        self,
+        key: str,
+        attempt: history.Attempt,
+        took: timedelta | None = None,
+        details: Details = None,
+        *,
+        is_lost: bool = False,
+    ) -> Recorded:
+        """Records the next failed attempt of a step or a child."""
+        record = attempt.as_record() | as_field(details)
+        if is_lost:  # another pass has made the attempt
+            record |= LOST
+        return await self.record(history.next_attempt_key(self, key), record, took)
+
+    async def note_details(self, reason: str, error: object) -> None:
+        """Notes the details of a permanent failure, or that earlier ones no longer hold."""
+        details = store_details(self.checkpointer, self.workflow, error)
+        if details != details_of(as_noted(self, Failed(reason))):
+            key = details_key(count_numbered(self, DETAILS) + 1)
+            await self.note(key, {"reason": reason} | as_field(details))
+
+    async def record_too_large(self, key: str, refused: TooLarge) -> StepFailed:
+        """Records a refused result as the failure of its step, and returns that. [RUN-SIZE-STEP]
+
+            await run.step("export", export)  # returns more than the size limit
+
+        Without a record, `export` would run again.
+        Test: `test_a_step_whose_result_is_too_large_does_not_run_again_at_a_revival`.
+        """
+        failure = too_large(refused)
+        await self.record(FAILED + key, failure.as_record())
+        return StepFailed(self.workflow, key, failure.kind, failure.message)
+
+    def wrote(self, sent: float, key: str, recorded: Recorded) -> None:
+        """Notes the store's reply to a write that was sent then. The caller keeps its value."""
+        self.claim.wrote(sent)
+        self.since[key] = copy_of(recorded.value)
+        self.written.add(key)
+        self.has_failures = self.has_failures or key.startswith((FAILED, AGAIN))
+        self.is_new = self.is_new or recorded.first
+        if self.events is not None:
+            self.events.emit_recorded(key, recorded.first)
+
+    def as_stored(self, key: str, value: object) -> object:
+        """Returns a value as read back from the store.
+
+        Raises: `NotEncodable`, which names the key.
+        """
+        return as_stored(self.checkpointer, self.workflow, key, value)
+
+    def snapshot(self, key: str, value: object, workflow: str | None = None) -> object:
+        """Returns a value that will be written later, safe from changes until then.
+
+        A value that the store cannot hold is returned unchanged, for the write to refuse.
+        `workflow` is the value's destination, if another workflow.
+        """
+        with suppress(NotEncodable):
+            return as_stored(self.checkpointer, workflow or self.workflow, key, value)
+        return value
+
+    async def refresh(self) -> None:
+        """Learns the records that others wrote since the last refresh."""
+        self._refreshed_at = self.claim.monotonic()
+        skip = self._count
+        found = await self.claim.insist(
+            None, partial(self.checkpointer.load, self.workflow, skip=skip)
+        )
+        if CANCEL in found and role_of(self):  # the next pass decides [RUN-ENTITY-CANCEL]
+            found = with_cancel_ignored(found)
+        for key, value in found.items():
+            if key not in self:
+                self.since[key] = value
+                self.has_failures = self.has_failures or key.startswith((FAILED, AGAIN))
+                self._add_entries((key,))
+        self.refreshed.extend(islice(found, self._count - skip, None))
+        self._count = max(self._count, skip + len(found))
+
+    def _add_entries(self, keys: Iterable[str]) -> None:
+        """Notes the messages among new records. Signals share the inbox with them. [RUN-SIGNAL]"""
+        for key in sorted(key for key in keys if key.startswith(INBOX)):
+            self._unchecked_entries += 1
+            self.last_entry = max(self.last_entry, key)
+            if holds_signals(self, key):
+                self.has_signals = True
+                self.signals.add(self, key)
+            else:
+                insort(self._inbox, key)
+        if self._unchecked_entries >= thresholds.FULL_INBOX:
+            self._unchecked_entries = 0
+            self._warn_of_full_inbox()
+
+    def _warn_of_full_inbox(self) -> None:
+        searched = list(self.without_backlog())
+        last = last_read({key: self[key] for key in searched if key.startswith(READ)})
+        refused = sum(key.startswith(REFUSED) and key > REFUSED + last for key in searched)
+        unread = len(self._inbox) - bisect_right(self._inbox, last) - refused
+        if self.has_signals:
+            unread += len(unread_signals(self, read=set(searched)))
+        if unread >= thresholds.FULL_INBOX:
+            found = f"its inbox has {unread:,} unread messages or signals"
+            sizes.warn_once(self.workflow, "inbox", found, thresholds.INBOX_REMEDY)
+
+    @property
+    def next_entry(self) -> str:
+        """The key that the next signal or message is likely to get."""
+        return inbox_key(inbox_number(self.last_entry) + 1 if self.last_entry else 1)
+
+    def entries(self, after: str | None, upto: str | None = None) -> list[str]:
+        """Returns the keys of the inbox after `after`, and up to `upto`, in order."""
+        start = bisect_right(self._inbox, after or "")
+        end = None if upto is None else bisect_right(self._inbox, upto)
+        return self._inbox[start:end]

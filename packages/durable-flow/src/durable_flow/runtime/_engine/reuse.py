@@ -1,0 +1,65 @@
+"""Tells a retry loop from a loop that gets an old result by mistake.
+
+    for number in range(5):
+        try:
+            return await asyncio.wait_for(run.step(f"fetch {number}", fetch), 60)
+        except TimeoutError:
+            await run.awaiting("go ahead", bool)  # one signal would answer this in every round
+
+Test: `test_one_signal_does_not_answer_each_wait_after_a_timeout`.
+"""
+
+from durable_core.engines.failures import step_of
+
+
+class Reuse:
+    """Why the names of one pass were freed.
+
+    Attributes:
+        freed: How many times a name was freed. After each, a workflow may repeat what it did.
+        waits: The names of the calls that wait for a signal or a message.
+    """
+
+    def __init__(self) -> None:
+        self.freed: int = 0
+        self.waits: set[str] = set()
+        self._after_failure = 0  # `freed` after the last call that has failed
+        self._after_work = 0  # and after the last interrupted call that was no wait
+        self._last = ""  # the name that was freed last
+        self._reactions: set[str] = set()  # the calls that only its `except` block has made
+
+    def note_freed(self, key: str, *, has_failed: bool) -> None:
+        """Notes that a call has failed, or else was interrupted."""
+        self.freed += 1
+        self._last = key
+        if has_failed:
+            self._after_failure = self.freed
+        elif key not in self.waits:
+            self._after_work = self.freed
+
+    def note_call(self, key: str, handled: BaseException | None, *, is_new: bool) -> None:
+        """Notes a call that is made after a name was freed, and the exception around it."""
+        is_timeout = isinstance(handled, TimeoutError) and self._after_work == self.freed
+        if handled is None or not (is_timeout or step_of(handled) == self._last):
+            self._reactions.discard(key)
+        elif is_new:
+            self._reactions.add(key)
+
+    def is_retry(self, key: str, freed_then: int) -> bool:
+        """Returns whether an ended call is repeated on the way to work that has not succeeded."""
+        if self._after_failure > freed_then:
+            return not (key in self.waits and key in self._reactions)  # a step may be a fallback
+        is_on_the_way = key not in self.waits and key not in self._reactions
+        return is_on_the_way and self._after_work > freed_then
+
+    def advice(self, key: str, line: str) -> str:
+        """Returns what `DuplicateStep` says of a call that is no retry."""
+        remedy = "give each call its own name, in a loop with the index"
+        if key in self.waits:
+            remedy = (
+                "return Again between the waits, or receive messages under a new name each time"
+            )
+        return (
+            f"the call in {line} would return its earlier result at once. If you want that, keep "
+            f"the result and skip the call. Otherwise {remedy}"
+        )

@@ -1,0 +1,259 @@
+"""One call of a run, and what the calls of a pass need from the layers above."""
+
+import asyncio
+from collections.abc import (
+    Awaitable,
+    Callable,
+    Collection,
+    Container,
+    Coroutine,
+    Generator,
+    Mapping,
+)
+from dataclasses import dataclass
+from typing import NoReturn, Protocol
+
+from durable_core.contract import T, Wait
+from durable_core.frozen import contextmanager
+from durable_flow.runtime._engine.lane.timers import Timer
+from durable_flow.runtime._engine.suspension.outside import Outside
+from durable_flow.runtime._introspection.tasks import Task
+from durable_flow.runtime._introspection.uncancellable import until_done
+
+
+@dataclass(slots=True, eq=False)
+class Call:
+    """One call of the run. The call waits while there is a `wait`, and is in flight otherwise.
+
+    It is the `GatedCall` of the gate hook. Members that the reference does not show are private.
+
+    Attributes:
+        key: The name of the call.
+        made_in: The `scope` in which the call was made.
+        effect: Whether the step function runs.
+        once: Whether the step function may run only once.
+        spared: Cancels a step function that continues although the step was cancelled.
+        is_woken_early: Whether new records have ended the wait, and not the deadline.
+        interrupted: A limit calls this when the step is cancelled and cannot end immediately.
+        poll: The seconds after which the wait ends, if the pass is still running.
+    """
+
+    key: str
+    task: Task
+    made_in: object
+    effect: bool = False
+    once: bool = False
+    spared: Callable[[], object] | None = None
+    wait: Wait | None = None
+    answer: asyncio.Future[None] | None = None
+    timer: asyncio.TimerHandle | None = None
+    is_woken_early: bool = False
+    interrupted: Callable[[], object] = lambda: None
+    poll: float | None = None
+    _pause: Wait | None = None  # of the last look, for a call of the wait hook: it is no sleep
+    _following: Wait | None = None  # the last wait that was given to `follow`
+    # the arguments of `checking`
+    _before_function: Callable[[], Awaitable[None]] | None = None
+    _take_extra_time: Callable[[], float] | None = None
+
+    def go_on(self, error: BaseException | None = None) -> None:
+        """Ends the call's wait, if any. Given an error, the wait raises the error."""
+        if self.answer is None or self.answer.done():
+            return
+        if error is None:
+            self.answer.set_result(None)
+        else:
+            self.answer.set_exception(error)
+
+    # For gates
+
+    @property
+    def is_waiting(self) -> bool:
+        return self.answer is not None
+
+    @property
+    def is_woken(self) -> bool:
+        return self.answer is not None and self.answer.done()
+
+    def follow(self, wait: Wait, /) -> None:
+        self._following = wait
+
+    async def complete(self, request: Coroutine[object, object, T], /) -> T:
+        asking = asyncio.create_task(request)
+        await until_done(asking, self.interrupted)
+        return asking.result()
+
+    @contextmanager
+    def checking(
+        self, before_function: Callable[[], Awaitable[None]], take_extra_time: Callable[[], float]
+    ) -> Generator[None]:
+        self._before_function, self._take_extra_time = before_function, take_extra_time
+        try:
+            yield
+        finally:
+            self._before_function = self._take_extra_time = None
+
+
+@dataclass(slots=True, eq=False)
+class Each:
+    """One call of `run.each`, shared by all the steps.
+
+    Attributes:
+        ordered_as: The name in the order and in markers. The single steps have no position.
+        slots: Keeps the running steps to `at_once`.
+        make_room: Lets another step begin in place of the named step, while the `each` runs.
+    """
+
+    ordered_as: str
+    slots: asyncio.Semaphore
+    make_room: Callable[[str], None] | None
+
+
+class Timing(Protocol):
+    """What the calls and a cancellation need of `Deadlines`, which has the details."""
+
+    around_shields: Container[Timer]
+
+    def is_over_after_end(self, timer: Timer) -> bool:
+        """Returns whether a timeout has run out, for a pass whose function has ended."""
+        ...
+
+    def log_unrecorded(self) -> None:
+        """Logs the timers that get no deadline, because a replay suspends."""
+
+
+class Ordering(Protocol):
+    """The part of `Order` that `Calls` needs. `Order` has the details."""
+
+    is_moving: bool
+
+    @property
+    def deadlines(self) -> Timing:
+        """The deadlines of the pending timers."""
+        ...
+
+    @property
+    def delays_steps(self) -> bool: ...
+    def waits(self, key: str) -> None: ...
+    def writes(self, key: str) -> None: ...
+    def interrupt(self, key: str) -> None: ...
+    def expects_return(self, key: str) -> bool: ...
+    def callers(self) -> list[Task]: ...
+    def is_next(self, key: str) -> bool: ...
+    def note_passed_over(self, key: str) -> None: ...
+    def keep_return(self, key: str) -> None: ...
+    def keep_timers(self, *, is_complete: bool) -> bool: ...
+    def suspending(self) -> None: ...
+    def release_cancelled(self) -> None: ...
+    async def admit(self) -> None: ...
+
+
+class Stalling(Protocol):
+    """Gets an idle replay moving again. `Stall` has the details."""
+
+    @property
+    def awaits_interruption(self) -> bool: ...
+    def expects_outside_event(self) -> bool: ...
+    def is_blocked(self) -> bool: ...
+    def sleepers(self) -> set[Task | None]: ...
+    def fire_timer(
+        self, branches: Collection[Task], outside: Outside, *, is_patient: bool
+    ) -> bool: ...
+    def awaits_added_step(self) -> bool: ...
+    def unblock(self, branches: Collection[Task], *, waits_outside: bool) -> bool: ...
+
+
+class CancellationGate(Protocol):
+    """Makes calls wait until the workflow is idle, then releases them. See `Cancellation`."""
+
+    is_delivered: bool
+
+    @property
+    def may_hang(self) -> bool: ...
+    def wake_strays(self, branches: Collection[Task], outside: Outside) -> bool: ...
+    def is_at_gate(self, call: Call) -> bool: ...
+    def next_released(self, at_gate: Collection[Call]) -> list[str]: ...
+    def release(self, at_gate: list[Call], branches: Collection[Task]) -> bool: ...
+
+
+class Listener(Protocol):
+    """Polls the store for a pass that cannot suspend yet. `Listening` has the details."""
+
+    @property
+    def is_polling_for_timer(self) -> bool: ...
+    def delays(self, timer: Timer) -> bool: ...
+    def still_awaited(self, outside: Outside) -> Outside: ...
+    def listen(self) -> None: ...
+    def stop(self) -> None: ...
+
+
+class Keeper(Protocol):
+    """Keeps a workflow that would suspend. `Keeping` has the details."""
+
+    def keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool: ...
+
+
+class Stopped(BaseException):
+    """Ends a branch of a saga that is being undone. `except Exception` does not catch it."""
+
+
+class SagaHooks(Protocol):
+    """Keeps the calls inside a saga from going on, once it is being undone. Flow implements it."""
+
+    @property
+    def is_unsaved(self) -> bool:
+        """Whether a saga has completed, and `save` has yet to record that."""
+        ...
+
+    async def save(self) -> None:
+        """Records which sagas have completed, as the workflow goes on or suspends."""
+
+    async def before_effect(self) -> None:
+        """Records which sagas are open, because a step or a child is about to begin."""
+
+    def note_call(self, key: str, /, *, is_protectable: bool) -> None:
+        """Notes that the running task has reserved a name."""
+
+    def is_fallback(self, cleanups: Collection[object], /) -> bool:
+        """Returns whether all of these blocks are an `except` around the running task's saga."""
+        ...
+
+    def shields(self, task: Task, /) -> bool:
+        """Returns whether a task is in a saga that is past its point of no return."""
+        ...
+
+    def finishing_block(self, task: Task, /) -> str | None:
+        """Returns the place of the saga around a task that is at its point of no return, if any."""
+        ...
+
+    def admit(self, call: Call, wait: Wait | None = None, /) -> None:
+        """Raises `Stopped` if a call may not begin an attempt, a write or this wait."""
+
+    def repeated_stop(self, key: str, /) -> Coroutine[object, object, NoReturn] | None:
+        """Returns the work for a call that has raised `Stopped` in an earlier pass, or `None`.
+
+        The work raises that again, whatever result has come for the call since.
+        """
+
+    def note_error(self, key: str, error: BaseException, /) -> bool:
+        """Notes that a call raises an error, and returns whether its name is free again."""
+        ...
+
+    def note_end(self) -> None:
+        """Notes that the running task's call has ended, in whichever way."""
+
+    async def before_end(self, error: BaseException | None, /) -> None:
+        """Lets the sagas end before the workflow function does. May raise in place of `error`."""
+
+    async def after_failure(self, error: BaseException, /) -> None:
+        """Reports the sagas that a failed or cancelled pass leaves open, after its branches."""
+
+
+def gate_wait(key: str) -> Wait:
+    """Returns what a call waits for at the gate: no deadline, and nothing from outside."""
+    return Wait("time", key, None)
+
+
+def is_gate(wait: Wait | None) -> bool:
+    """Returns whether a call of a cancelled workflow waits for its `Cancelled`."""
+    return wait is not None and wait == gate_wait(wait.key)

@@ -1,0 +1,114 @@
+"""`PassState`: how far a pass is, and each way in which that changes."""
+
+from dataclasses import dataclass
+
+from durable_core.contract import Wait
+from durable_core.errors import Fenced, suspension
+from durable_flow.runtime.hooks._relay import Ended
+
+
+@dataclass(slots=True, eq=False)
+class PassState:
+    """Whether a pass still runs, and what has ended the pass. `Calls` acts on each change.
+
+        running -> suspended, lost, aborted, cancelled -> closed
+        running -> kept -> running again, or suspended
+        running -> closed
+
+    The four endings do not exclude each other: a pass may suspend, be cancelled while a `finally`
+    runs, and then lose the claim. No single ranking serves all readers either. A cancellation comes
+    second for `raise_if_over`, but is no outcome of a pass.
+
+    Attributes:
+        is_over: Whether the pass may begin nothing more. Each call reads this flag, so the flag is
+            stored.
+        suspended: What the pass waits for. Once the calls are closed, the stages that end the pass
+            may assign other waits. Only the methods here assign the other attributes.
+        is_kept: Whether the pass is suspended, but the waits have not raised. [RUN-CACHE]
+        lost: The error, if another pass may have the workflow.
+        aborted: The error, if the workflow has left the recorded path.
+        is_cancelled: Whether the owner has cancelled the pass, as at a shutdown. A cancelled
+            workflow is another matter: see `cancellation`.
+        is_draining: Whether that cancellation spares running `at_most_once` steps.
+        is_closed: Whether the run accepts no more calls.
+        has_returned: Whether the workflow function has returned, or has raised and left other
+            branches to clean up after a cancellation. The function's calls may still be running.
+        is_return_ignored: Whether the function has only returned by swallowing the suspension.
+    """
+
+    workflow: str
+    is_over: bool = False
+    suspended: tuple[Wait, ...] = ()
+    is_kept: bool = False
+    lost: Fenced | None = None
+    aborted: Exception | None = None
+    is_cancelled: bool = False
+    is_draining: bool = False
+    is_closed: bool = False
+    has_returned: bool = False
+    is_return_ignored: bool = False
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether the pass is suspended, lost or aborted, so the main task should end."""
+        return bool(self.suspended) or self.lost is not None or self.aborted is not None
+
+    def raise_if_over(self) -> None:
+        """Refuses to begin a step function, a record or a wait once the pass is over."""
+        if not self.is_over:
+            return
+        if self.lost is not None:
+            raise Fenced(*self.lost.args)
+        if self.is_cancelled:
+            raise Ended(f"the pass of workflow {self.workflow!r} was cancelled")
+        if self.suspended:
+            raise suspension(self.workflow, self.suspended[0])
+        if self.aborted is not None:
+            raise Ended(str(self.aborted))
+
+    def note_return(self) -> None:
+        """Notes that the workflow function has returned. A later failing call fails the pass."""
+        self.has_returned = True
+        self.is_return_ignored = bool(self.suspended)
+
+    def note_suspended(self, waits: tuple[Wait, ...]) -> None:
+        """Notes that the waits of the pass are final."""
+        self.suspended = waits
+        self.is_over = True
+
+    def note_kept(self, waits: tuple[Wait, ...]) -> None:
+        """Notes that the pass is suspended, and may resume in a later turn."""
+        self.note_suspended(waits)
+        self.is_kept = True
+
+    def note_resumed(self) -> None:
+        """Takes back the suspension of a kept pass."""
+        self.suspended = ()
+        self.is_kept = self.is_over = False
+
+    def note_not_kept(self) -> None:
+        """Notes that the pass cannot resume. A kept pass stays suspended."""
+        self.is_kept = False
+
+    def note_lost(self, lost: Fenced) -> None:
+        """Notes that another pass may have the workflow."""
+        self.lost = Fenced(*lost.args)  # without a traceback, which holds the frames of the pass
+        self.is_over = True
+
+    def note_aborted(self, error: Exception) -> None:
+        """Notes that the workflow has left the recorded path."""
+        self.aborted = error
+        self.is_over = True
+
+    def note_draining(self) -> None:
+        """Notes that the next cancellation spares running `at_most_once` steps."""
+        self.is_draining = True
+
+    def note_cancelled(self) -> None:
+        """Notes a cancellation of the pass. A second one spares no step."""
+        self.is_draining = self.is_draining and not self.is_cancelled
+        self.is_cancelled = self.is_over = True
+
+    def note_closed(self) -> None:
+        """Notes that the run accepts no more calls."""
+        self.is_closed = self.is_over = True

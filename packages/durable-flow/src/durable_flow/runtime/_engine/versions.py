@@ -1,0 +1,85 @@
+"""Implements `patched`, and finds how far another version of a workflow has got.
+
+A limit: if a worker is killed in the step after a wait, no record says that the workflow has read
+the answer. A patch before that wait is then `True`. A signal counts as soon as read.
+
+Clauses: [RUN-PATCHED] [RUN-REPLAY]
+"""
+
+from collections.abc import Collection
+
+from durable_core import keys
+from durable_core.contract import Recorded
+from durable_flow.runtime._engine.added.ahead import calls_in, load_writers
+from durable_flow.runtime._engine.added.left_handlers import marked_calls
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._engine.replay import Replay, Route
+from durable_flow.runtime._engine.suspension import Call
+
+
+class Patches:
+    """Implements `Run.patched` for one pass.
+
+    [RUN-PATCHED] The result of `run.patched` is recorded, and is the same for every call with the
+        same name. The result is `False` if any pass has recorded something for a call that the
+        current pass has not reached yet. An answer or a message counts once a pass has read it, and
+        not on arrival.
+    """
+
+    def __init__(self, replay: Replay) -> None:
+        self._replay = replay
+        self._counts: dict[str, int] = {}  # how often each patch was asked for
+
+    async def is_patched(self, name: str) -> bool:
+        """Returns the recorded answer, decided the first time."""
+        replay = self._replay
+        replay.calls.check_caller()
+        keys.check_name(name, "the name of a patch", workflow=replay.workflow)
+        replay.not_awaited.pop(name, None)
+        record = keys.PATCH + name
+        count = self._counts[name] = self._counts.get(name, 0) + 1
+        key = record if count == 1 else f"{record} {count}"  # the order needs a key for each call
+        result = replay.resolve(key, record, Route.DIRECT, bool, self._decide, record)
+        return await replay.in_order(key, result, [record])
+
+    async def _decide(self, call: Call, record: str) -> Recorded:
+        """Records the answer of a patch, also in a cancelled workflow.
+
+            if await run.patched("score"):  # added
+                await run.step("score", rate)
+            await run.step("charge", charge)  # recorded
+
+        If the patch waited at the gate, the replay would not reach "charge", which the cleanup has
+        to undo. Test: `test_behind_a_patch_a_step_with_a_result_hides_nothing`.
+
+        In a cleanup the patch is protected, or a cancellation that it notices would skip the rest.
+        Test: `test_a_patch_that_notices_the_cancellation_skips_no_cleanup`.
+        """
+        replay = self._replay
+        if not replay.cancellation.is_noticed:
+            await replay.before_write(call, is_protectable=True)
+        replay.calls.state.raise_if_over()
+        reached = replay.reached
+        is_before_handler = any(call not in reached for call in marked_calls(replay.records))
+        is_past = is_before_handler or bool(await unreached_calls(replay.records, reached))
+        return await replay.records.record(record, not is_past)
+
+
+async def unreached_calls(records: Records, reached: Collection[str]) -> list[str]:
+    """Returns the calls that an earlier pass has recorded, and this pass has not reached.
+
+    An answer shows nothing of the kind until a pass notes the read, because an answer may come
+    early.
+
+        if await run.patched("check"):  # true for a new workflow, even if "packed" is answered
+            await run.step("check", check)
+        await run.awaiting("packed", bool)
+
+    Test: `test_an_early_answer_does_not_count_as_progress`.
+    """
+    names = calls_in(records.loaded)
+    unreached = [key for key, name in names.items() if name not in reached]
+    if not all(map(keys.is_reserved, unreached)):
+        writers = await load_writers(records)
+        unreached = [key for key in unreached if keys.is_reserved(key) or key in writers]
+    return list(dict.fromkeys(names[key] for key in unreached))

@@ -1,0 +1,135 @@
+"""`DecidingWait`: a wait whose signal counts if it has arrived before a cancellation.
+
+    await saga.finish_on("collected", bool)  # the signal, then `cancel`, and then a worker
+
+It takes two calls. The wait records the signal. The second call, `BEGUN` and the wait's name,
+records that the signal has come first, or else raises `Cancelled`. The wait alone cannot decide
+that, because a client may write its record after the cancellation.
+Tests: flow's `test_finish_on.py`.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+from itertools import takewhile
+from typing import Generic, cast
+
+from durable_core import keys
+from durable_core.codec import is_same_value
+from durable_core.contract import Durable, Recorded, T, Wait, Written
+from durable_core.errors import NotParsed
+from durable_core.parsing import Parser, check_parser, parsed
+from durable_flow.runtime._engine.replay import NOTHING, Replay
+from durable_flow.runtime._engine.suspension import Call
+from durable_flow.runtime._engine.waits.waits import Waits
+from durable_flow.runtime._functions.timeouts import check_timeout
+from durable_flow.runtime._operations.cancelled_above import cancelled_above
+from durable_flow.runtime._operations.deciding_signals import deadline_in, is_in_time
+from durable_flow.runtime.history._cancellation import BEGUN
+from durable_flow.runtime.history._sagas import TIMED_OUT
+
+_LOOK_AT_PARENT = timedelta(minutes=1)  # a cancellation wakes the child, and a shield does not
+
+
+class DecidingWait(Generic[T]):
+    """One such wait in one pass.
+
+    Attributes:
+        name: That of the wait, which differs from the signal's if the workflow waits again.
+    """
+
+    def __init__(
+        self, replay: Replay, waits: Waits, key: str, returns: Parser[T], timeout: timedelta | None
+    ) -> None:
+        check_parser(returns)
+        if timeout is not None:
+            timeout = check_timeout(timeout, f"the timeout of {key!r}")
+        self._replay = replay
+        self._records = replay.records
+        self._cancellation = replay.cancellation
+        self._waits = waits
+        self._returns = returns
+        self._timeout = timeout
+        self.name: str = waits.name_for(key, returns, timeout)
+
+    async def wait(self) -> bool:
+        """Makes the first call. Returns whether the signal has come, or else the timeout."""
+        self._cancellation.has_deciding_wait = True
+        self._spare_if_first(self.name)
+        default = NOTHING if self._timeout is None else TIMED_OUT
+        stored = await self._waits.await_named(
+            self.name, self._returns, self._timeout, default, read_as=object
+        )
+        return not is_same_value(stored, TIMED_OUT)
+
+    async def decide(self, record: object) -> None:
+        """Makes the second call, which writes that record or raises `Cancelled`."""
+        key = BEGUN + self.name
+        if key not in self._records:
+            self._spare_if_first(key)
+            self._cancellation.request_poll()
+        await self._replay.call(key, key, object, partial(self._write, record))
+
+    @property
+    def value(self) -> T:
+        """The value of the signal."""
+        return parsed(self._records.workflow, self.name, self._returns, self._records[self.name])
+
+    async def _write(self, record: object, call: Call) -> Recorded:
+        if call.key in self._cancellation.preceded and not await self._is_in_time():
+            self._cancellation.preceded.remove(call.key)
+        await self._replay.before_write(call)
+        while await self._has_to_await_parent():
+            due = self._records.claim.now() + _LOOK_AT_PARENT
+            await self._replay.calls.wait_for(call, Wait("time", call.key, due))
+            await self._replay.before_write(call)
+        return await self._records.record(call.key, record)
+
+    async def _has_to_await_parent(self) -> bool:
+        """Returns whether an earlier cancellation has yet to reach this child, or to spare it.
+
+        Test: `test_the_cancellation_of_a_parent_counts_from_its_arrival`.
+        """
+        records = self._records
+        durable = cast("Durable | None", records.claim.store)  # as the pass has set it
+        if durable is None or keys.CANCEL in records:
+            return False
+        for ancestor in await self._cancelled_above():
+            if await records.claim.insist(None, partial(durable.result, ancestor)) is None:
+                return not await self._is_in_time()
+        return False
+
+    async def _cancelled_above(self) -> dict[str, datetime]:
+        records = self._records
+        if keys.PARENT not in records:
+            return {}
+        now = records.claim.now()
+        ask = partial(cancelled_above, records.checkpointer, records.workflow, records, now)
+        return await records.claim.insist(None, ask)
+
+    def _spare_if_first(self, key: str) -> None:
+        """Lets a call pass the gate if the signal is stored before the request to cancel."""
+        if keys.CANCEL not in self._records:
+            return
+        before_request = takewhile(keys.CANCEL.__ne__, self._records)
+        if not self._arrivals().isdisjoint(before_request):
+            self._cancellation.preceded.add(key)
+
+    def _arrivals(self) -> set[str]:
+        """Returns the keys that hold the signal, or would hold an answer."""
+        with suppress(NotParsed):  # a mistyped signal may be corrected, and has not come
+            if (signal := self._waits.early.signal_for(self.name, self._returns)) is not None:
+                return {self.name, signal.entry}
+        return {self.name}
+
+    async def _is_in_time(self) -> bool:
+        """Returns whether the signal also precedes each request that only a worker writes.
+
+        Those are the requests for the deadline, and for the cancellation of an ancestor.
+        """
+        records = self._records
+        read = partial(records.checkpointer.history, records.workflow)
+        written: Mapping[str, Written] = await records.claim.insist(None, read)
+        ends = [*deadline_in(written, records), *(await self._cancelled_above()).values()]
+        return is_in_time(self._arrivals(), written, ends)

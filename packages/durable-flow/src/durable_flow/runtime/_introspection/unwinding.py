@@ -1,0 +1,229 @@
+"""Whether a suspension would pass through a task without running any code of the application.
+
+    async with lock:  # a suspension releases it, and a pass that is kept in the cache would not
+        await run.awaiting("approved", bool)
+
+Test: `test_a_body_whose_code_a_suspension_would_run_is_replayed`.
+
+A pass may be kept only if it makes no difference when the suspension is raised, or whether at all.
+This module follows the exception table of each frame as the interpreter would. Every unknown
+instruction counts as code of the application, so on another Python the module may refuse too much,
+never too little.
+"""
+
+import asyncio
+import dis
+import traceback
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import takewhile
+from types import CodeType, FrameType, ModuleType
+from typing import cast
+
+from durable_core.engines.values import member_of, resolved
+from durable_core.errors import Suspended
+from durable_flow.runtime._introspection.exception_table import ExceptionTable
+from durable_flow.runtime._introspection.tasks import Task, format_line, suspended_frames
+
+# what a branch gets when a pass suspends: a `TaskGroup` cancels its tasks and wraps their errors
+_RAISED = (Suspended, asyncio.CancelledError, BaseExceptionGroup, GeneratorExit)
+_RERAISING = frozenset({"RERAISE", "CLEANUP_THROW", "END_ASYNC_FOR"})
+_JUMP_IF_UNMATCHED = "POP_JUMP_IF_FALSE"
+# These change only the stack, and the locals of a frame that is about to end.
+_HARMLESS = frozenset(
+    {"PUSH_EXC_INFO", "POP_EXCEPT", "COPY", "SWAP", "POP_TOP", "NOP", "EXTENDED_ARG", "BUILD_TUPLE"}
+    | {"LOAD_CONST", "LOAD_COMMON_CONSTANT", "STORE_FAST", "STORE_FAST_STORE_FAST", "DELETE_FAST"}
+)
+
+
+@dataclass(slots=True)
+class _Handlers:
+    """What is around one instruction: the dotted names in `except`, and how many `with`.
+
+    Attributes:
+        handled: The names whose block does not always raise.
+    """
+
+    caught: list[list[str]]
+    blocks: int = 0
+    handled: list[list[str]] = field(default_factory=list[list[str]])
+
+
+def obstacle_in(task: Task, passed_on_by: str = "") -> str | None:
+    """Returns the line at which a suspension would run the application's code, if any.
+
+    The blocks of the module `passed_on_by` do not count.
+    """
+    frames = suspended_frames(task)
+    if frames is None:
+        return task.get_name()
+    return _obstacle_among(pair for pair in frames if _module_of(pair[0]) != passed_on_by)
+
+
+def obstacle_in_thread(innermost: FrameType | None, begun_by: str) -> str | None:
+    """Is `obstacle_in` for the frames of a thread, below those of the module `begun_by`."""
+    stack = (frame for frame, _ in traceback.walk_stack(innermost))
+    own = takewhile(lambda frame: _module_of(frame) != begun_by, stack)
+    return _obstacle_among((frame, 0) for frame in own)
+
+
+def _module_of(frame: FrameType) -> object:
+    return frame.f_globals.get("__name__")
+
+
+def _obstacle_among(frames: Iterable[tuple[FrameType, int]]) -> str | None:
+    """Is `obstacle_in` for frames, each with the number of its open task groups."""
+    for frame, task_groups in frames:
+        handlers = _handlers_around(frame.f_code, frame.f_lasti)
+        may_run = (
+            handlers is None
+            or handlers.blocks > task_groups
+            or any(_may_catch_suspension(frame, name) for name in handlers.caught)
+        )
+        if may_run:
+            return format_line(frame.f_code, frame.f_lineno)
+    return None
+
+
+def may_run_code(frame: FrameType, error: BaseException) -> bool:
+    """Returns whether an error from a frame's instruction may enter a block of its function."""
+    handlers = _handlers_around(frame.f_code, frame.f_lasti)
+    if handlers is None or handlers.blocks:
+        return True
+    classes = [one for name in handlers.caught for one in classes_named(frame, name)]
+    return any(not isinstance(one, type) or isinstance(error, one) for one in classes)
+
+
+def classes_handled(frame: FrameType) -> list[type]:
+    """Returns the classes of the `except` blocks around a frame's instruction that may go on."""
+    names = _names_handled(frame.f_code, frame.f_lasti)
+    return [one for name in names for one in classes_named(frame, name) if isinstance(one, type)]
+
+
+def uses_later(frame: FrameType, value: object) -> bool:
+    """Returns whether the code behind a frame's instruction names a variable that has a value.
+
+    A list, a set or a tuple that contains the value counts too.
+    """
+    names = {name for name, held in frame.f_locals.items() if _is_or_contains(held, value)}
+    for instruction in dis.get_instructions(frame.f_code) if names else ():
+        is_variable = "FAST" in instruction.opname or "DEREF" in instruction.opname
+        if is_variable and instruction.offset > frame.f_lasti:
+            named: object = instruction.argval  # it may be a pair of names
+            if any(name == named or _is_pair_with(named, name) for name in names):
+                return True
+    return False
+
+
+def _is_or_contains(held: object, value: object) -> bool:
+    if type(held) in (list, set, tuple):
+        return any(item is value for item in cast("Iterable[object]", held))  # as just checked
+    return held is value
+
+
+def _is_pair_with(named: object, name: str) -> bool:
+    return isinstance(named, tuple) and name in named
+
+
+def classes_named(frame: FrameType, name: list[str]) -> tuple[object, ...]:
+    """Returns what a name in an `except` stands for. A name not found is no class."""
+    found = resolved(frame.f_globals.get(name[0], frame.f_builtins.get(name[0])))
+    for attribute in name[1:]:
+        found = member_of(found, attribute) if isinstance(found, (ModuleType, type)) else None
+    return cast("tuple[object, ...]", found) if isinstance(found, tuple) else (found,)
+
+
+def _may_catch_suspension(frame: FrameType, name: list[str]) -> bool:
+    return any(
+        not isinstance(one, type)
+        or issubclass(one, Suspended)
+        or any(issubclass(raised, one) for raised in _RAISED)
+        for one in classes_named(frame, name)
+    )
+
+
+@lru_cache(maxsize=1_000)
+def _handlers_around(code: CodeType, offset: int) -> _Handlers | None:
+    """Follows an exception from an instruction out of its frame; `None` if other code runs."""
+    table = ExceptionTable(code)
+    if not table.is_known:
+        return None
+    instructions = list(dis.get_instructions(code))
+    indexes = {instruction.offset: index for index, instruction in enumerate(instructions)}
+    handlers = _Handlers([])
+    for _ in range(len(table) + 1):  # no handler is entered twice
+        target = table.handler_at(offset)
+        if target is None:
+            return handlers
+        raising = _follow_handler(instructions, indexes, indexes[target], handlers)
+        if raising is None:
+            return None
+        offset = raising
+    return None
+
+
+@lru_cache(maxsize=1_000)
+def _names_handled(code: CodeType, offset: int) -> list[list[str]]:
+    """Visits each handler around an instruction, also beyond those in which other code runs."""
+    table = ExceptionTable(code)
+    instructions = list(dis.get_instructions(code))
+    indexes = {instruction.offset: index for index, instruction in enumerate(instructions)}
+    names: list[list[str]] = []
+    for _ in range(len(table)):
+        target = table.handler_at(offset)
+        if target is None:
+            break
+        handlers = _Handlers([])
+        _follow_handler(instructions, indexes, indexes[target], handlers)
+        names += handlers.handled
+        offset = target
+    return names
+
+
+def _follow_handler(
+    instructions: list[dis.Instruction], indexes: dict[int, int], index: int, handlers: _Handlers
+) -> int | None:
+    """Returns where a handler raises an exception again that none of its clauses matches."""
+    first_name = len(handlers.caught)  # of the current clause
+    while True:  # no code ends with an instruction that is passed over here
+        instruction = instructions[index]
+        operation = instruction.opname
+        index += 1
+        if operation in _RERAISING or instruction.argrepr == "INTRINSIC_STOPITERATION_ERROR":
+            return instruction.offset
+        if operation == "WITH_EXCEPT_START":
+            handlers.blocks += 1
+            return instruction.offset
+        if operation == "LOAD_GLOBAL":
+            handlers.caught.append([instruction.argval])
+        elif operation == "LOAD_ATTR" and instructions[index - 2].opname.startswith("LOAD_"):
+            if not handlers.caught:
+                return None
+            handlers.caught[-1].append(instruction.argval)
+        elif operation == "CHECK_EXC_MATCH":
+            jump = next(one for one in instructions[index:] if one.opname != "EXTENDED_ARG")
+            if jump.opname != _JUMP_IF_UNMATCHED:
+                return None
+            block = instructions[index : indexes[jump.argval]]
+            if any(one.opname == "POP_EXCEPT" for one in block):  # it leaves without an exception
+                handlers.handled += handlers.caught[first_name:]
+            first_name = len(handlers.caught)
+            index = indexes[jump.argval]
+        elif operation not in _HARMLESS:
+            return None
+
+
+def awaits_only_once(frame: FrameType) -> bool:
+    """Returns whether the function of a waiting frame has one `await`, and that is in no loop.
+
+        async def approve():
+            return await run.child("approval", ...)
+
+    On a Python with other instructions the result is `False`, and a shield around the function
+    lasts longer. Test: `test_a_cancellation_waits_no_longer_than_the_timeout`.
+    """
+    instructions = list(dis.get_instructions(frame.f_code))
+    awaits = [one for one in instructions if one.opname in ("GET_AWAITABLE", "GET_ANEXT")]
+    loops = (one for one in instructions if one.opname == "JUMP_BACKWARD")
+    return len(awaits) == 1 and not any(one.argval < frame.f_lasti < one.offset for one in loops)

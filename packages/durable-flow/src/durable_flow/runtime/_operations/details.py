@@ -1,0 +1,43 @@
+"""Takes the details of a failure to a store, and back. [RUN-DETAILS]"""
+
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_core.contract import Durable, Failed, RecordSearch, T, offers
+from durable_core.engines.failures import (
+    details_of,
+    with_saga,
+    with_undecoded_details,
+)
+from durable_core.engines.records import as_noted, details_key
+from durable_core.engines.steps import MOST_BYTES as MOST_BYTES
+from durable_core.engines.steps import store_details as store_details
+from durable_core.engines.stores import load_at_least
+from durable_core.errors import NotParsed
+from durable_flow.runtime import history as history
+from durable_flow.runtime.history._sagas import SIGNS, ending_of_sagas
+
+
+async def with_noted_details(durable: Durable, workflow: str, ended: T) -> T | Failed:
+    """Adds the details to the end of a failed workflow. Without any, this reads one key."""
+    if not isinstance(ended, Failed) or ended.cancelled or details_of(ended) is not None:
+        return ended
+    checkpointer = durable.checkpointer
+    first = details_key(1)
+    try:
+        if first in await load_at_least(checkpointer, workflow, [first]):
+            return as_noted(await checkpointer.load(workflow), ended)
+    except NotParsed:  # the reason is readable without the workflow's codec
+        if offers(checkpointer, RecordSearch) and await checkpointer.having(first, [workflow]):
+            return with_undecoded_details(ended, workflow)
+    return ended
+
+
+async def with_noted_saga(durable: Durable, workflow: str, failed: Failed) -> Failed:
+    """Sets `Failed.saga`. Without a saga, this reads only four keys. [RUN-SAGA-RESULT]"""
+    checkpointer = durable.checkpointer
+    try:
+        excerpt = await load_at_least(checkpointer, workflow, SIGNS)
+        if any(sign in excerpt for sign in SIGNS):
+            return with_saga(failed, ending_of_sagas(await checkpointer.load(workflow)))
+    except NotParsed as undecoded:  # the reason is readable without the workflow's codec
+        return with_saga(failed, undecoded.with_traceback(None))
+    return failed

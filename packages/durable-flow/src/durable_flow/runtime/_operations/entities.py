@@ -1,0 +1,73 @@
+"""Ends the requests of entities, and deletes their lines. See `history._entities`."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Never, cast
+
+from durable_core import keys
+from durable_core.contract import Durable
+from durable_core.engines.stores import load_at_least
+from durable_core.errors import Misconfigured, NotAsked
+from durable_flow.runtime._operations.store_calls import send_to_engine
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._entities import ENDING, report_address, skipped_ending
+
+SLICE = timedelta(seconds=1)
+"""How long a key of an entity works before the others in its queue have their turn."""
+_SHORT_WAIT = timedelta(seconds=0.25)  # in the queue: such a place is not worth a write
+
+line_deleters: list[Callable[[Durable[Never], str], Awaitable[int]]] = []
+"""The function with which `durable-flow` deletes a line, once its entities are imported."""
+
+
+async def report_ending(
+    durable: Durable[Never], request: History, ending: object, ahead: timedelta = timedelta(0)
+) -> bool:
+    """Sends the report of an ending to the request's line, and returns whether the line exists."""
+    line, key = report_address(request)
+    report = cast("Mapping[str, object]", ending)["report"]  # as under `ENDING`
+    return await send_to_engine(durable, line, key, report, ahead)
+
+
+def lead_since(due: datetime | None, now: datetime) -> timedelta:
+    """Returns the `ahead` that passes a place in the queue on, or zero. [RUN-ENTITY-PLACE]"""
+    return timedelta(0) if due is None or now - due <= _SHORT_WAIT else now - due
+
+
+async def has_turn(durable: Durable[Never], request: History) -> bool:
+    """Returns false for a request whose start has landed late, as from a stalled worker.
+
+    Its key was deleted since, or its line has gone on. If the request was started before its
+    report arrived, a failover has lost its ending. It then runs again, to become a receipt.
+    Test: `test_a_request_whose_ending_a_failover_has_lost_still_becomes_a_receipt`.
+    """
+    note = cast("Mapping[str, str]", request[keys.STARTED])  # from `request_note`
+    line_id, report = report_address(request)
+    line = await load_at_least(durable.checkpointer, line_id, [note["turn"], report])
+    turn = cast("Mapping[str, str]", line.get(note["turn"], {}))  # a `Turn` of flow
+    if turn.get("ticket") != note["ticket"]:
+        return False
+    if report not in line:
+        return True
+    reported = (await durable.checkpointer.history(line_id)).get(report)
+    started = (await durable.checkpointer.history(turn["request"])).get(keys.INPUT)
+    return reported is not None and started is not None and started.at <= reported.at
+
+
+async def end_request(durable: Durable[Never], workflow: str, request: History) -> None:
+    """Skips a request that is about to be deleted, unless it has its ending. [RUN-ENTITY-COMMIT]"""
+    skipped = skipped_ending(f"somebody deleted {workflow!r}")
+    with suppress(NotAsked):  # it has finished, and reported before that
+        ending = await durable.arrive(workflow, ENDING, skipped, asked=True)
+        await report_ending(durable, request, ending.value)
+
+
+async def delete_line(durable: Durable[Never], line: str) -> int:
+    """Deletes an entity's key with its requests, and returns the number of records."""
+    if not line_deleters:
+        raise Misconfigured(
+            f"{line!r} is an entity, which this program has not imported: call its own delete(), "
+            "or run `durable delete`"
+        )
+    return await line_deleters[0](durable, line)

@@ -1,0 +1,10 @@
+"""What surrounds one attempt of a step. It knows the engine only as a `CallingStep`.
+
+| module | job |
+| --- | --- |
+| `calling` | finds the step that the caller runs in |
+| `wrapping` | puts the step contexts and a `Simulator` around a function |
+| `checkpoints` | writes the progress of an attempt |
+| `results` | checks a result against its declared type, and records it |
+| `transactional`, `transactions` | steps whose writes commit with their record, and that commit |
+"""

@@ -1,0 +1,98 @@
+"""Tells from a class alone which keys of a dict it drops when it reads that dict.
+
+To try other values for a key would show more, but a validator must get only what was sent.
+"""
+
+import inspect
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from types import CodeType
+from typing import cast
+
+from durable_core.engines.values import classes, computed_keys, config_of, input_paths, nodes_of
+
+# The parts of pydantic's schema whose function sees the dict, and not the fields
+_WITH_DICT = ("function-before", "function-wrap", "function-plain")
+
+
+def dropped_keys(
+    read: object, stored: Mapping[str, object], outer: Iterable[type[object]]
+) -> list[str]:
+    """Returns the keys of a dict that were not used for the instance `read`.
+
+    `outer` are the classes around it, whose validators may have changed the dict. A validator is
+    taken to read each key that its code names. If it names none, and has filled a field, then any
+    key may have been its source.
+    """
+    kind = type(read)
+    if config_of(kind).get("extra") == "allow" or classes.is_root_model(kind):
+        return []
+    known = _known_keys(kind)
+    unknown = [key for key in stored if key not in known]
+    of_code = [texts for one in (*outer, kind) if (texts := _texts_in_code(one)) is not None]
+    unnamed = [key for key in unknown if not any(key in texts for texts in of_code)]
+    if of_code and unnamed == unknown and _has_filled_field(read, stored):
+        return []
+    return unnamed
+
+
+@classes.cached_by_class
+def _known_keys(kind: type[object]) -> Collection[object]:
+    known = set[object](computed_keys(kind))
+    for field in classes.fields_of(kind) or ():
+        known |= _keys_of(kind, field)
+    if classes.is_struct(kind):
+        known.add(getattr(kind, "__struct_config__").tag_field)  # noqa: B009 - any class
+    return known
+
+
+def _keys_of(kind: type[object], field: classes.Field) -> set[object]:
+    paths = input_paths(kind, field.name) if classes.pydantic_fields(kind) else []
+    return {field.key, *(path[0] for path in paths)}
+
+
+def _has_filled_field(read: object, stored: Mapping[str, object]) -> bool:
+    """Returns whether a field may have got a value that the dict has under none of its keys."""
+    kind = type(read)
+    given: Collection[str] | None = getattr(read, "model_fields_set", None)  # only a model tells
+    return any(
+        _keys_of(kind, field).isdisjoint(stored)
+        for field in classes.fields_of(kind) or ()
+        if given is None or field.name in given
+    )
+
+
+@classes.cached_by_class
+def _texts_in_code(kind: type[object]) -> Collection[str] | None:
+    """Returns the texts in the application's functions that see a dict, or `None` without any."""
+    functions = [
+        function
+        for function in _functions_with_dict(kind)
+        if not str(getattr(function, "__module__", "")).startswith("pydantic")
+    ]
+    codes = [getattr(one, "__code__", None) for one in functions]
+    return frozenset(_texts_in(tuple(codes))) if functions else None
+
+
+def _functions_with_dict(kind: type[object]) -> Iterator[object]:
+    for node in nodes_of(kind):
+        function: object = None
+        if node.get("custom_init"):
+            function = getattr(node["cls"], "__init__")  # noqa: B009 - of the class
+        elif node.get("type") in _WITH_DICT:
+            function = node["function"]
+        elif node.get("type") == "tagged-union":
+            function = node["discriminator"]
+        if classes.is_mapping(function):  # a validator is described, and a serializer is not
+            function = function["function"]
+        if callable(function):
+            yield inspect.unwrap(function)
+
+
+def _texts_in(constant: object) -> Iterator[str]:
+    if isinstance(constant, str):
+        yield constant
+    elif isinstance(constant, CodeType):
+        yield from _texts_in(constant.co_consts)
+    elif isinstance(constant, (tuple, frozenset)):
+        for part in cast("Iterable[object]", constant):
+            yield from _texts_in(part)

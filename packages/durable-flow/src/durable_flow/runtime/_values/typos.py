@@ -1,0 +1,111 @@
+"""Finds the fields of a stored value that its classes do not read, and what they were meant as.
+
+Nothing here parses or converts a value, because it runs for each message of an entity.
+"""
+
+import re
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import fields, is_dataclass
+from functools import lru_cache
+from typing import NamedTuple, TypeAlias, cast
+
+from durable_flow.runtime._values.known_keys import dropped_keys
+
+_Path: TypeAlias = tuple[str | int, ...]
+
+_ALIKE = 0.8  # as "saets" is to "seats", and "updated_at" is not to "created_at"
+_STORED_AS_LIST = (list, tuple, set, frozenset, deque)
+
+
+class Unknown(NamedTuple):
+    """A dict in a value with keys that are no fields of the class which has read the dict.
+
+    Attributes:
+        read: The instance of that class.
+        outer: The classes around it.
+    """
+
+    path: _Path
+    read: object
+    stored: Mapping[str, object]
+    outer: tuple[type, ...]
+
+    @property
+    def kind(self) -> type:
+        """The class."""
+        return type(self.read)
+
+    def dropped(self) -> list[str]:
+        """Returns those of the keys that no alias or validator reads either."""
+        return dropped_keys(self.read, self.stored, self.outer)
+
+    def meant_by(self, name: str) -> str | None:
+        """Returns the field that the dict lacks, and for which a dropped key may be a typo."""
+        spellings = _spellings_of_fields(self.kind)
+        absent = [key for keys in spellings if keys.isdisjoint(self.stored) for key in sorted(keys)]
+        return closest(name, absent)
+
+
+def unknown_fields(
+    stored: object, read: object, path: _Path = (), outer: tuple[type, ...] = ()
+) -> Iterator[Unknown]:
+    """Walks a stored value beside what a parser has made of it."""
+    if getattr(type(read), "__pydantic_root_model__", False):
+        outer = (*outer, type(read))
+        read = vars(read)["root"]
+    pairs: Iterable[tuple[tuple[str | int, object], object]] = ()
+    if isinstance(stored, list) and isinstance(read, _STORED_AS_LIST):
+        items = cast("list[object]", stored)
+        pairs = zip(enumerate(items), cast("Iterable[object]", read), strict=False)
+    elif isinstance(stored, dict):
+        members = cast("dict[str, object]", stored)
+        if (attributes := attributes_by_key(type(read))) is not None:
+            if not members.keys() <= attributes.keys():
+                yield Unknown(path, read, members, outer)
+            outer = (*outer, type(read))
+            known = (member for member in members.items() if member[0] in attributes)
+            pairs = ((member, getattr(read, attributes[member[0]], None)) for member in known)
+        elif isinstance(read, dict):
+            parts = cast("dict[object, object]", read)
+            if parts.keys() <= members.keys():  # a typed dict may drop keys, or order them anew
+                pairs = ((one, parts[one[0]]) for one in members.items() if one[0] in parts)
+            else:  # its keys have become numbers
+                pairs = zip(members.items(), parts.values(), strict=False)
+    for (place, part), read_part in pairs:
+        if read_part is not part and isinstance(part, (dict, list)):
+            yield from unknown_fields(cast("object", part), read_part, (*path, place), outer)
+
+
+def _find_attributes(kind: type) -> Mapping[object, str] | None:
+    """Returns the fields of a class by the keys under which they are stored."""
+    if hasattr(kind, "__struct_fields__"):
+        stored = getattr(kind, "__struct_encode_fields__", ())
+        return dict(zip(stored, getattr(kind, "__struct_fields__", ()), strict=True))
+    if (of_model := getattr(kind, "model_fields", None)) is not None:
+        return {field.serialization_alias or name: name for name, field in of_model.items()}
+    return {field.name: field.name for field in fields(kind)} if is_dataclass(kind) else None
+
+
+attributes_by_key: Callable[[type], Mapping[object, str] | None] = lru_cache(_find_attributes)
+
+
+def _spellings_of_fields(kind: type) -> list[set[str]]:
+    """Returns, for each field, the keys that it is stored under or read from."""
+    of_model = getattr(kind, "model_fields", {})
+    found: list[set[str]] = []
+    for key, attribute in (attributes_by_key(kind) or {}).items():
+        alias = getattr(of_model.get(attribute), "validation_alias", None)
+        choices: list[object] = getattr(alias, "choices", [alias])
+        found.append({str(key), *(one for one in choices if isinstance(one, str))})
+    return found
+
+
+def closest(name: str, fields: Iterable[str]) -> str | None:
+    """Returns the field for which a name may be a typo. "line2" is no typo for "line1"."""
+    from difflib import get_close_matches  # few programs need it
+
+    numbers = re.findall(r"\d+", name)
+    by_folded = {one.casefold(): one for one in fields if re.findall(r"\d+", one) == numbers}
+    close = get_close_matches(name.casefold(), by_folded, n=1, cutoff=_ALIKE)
+    return by_folded[close[0]] if close else None

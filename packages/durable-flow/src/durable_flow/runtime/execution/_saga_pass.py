@@ -1,0 +1,339 @@
+"""All that the sagas of a pass know of it, apart from ordinary steps.
+
+Flow has the rules of a saga. It calls the engine through `SagaPass`, and the engine calls back
+through `SagaHooks`.
+"""
+
+import asyncio
+from asyncio.tasks import sleep
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from contextvars import Context
+from datetime import timedelta
+from typing import Never, NoReturn, TypeVar, cast
+
+from durable_core import keys
+from durable_core.contract import Recorded, T, Wait
+from durable_core.engines.failures import mark_out_of_group, take_step_of_group
+from durable_core.errors import Cancelled, Nondeterministic
+from durable_core.parsing import Parser
+from durable_flow.runtime import history
+from durable_flow.runtime._engine.branches import branch
+from durable_flow.runtime._engine.cancellation.arrival import has_come_after
+from durable_flow.runtime._engine.lane.timers import has_slept_since
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._engine.suspension import Call, SagaHooks, is_gate
+from durable_flow.runtime._engine.waits.deciding import DecidingWait
+from durable_flow.runtime._functions.scope import scope
+from durable_flow.runtime._introspection.cleanup_blocks import (
+    Cleanup,
+    cleanup_in,
+    first_line_outside,
+)
+from durable_flow.runtime._introspection.tasks import (
+    Task,
+    errors_in_task_groups,
+    errors_of_group_body,
+    tasks_below,
+)
+from durable_flow.runtime._operations.carrying import context_within
+from durable_flow.runtime.history._context import Carried
+from durable_flow.runtime.hooks._policies import StepPolicies
+from durable_flow.runtime.run import Run
+
+SagasT = TypeVar("SagasT", bound=SagaHooks)
+
+
+def sagas_of(run: Run[Never], create: Callable[[SagaPass], SagasT]) -> SagasT:
+    """Returns the sagas of a pass. The first call creates them, and gives them to the engine."""
+    calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
+    calls.check_caller()
+    if calls.sagas is None:
+        calls.sagas = create(SagaPass(run))
+    return cast("SagasT", calls.sagas)  # flow always passes the same class
+
+
+class SagaPass:
+    """The pass of a run, as seen by its sagas."""
+
+    def __init__(self, run: Run[Never]) -> None:
+        active = run._pass  # pyright: ignore[reportPrivateUsage]
+        self._around_worker = active._around_worker  # pyright: ignore[reportPrivateUsage]
+        self._replay = active.replay
+        self._calls = self._replay.calls
+        self._waits = active.waits
+        self.records: Records = self._replay.records
+        self.policies: StepPolicies = active.steps.policies
+        self.workflow = run.workflow
+
+    # Where the workflow is
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the pass is suspended or interrupted."""
+        return self._calls.state.is_over
+
+    @property
+    def is_suspended(self) -> bool:
+        """Whether the pass ends at a wait, or at the backoff of a step."""
+        return bool(self._calls.state.suspended)
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether no task is about to run."""
+        return self._calls.lane.is_quiet
+
+    @property
+    def has_real_children(self) -> bool:
+        """Whether children run. A test tool may only answer in their place."""
+        interceptor = self._replay.interceptor
+        return interceptor is None or not interceptor.answers_for_others
+
+    @property
+    def is_run_by_tool(self) -> bool:
+        """Whether a test tool or `durable replay` runs the pass."""
+        return self._replay.interceptor is not None
+
+    def raise_if_over(self) -> None:
+        """Raises the suspension or the interruption of the pass, if any."""
+        self._calls.state.raise_if_over()
+
+    def abort(self, error: Nondeterministic) -> NoReturn:
+        """Fails the pass. No branch begins anything more."""
+        self._replay.order.abort(error)
+        self.raise_if_over()
+        raise error
+
+    def note_stopped(self, calls: Collection[str]) -> None:
+        """Notes that the children of these calls do not go on. [RUN-CHILD-ABANDONED]"""
+        self._replay.abandoned.note_stopped(calls)
+
+    def is_in_step(self, call: Call | None = None) -> bool:
+        """Returns whether a step function has made a call, or else is the caller."""
+        return (scope.get() if call is None else call.made_in) is not self._calls.mark
+
+    def chosen_context(self, workflow: str) -> Carried | None:
+        """Returns the context that a `carrying` block around the caller gives to a workflow."""
+        return context_within(self._around_worker, workflow)
+
+    def line_of_caller(self) -> str:
+        """Returns the application's line that has called flow, or `""`."""
+        frames = self._replay.cancellation.cleanups.frames_of_caller()
+        return first_line_outside("durable_flow", frames)
+
+    def handlers_around_caller(self) -> frozenset[object]:
+        """Returns the `except` blocks that the caller is in, or its task was created in."""
+        cleanup = self._cleanup_around_caller()
+        return frozenset() if cleanup is None else cleanup.handlers
+
+    def is_caller_in_cleanup(self) -> bool:
+        """Returns whether the caller is in `finally`, `except` or `__exit__`, or its task was."""
+        return self._cleanup_around_caller() is not None
+
+    def _cleanup_around_caller(self) -> Cleanup | None:
+        cleanups = self._replay.cancellation.cleanups
+        own = cleanup_in(cleanups.frames_of_caller())
+        return own or cleanups.around_task(self._calls.current_task())
+
+    # Tasks
+
+    def current_task(self) -> Task:
+        """Returns the calling task."""
+        return self._calls.current_task()
+
+    def current_branch(self) -> str:
+        """Returns the path of the calling branch, which is the same in each replay."""
+        return branch.get().path
+
+    def callers(self) -> list[Task]:
+        """Returns the branches that are in a call."""
+        return self._replay.order.callers()
+
+    def tasks(self) -> dict[Task, Context]:
+        """Returns the unfinished branches, the oldest first, with their context variables."""
+        tasks = dict.fromkeys([*self._calls.lane.branches(), *self.callers()])
+        contexts = [(task, task.get_context()) for task in tasks]
+        return dict(sorted(contexts, key=lambda pair: pair[1][branch].created_at))
+
+    async def errors_of_groups_around(self) -> list[BaseException]:
+        """Returns the exceptions for which task groups have cancelled the calling task."""
+        caller = self.current_task()
+        found: list[BaseException] = []
+
+        def search() -> None:
+            for task in {caller, self._calls.main_task or caller, *self._calls.lane.branches()}:
+                errors = list(errors_in_task_groups(task))
+                errors += errors_of_group_body(task, (Exception, Cancelled))
+                if errors and caller in tasks_below(task):
+                    found.extend(errors)
+
+        # a task shows its own groups only while it is paused
+        asyncio.get_running_loop().call_soon(search)
+        with suppress(asyncio.CancelledError):  # the caller is passing one on already
+            await sleep(0)
+        return found
+
+    # Calls
+
+    @property
+    def called(self) -> Collection[str]:
+        """The names of the calls so far."""
+        return self._replay.called
+
+    def whole_call(self, key: str) -> str:
+        """Returns the name of a call or, for one of its steps, the engine's name of an `each`."""
+        return self._calls.ordered_as(key)
+
+    def waiting_calls(self) -> list[Call]:
+        """Returns the calls that wait for anything but `Cancelled`."""
+        return [call for call, wait in self._calls.all_waits().items() if not is_gate(wait)]
+
+    def interrupt(self, call: Call, error: BaseException) -> None:
+        """Ends the wait of a call with an error."""
+        self._calls.dormant.restore(call)
+        call.go_on(error)
+
+    async def call(self, key: str, work: Callable[[Call], Awaitable[Recorded]]) -> None:
+        """Makes a call that a cleanup protects like a step, and that can wait."""
+        await self._replay.call(key, key, object, work, is_protectable=True)
+
+    async def record(self, key: str, value: Callable[[], Awaitable[object]] | None = None) -> None:
+        """Makes such a call, which only records a value. A test tool would replace a step's."""
+
+        async def write(call: Call) -> Recorded:
+            await self.before_write(call)
+            await self._replay.required.admit(call)
+            return await self.records.record(key, None if value is None else await value())
+
+        await self.call(key, write)
+
+    async def announce(self, key: str) -> None:
+        """Makes the call of `record`, but leaves the write to `record_announced`.
+
+        Either way the call has the same position in the order, and no cancellation lands on it.
+        """
+        self._replay.reserve(key, is_protectable=True)
+        await self._replay.in_order(key, sleep(0))
+
+    async def record_announced(self, key: str, value: object) -> None:
+        """Writes the record of an announced call. A step's attempt may do that."""
+        if self._replay.order.is_unsaved:
+            await self._replay.order.log.save()
+        await self.records.record(key, value)
+
+    def was_cancelled_at(self, key: str) -> bool:
+        """Returns whether the history says that a call raises `Cancelled`."""
+        point = history.cancellation_point(self.records)
+        return keys.TOLD + key in self.records or (point is not None and point.call == key)
+
+    def deciding_wait(
+        self, key: str, returns: Parser[T], timeout: timedelta | None
+    ) -> DecidingWait[T]:
+        """Returns the next wait for a signal, as one that races a cancellation by arrival."""
+        return DecidingWait(self._replay, self._waits, key, returns, timeout)
+
+    def missed_signals(self) -> list[str]:
+        """Returns such waits that the replay has not reached, although their signals count."""
+        return self._replay.missed.deciding_signals()
+
+    async def before_write(self, call: Call) -> None:
+        """Waits until such a call may change something."""
+        await self._replay.before_write(call, is_protectable=True)
+
+    async def wait(self, call: Call, wait: Wait) -> None:
+        """Makes such a call wait."""
+        await self._calls.wait_for(call, wait)
+
+    @property
+    def is_path_final(self) -> bool:
+        """Whether no tool runs the pass, and a replay of its order will get as far."""
+        replay = self._replay
+        return not (self.is_run_by_tool or replay.failures.errors)
+
+    async def note_after_order(self, marker: str, value: object = None) -> None:
+        """Writes a marker that depends on the winners of races."""
+        if self._replay.order.is_unsaved:
+            await self._replay.order.log.save()
+        await self.records.note(marker, value)
+
+    async def record_late(self) -> None:
+        """Writes the records that wait for the workflow's next call."""
+        await self._replay.record_empty_reads()
+
+    async def calls_ahead(self) -> list[str]:
+        """Returns the recorded calls that the replay has neither reached nor passed."""
+        return await self._replay.ahead.find_calls(self._replay.called)
+
+    def act_on_failures(self, steps: Collection[str]) -> None:
+        """Has the next call record the exceptions of these steps, so that no retry comes first."""
+        failures = self._replay.failures
+        if not failures.is_postponing:
+            failed = [
+                step for step in failures.errors if step in steps and step not in self.records
+            ]
+            failures.unrecorded.make_due(failed, is_for_cleanup=True)
+
+    def note_replaced(self, failure: BaseException, by: BaseException) -> None:
+        """Notes that a saga raises `by` in place of a failure. [RUN-STEP-GROUP-LOG]"""
+        if (step := take_step_of_group(failure)) is not None:
+            mark_out_of_group(by, step)
+
+    # Cancellation
+
+    def protect(self, line: str | None, task: Task | None = None) -> None:
+        """Makes a task's next steps a cleanup at that line, or else ordinary steps.
+
+        By default that is the calling task.
+        """
+        self._replay.cancellation.cleanups.declare(task or self._calls.current_task(), line)
+
+    def note_finishing(self) -> None:
+        """Has the history show which children are running in a block that calls `finish`."""
+        self._replay.late_shields.look_soon()
+
+    def request_poll(self) -> None:
+        """Has the next call look for a cancellation in the store, before it writes."""
+        self._replay.cancellation.request_poll()
+
+    async def poll(self) -> None:
+        """Looks for a cancellation in the store, and at the deadline."""
+        await self._replay.cancellation.poll_once()
+
+    @property
+    def is_cancellation_noticed(self) -> bool:
+        """Whether the pass knows of a cancellation."""
+        return self._replay.cancellation.is_noticed
+
+    @property
+    def timers_set(self) -> int:
+        """How many timers of asyncio the branches have set so far."""
+        return self._calls.lane.timers.count
+
+    async def is_cancelled_in_sleep(self, calls: Collection[str], timers_set: int) -> bool:
+        """Returns whether the caller has slept in asyncio after these calls, and was cancelled.
+
+        No other branch runs meanwhile, because a replay may not ask.
+        Test: `test_twin_the_look_for_a_cancellation_does_not_change_the_order`.
+        """
+        if not has_slept_since(timers_set):
+            return False
+        reading = asyncio.Task(has_come_after(self.records, calls), context=Context())
+        self._calls.lane.reserve_for(self.current_task())
+        return await reading
+
+    @property
+    def has_raised_cancelled(self) -> bool:
+        """Whether the pass has raised `Cancelled` in any branch."""
+        return self._replay.cancellation.is_delivered
+
+    def leave_handlers(self) -> None:
+        """Ends the protection of the calling task, if only `except` blocks have given it."""
+        cleanup = self._replay.cancellation.cleanups.around_task(self._calls.current_task())
+        if cleanup is not None and cleanup.handlers.issuperset(cleanup.blocks):
+            self.protect(None)
+
+    @property
+    def is_cancellation_pending(self) -> bool:
+        """Whether the pass knows of a cancellation, and has not raised `Cancelled` yet."""
+        cancellation = self._replay.cancellation
+        return cancellation.is_noticed and not cancellation.is_delivered

@@ -1,0 +1,369 @@
+"""Checks a workflow function against a real history, without running a step or writing."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Generic, NamedTuple, TypeVar, cast
+
+from durable_core import keys
+from durable_core.codec import first_by_value
+from durable_core.contract import (
+    Catalog,
+    Checkpointer,
+    Durable,
+    Finished,
+    Pass,
+    Recorded,
+    Wait,
+    Written,
+    offers,
+)
+from durable_core.engines.failures import leaves, list_names, reason_of
+from durable_core.errors import (
+    Cancelled,
+    GiveUp,
+    Held,
+    HistoryLeft,
+    Misconfigured,
+    OutcomeUnknown,
+    StepFailed,
+)
+from durable_flow.runtime._claim import Claim
+from durable_flow.runtime._engine.added.ahead import calls_in
+from durable_flow.runtime._engine.dry_run import DryRun
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._engine.versions import unreached_calls
+from durable_flow.runtime.client import status
+from durable_flow.runtime.execution import BUDGET, ActivePass, StepInterceptor, execute_pass
+from durable_flow.runtime.history import History, is_outcome_unknown
+from durable_flow.runtime.history._entities import (
+    ignores_cancel,
+    is_skipped,
+    role_of,
+    with_cancel_ignored,
+)
+from durable_flow.runtime.history.reader._later_release import refuse_later_release
+from durable_flow.runtime.run import Again, Run
+
+__all__ = ["Replayed", "replay"]
+
+
+E = TypeVar("E")
+
+_PATIENCE = timedelta(seconds=10)  # for a branch that awaits something outside the run
+_DECIDED_BY_HISTORY = (StepFailed, OutcomeUnknown, GiveUp)
+_OF_WAITS = (keys.SLEEP, keys.UNTIL, keys.READ, keys.ANSWERED)
+
+
+@dataclass(frozen=True, slots=True)
+class Replayed:
+    """How a workflow function fits a recorded history.
+
+    Attributes:
+        workflow: The id of the workflow.
+        new: The calls that would begin next, for lack of a record.
+        unread: The calls that have records, and that the function did not reach before the new
+            calls.
+        skipped: The parallel calls that the function did not make at their position in the recorded
+            order.
+        problems: Why this code must not run this workflow; empty if the code may.
+    """
+
+    workflow: str
+    new: tuple[str, ...] = ()
+    unread: tuple[str, ...] = ()
+    skipped: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
+
+    @property
+    def ok(self) -> bool:
+        """Whether the function can take the workflow over."""
+        return not self.problems
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+    def __str__(self) -> str:
+        return f"{self.workflow}: {'; '.join(self.problems) or 'ok'}"
+
+
+async def replay(
+    store: Durable[E] | Checkpointer[E],
+    workflow: str,
+    function: Callable[[Run[E]], Awaitable[object]],
+    /,
+    *,
+    timeout: timedelta = timedelta(minutes=1),
+) -> Replayed:
+    """Replays the history of a workflow with a function, up to the first calls that have no record.
+
+    [RUN-REPLAY] `replay` runs no step, writes nothing and takes no claim, so a worker may run the
+        workflow meanwhile. The workflow function does not fit if it would do more or return a
+        different result in a finished workflow, or raises anything but a recorded failure or
+        `GiveUp`.
+    [RUN-REPLAY-HELD] Nor does the function fit if a worker would hold the workflow before it has
+        run another step. Nor if it leaves out a recorded step and makes a new call, although a
+        worker would take that step for a removed one.
+    [RUN-REPLAY-WAIT] Nor does the function fit if a new `awaiting` takes the place of a wait at
+        which the last pass was suspended, answered since or not, unless the function has passed a
+        new `patched`. The same holds for a new sleep or wait before one that is recorded.
+
+    For the key of an entity, it checks that the function can read the state and the waiting
+    messages.
+
+    Args:
+        store: The store. The store's checkpointer will do, but does not know which waits are open.
+        workflow: The id of the workflow.
+        function: The version of the workflow function to check.
+        timeout: How long the function may take.
+
+    Returns:
+        A report, which is true if the function fits.
+
+    Raises:
+        LookupError: The workflow has no records.
+        Misconfigured: A later release has written the workflow.
+
+    Example:
+        ```python
+        replayed = await replay(store, "order/42", order)
+        assert replayed.ok, replayed
+        ```
+    """
+    keys.check_workflow(workflow)
+    keys.check_duration(timeout, "timeout")
+    if not callable(function):
+        raise Misconfigured(
+            f"replay() takes the function of workflow {workflow!r} as its third argument"
+        )
+    checkpointer = cast("Checkpointer[E]", getattr(store, "checkpointer", store))
+    waiting = await _waits_of(store, workflow)
+    history = await _read_history(checkpointer, workflow)
+    outcome = history.pop(keys.OUTCOME, None)
+    values = {key: written.value for key, written in history.items()}
+    if (verdict := _verdict_for_entity(workflow, values, function)) is not None:
+        return verdict
+    history = with_cancel_ignored(history) if ignores_cancel(values) else history
+    records = _copy_records(checkpointer, workflow, history)
+    stopper = _Stopper(records, waiting)
+    active = ActivePass(records, interceptor=stopper)
+    active.replay.required.paused_in = store
+    dry_run = active.replay.dry_run = DryRun(active.replay.required)
+    ending, held, problems = await _execute(active, function, timeout, outcome)
+    asked = [wait.key for wait in active.calls.state.suspended if wait.kind == "value"]
+    new = _new_calls([*stopper.stopped, *(active.early.asked if held else asked)], history, waiting)
+    unread = tuple(await unreached_calls(active.records, active.replay.reached))
+    new_waits = [key for key in new if key in dry_run.waits or key in active.early.asked]
+    left = _waits_left(waiting, new, active)
+    if held is not None:
+        problems.append(_describe_hold(held, new))
+    elif new and (left_out := await active.replay.required.find_left_out()):
+        problems.append(
+            f"it would go on with {new[0]!r}, and has left out {left_out!r}, which is recorded: if "
+            "you have removed or renumbered that step, put the change behind `run.patched`"
+        )
+    elif new_waits and (ahead := _unread_ahead(active, unread, knows_waits=offers(store, Catalog))):
+        problems.append(
+            f"it makes the call {new_waits[0]!r}, which has no record, and has not reached "
+            f"{list_names(ahead)}: if that call is new, put it behind `run.patched`; if it was "
+            "renamed, it would wait again"
+        )
+    elif left and await _waits_of(store, workflow) == waiting:  # else it has begun again meanwhile
+        problems.append(
+            f"it waits for {list_names(new)}, and has not reached {list_names(left)}, for which "
+            "the workflow was waiting: if that wait was renamed, keep its name, because a signal "
+            "under the old name would not count; if a wait was added or removed, put the "
+            "change behind `run.patched`"
+        )
+    elif outcome is not None and not problems and keys.CANCEL not in history:
+        problems += _differences_from(outcome, ending, checkpointer)
+    return Replayed(workflow, new, unread, tuple(active.replay.order.log.skipped), tuple(problems))
+
+
+class _Ended(NamedTuple):
+    """How a dry run has ended: with a result or waits, held, or with an error that is a problem."""
+
+    ending: object
+    held: Held | None
+    problems: list[str]
+
+
+async def _execute(
+    active: ActivePass[E],
+    function: Callable[[Run[E]], Awaitable[object]],
+    limit: timedelta,
+    outcome: Written | None,
+) -> _Ended:
+    deadline = asyncio.timeout(limit.total_seconds())
+    try:
+        async with deadline:
+            return _Ended((await execute_pass(active, function)).outcome, None, [])
+    except Cancelled:
+        pass
+    except Held as held:
+        return _Ended(None, held, [])
+    except Exception as error:
+        if deadline.expired():
+            return _Ended(None, None, [f"it did not finish within {limit}"])
+        if outcome is not None or not (
+            active.replay.failures.final_steps
+            or all(isinstance(leaf, _DECIDED_BY_HISTORY) for leaf in leaves(error))
+        ):
+            return _Ended(None, None, [f"it raises {reason_of(error)}"])
+    return _Ended(None, None, [])
+
+
+async def _read_history(checkpointer: Checkpointer[E], workflow: str) -> dict[str, Written]:
+    history = await checkpointer.history(workflow)
+    if not history:
+        raise LookupError(f"workflow {workflow!r} has no records")
+    records = {key: written.value for key, written in history.items()}
+    refuse_later_release(workflow, records, "replay")
+    return history
+
+
+def _verdict_for_entity(workflow: str, records: History, function: object) -> Replayed | None:
+    """Returns `None` unless this is a line or a request that a worker would not run."""
+    if role_of(records) and not hasattr(function, "_run_line"):
+        return Replayed(workflow, problems=("it belongs to an entity, and this function is none",))
+    return Replayed(workflow) if is_skipped(records) else None
+
+
+async def _waits_of(store: Durable[E] | Checkpointer[E], workflow: str) -> tuple[Wait, ...]:
+    """Returns the waits of the last pass, which stay when an answer comes. [DUR-PAUSE-SAID]"""
+    listed = await status(store, workflow) if offers(store, Catalog) else None
+    return () if listed is None else listed.waiting
+
+
+def _describe_hold(held: Held, new: tuple[str, ...]) -> str:
+    if not isinstance(held, HistoryLeft) or not new:
+        return f"a worker would hold it: {reason_of(held)}"
+    return (
+        f"it makes the call {new[-1]!r}, which has no record, and has not reached {held.key!r}, so "
+        "a worker would hold it: keep the names and the order of the recorded calls, and put the "
+        "change behind `run.patched`"
+    )
+
+
+def _unread_ahead(
+    active: ActivePass[E], unread: tuple[str, ...], *, knows_waits: bool
+) -> tuple[str, ...]:
+    """Returns the recorded waits after the last call that the function has reached.
+
+        await run.sleep("free trial", MONTH)  # was "trial", and a worker would begin it again
+
+    Unless the store `knows_waits`, no rule holds a new wait, so steps count too.
+    """
+    ahead: list[str] = []
+    for key, call in reversed(calls_in(active.records.loaded).items()):
+        if call in active.replay.reached and key not in active.records.written:
+            break
+        if call in unread and (key.startswith(_OF_WAITS) or not knows_waits):
+            ahead.insert(0, call)
+    return tuple(dict.fromkeys(ahead))
+
+
+def _new_calls(
+    stopped: list[str],
+    history: dict[str, Written],
+    waiting: tuple[Wait, ...],
+) -> tuple[str, ...]:
+    """Returns the calls at which a dry run has ended, except calls already begun."""
+    if keys.CANCEL in history and keys.CANCELLED not in history:  # it begins none of them
+        return ()
+    begun = {*map(keys.call_of, history), *(wait.key for wait in waiting)}
+    return tuple(key for key in dict.fromkeys(stopped) if key not in begun)
+
+
+def _waits_left(
+    waiting: tuple[Wait, ...], new: tuple[str, ...], active: ActivePass[E]
+) -> tuple[str, ...]:
+    """Returns the open waits for answers, in place of which the function makes new waits.
+
+        await run.step("audit", audit)  # added, and the replay stops here
+        await run.awaiting("approved", bool)  # open
+
+    An open wait has no record, and so may follow any new call that is no wait. Test:
+    `test_a_change_that_keeps_the_open_wait_fits`.
+    """
+    has_only_new_waits = bool(new) and all(key in active.early.asked for key in new)
+    has_new_patch = any(
+        key.startswith(keys.PATCH) and active.records[key] for key in active.records.written
+    )
+    if not has_only_new_waits or has_new_patch:
+        return ()
+    reached = active.replay.reached
+    return tuple(wait.key for wait in waiting if wait.kind == "value" and wait.key not in reached)
+
+
+def _differences_from(outcome: Written, ending: object, checkpointer: Checkpointer[E]) -> list[str]:
+    """Returns how the function's end differs from the outcome of a workflow that has finished."""
+    if not isinstance(ending, Finished):
+        waits = cast("tuple[Wait, ...]", ending or ())  # as `PassResult.outcome` says
+        names = list_names(tuple(wait.key for wait in waits))
+        return [f"the workflow has finished, and this function continues to {names}"]
+    value = cast("Finished[object]", ending).value
+    recorded = Recorded(outcome.value, False)
+    if isinstance(value, Again) or not first_by_value(checkpointer, value, recorded).first:
+        return ["it returns a different result from the recorded one"]
+    return []
+
+
+def _copy_records(
+    checkpointer: Checkpointer[E], workflow: str, history: dict[str, Written]
+) -> Records[E]:
+    """Returns the records of a history, detached from the store."""
+    local_time = datetime.now(UTC)  # noqa: TID251 - only a claim has the store's time
+    now = max([local_time, *(written.at for written in history.values())])
+    began = time.monotonic()
+    claim = Claim(Pass(workflow, 0, now), BUDGET, _PATIENCE, time.monotonic, began, began)
+    loaded = {key: written.value for key, written in history.items()}
+    # a dry run asks for nothing else
+    copy = cast("Checkpointer[E]", _Copy(checkpointer, history))
+    return Records(copy, claim, loaded, None)
+
+
+class _Copy(Generic[E]):
+    """Stands in for a checkpointer.
+
+    The copy has no way to reach the store, and discards the markers that the engine writes.
+    """
+
+    def __init__(self, checkpointer: Checkpointer[E], history: dict[str, Written]) -> None:
+        self.roundtrip = checkpointer.roundtrip
+        self._history = history
+
+    async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
+        return {}
+
+    async def history(self, workflow: str, /) -> dict[str, Written]:
+        return self._history
+
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
+        return Recorded(self.roundtrip(value), True)
+
+
+class _Stopper(StepInterceptor[E]):
+    """Stops each call that would begin something, and notes the call's key.
+
+    An open wait takes the signal that has come for it, as it will under a worker.
+    """
+
+    def __init__(self, records: Records[E], waiting: tuple[Wait, ...]) -> None:
+        self._records = records
+        self._open_waits = {wait.key for wait in waiting if wait.kind == "value"}
+        self.stopped: list[str] = []
+        self.will_retry = lambda _: False  # as at a worker's last attempt, with all of its rules
+
+    def may_run(self, key: str) -> bool:
+        if is_outcome_unknown(self._records, key):  # as in every pass: it has nothing to begin
+            raise OutcomeUnknown(self._records.workflow, key)
+        self.stopped.append(key)
+        return False
+
+    def may_record(self, key: str) -> bool:
+        return key.startswith(keys.PATCH) or key in self._open_waits or self.may_run(key)

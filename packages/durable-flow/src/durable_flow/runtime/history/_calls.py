@@ -1,0 +1,106 @@
+"""Which run a *call* belongs to: a message with `start=`, which may begin a run.
+
+The keys of the inbox rise through all runs of an id, so the key of a call says which came first.
+
+A workflow has one record `cancel:`, and the record's position says which messages are covered. A
+further `cancel` leaves a *mark*: a signal, which outlasts a restart as the earlier messages do.
+
+A job with a `waiting_key` records under `read:joined` the last call that shares the run. If another
+run follows, a signal keeps the end of the ended run. The signal's origin is the last call that has
+that end.
+"""
+
+from itertools import dropwhile, takewhile
+
+from durable_core import keys
+from durable_core.contract import Failed, Finished
+from durable_core.errors import NotParsed
+from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history._records import CANCEL_MARK, LAST_END, History
+from durable_flow.runtime.history.bad_ends import open_bad_end
+from durable_flow.runtime.history.messages import NO_START, open_envelope
+from durable_flow.runtime.history.signals import Signal, holds_signals, signals_at, signals_in
+from durable_flow.runtime.history.starts import start_note
+from durable_flow.runtime.history.waiters import read_end
+
+WAITING_PREFIX = "waiting:"  # so that it is not the job of an equal `key=`
+JOINED = "joined"
+JOINED_READ = keys.READ + JOINED
+# A stored job may have read the calls that came while it waited for its limit under a second key.
+_JOINED_LATER = "joined at the limit"
+
+
+def start_of(records: History, entry: str) -> object:
+    """Returns the input that an entry of the inbox would start a run with, or `NO_START`."""
+    try:
+        return open_envelope(records[entry]).start
+    except NotParsed:  # whoever reads it as a message gets this error
+        return NO_START
+
+
+def calls_in(records: History, after: str = "") -> list[str]:
+    """Returns the keys of the calls after an entry, in order."""
+    entries = (key for key in records if key.startswith(keys.INBOX) and key > after)
+    return sorted(entry for entry in entries if start_of(records, entry) is not NO_START)
+
+
+def _messages_in(records: History) -> list[str]:
+    entries = (key for key in records if key.startswith(keys.INBOX))
+    return [entry for entry in entries if not holds_signals(records, entry)]
+
+
+def cancel_marks(records: History) -> list[Signal]:
+    """Returns the marks that still cover a message, oldest first."""
+    marks = [signal for signal in signals_in(records) if signal.key == CANCEL_MARK]
+    messages = _messages_in(records) if marks and not role_of(records) else []
+    return [mark for mark in marks if messages and min(messages) < mark.origin]
+
+
+def last_cancelled(records: History) -> str | None:
+    """Returns the last message that a cancellation covers: "" for none, `None` without one."""
+    if marks := cancel_marks(records):
+        return max(entry for entry in _messages_in(records) if entry < marks[-1].origin)
+    if keys.CANCEL not in records or role_of(records):  # [RUN-ENTITY-CANCEL]
+        return None
+    earlier = set(takewhile(keys.CANCEL.__ne__, records))
+    return max(earlier.intersection(_messages_in(records)), default="")
+
+
+def entries_since_cancel(records: History) -> set[str]:
+    """Returns the entries of the inbox that came after the last `cancel`, and none without one."""
+    if marks := cancel_marks(records):
+        return {key for key in records if key.startswith(keys.INBOX) and key > marks[-1].origin}
+    return {key for key in dropwhile(keys.CANCEL.__ne__, records) if key.startswith(keys.INBOX)}
+
+
+def has_waiting_key(workflow: str) -> bool:
+    """Returns whether an id is of the kind that `waiting_key=` makes."""
+    return workflow.partition("/")[2].startswith(WAITING_PREFIX)
+
+
+def last_joined(records: History) -> str:
+    """Returns the last call that shares the run. Before beginning, a run has only one call."""
+    for read in (keys.READ + _JOINED_LATER, JOINED_READ):
+        if read in records:
+            return str(records[read])
+    return min(calls_in(records), default="")
+
+
+def waiting_calls(records: History) -> list[str]:
+    """Returns the calls for which a failed job with a `waiting_key` runs again, in order.
+
+    The id does not prove that the workflow is such a job: only a job records a bad end, and only if
+    a call has started the job can another call replace the run.
+    """
+    if open_bad_end(records) is None or not start_note(records).by_message:
+        return []
+    return calls_in(records, last_joined(records))
+
+
+def kept_end(records: History, call: str) -> Finished[object] | Failed | None:
+    """Returns the end of the last run, if it is kept, and is that of this call or a later one."""
+    for entry in sorted((key for key in records if key.startswith(keys.INBOX)), reverse=True):
+        for signal in signals_at(records, entry):
+            if signal.key == LAST_END and signal.origin >= call:
+                return read_end(signal.value)
+    return None

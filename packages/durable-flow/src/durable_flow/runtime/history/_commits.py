@@ -1,0 +1,41 @@
+"""The markers of commits that have got no answer. [RUN-TRANSACT-DECIDED]
+
+Each has the exception that the step has yet to raise. A `None` follows once a pass has raised it.
+"""
+
+from durable_core.contract import Value
+from durable_flow.runtime.history._records import History, count_numbered
+
+UNANSWERED = "life:commit:"  # followed by a number and a name
+
+
+class Unanswered(Value):
+    """A commit that has got no answer.
+
+    Attributes:
+        token: The fencing token under which it can land.
+        form: The exception, as `form_of_exception` has stored it.
+    """
+
+    token: int
+    form: object
+
+    def as_record(self) -> dict[str, object]:
+        """Returns the value to record under `next_unanswered_key`."""
+        return {"token": self.token, "raised": self.form}
+
+
+def next_unanswered_key(records: History, step: str) -> str:
+    """Returns the key of a step's next marker."""
+    count = count_numbered(records, UNANSWERED, f":{step}")
+    return f"{UNANSWERED}{count + 1}:{step}"
+
+
+def pending_unanswered(records: History, step: str) -> Unanswered | None:
+    """Returns the last commit of a step, if its exception is yet to be raised."""
+    count = count_numbered(records, UNANSWERED, f":{step}")
+    match records[f"{UNANSWERED}{count}:{step}"] if count else None:
+        case {"token": int(token), "raised": object() as form}:
+            return Unanswered(token, form)
+        case _:
+            return None

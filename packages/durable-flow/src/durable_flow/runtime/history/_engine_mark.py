@@ -1,0 +1,34 @@
+"""The *mark* of a later engine, which bars this release from running a workflow.
+
+The mark is the last record of the order of parallel calls, which earlier releases cannot parse:
+
+    "life:order:3": {"order": [{"engine": 2, "after": 7}]}
+
+It precedes the first record that this release would misread. `after` counts the records from before
+that engine. `Again` removes the mark with the other records.
+"""
+
+from durable_core.errors import NotParsed
+from durable_flow.runtime.history._order import is_engine_mark, order_key
+from durable_flow.runtime.history._records import History
+
+_FIRST = order_key(1)
+
+NEEDS_LATER_RELEASE = "it needs a worker of a later release"
+"""Begins the reason that a worker stores for a marked workflow.
+
+Do not reword it: a later worker can tell only from this text which workflows wait for it.
+"""
+
+
+def has_later_engines_mark(records: History) -> bool:
+    """Returns whether only a later release can run a workflow. It reads at most one value."""
+    if _FIRST not in records:
+        return False
+    last = 1
+    while order_key(last + 1) in records:
+        last += 1
+    try:
+        return is_engine_mark(records[order_key(last)])
+    except NotParsed:  # of the codec, which whoever reads the order reports
+        return False

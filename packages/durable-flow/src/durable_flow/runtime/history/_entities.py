@@ -1,0 +1,90 @@
+"""What the worker and the client know of the entities of `durable-flow`.
+
+The *line* of a key holds the state and the waiting messages. It starts a *request* for each message
+and timer. The note of the start says which of the two a workflow is, and where a request reports.
+
+A request has one *ending*: the first value that anybody writes under `ENDING`. It holds the outcome
+of the request, and the *report* for the line. The line acts only on reports.
+"""
+
+from collections.abc import Mapping
+from typing import Literal, TypeAlias, TypeVar, cast
+
+from durable_core import keys
+from durable_core.engines.values import is_dict
+from durable_flow.runtime.history._cancellation import cancelled_outcome, given_up
+from durable_flow.runtime.history._records import History
+from durable_flow.runtime.history._results import call_at_work
+
+T = TypeVar("T")
+Role: TypeAlias = Literal["line", "request"]
+
+REPORT = f"{keys.ENDED}durable:entity/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
+"""In a line, followed by the ticket of a request: the request's report."""
+ENDING = f"{REPORT}ending"
+"""In a request: `{"outcome": ..., "report": ...}`."""
+IGNORED_CANCEL = "life:ignored-cancel"
+"""The key under which a pass sees a `cancel:` that does not apply. It is never stored."""
+WHOLE_REQUEST = "durable:request"
+"""The name that an operator gives up to skip a request, whatever it has done."""
+CALLED = "life:entity:called:"
+"""In a request, followed by a name: a failed pass has made this call, which left no record."""
+DELETES = "life:entity:deletes"
+"""In a line or a request: a pass that still had its claim was about to delete a request."""
+LINE_NOTE: Mapping[str, object] = {"entity": "line"}
+
+
+def request_note(line: str, turn: str, ticket: str) -> dict[str, object]:
+    """Returns the note of a request's start. `turn` is the key of the ticket in the line."""
+    return {"entity": "request", "line": line, "turn": turn, "ticket": ticket}
+
+
+def role_of(records: History) -> Role | None:
+    """Returns which part of an entity a workflow is, if any."""
+    if keys.STARTED not in records or not is_dict(note := records[keys.STARTED]):
+        return None
+    return cast("Role | None", note.get("entity"))  # as in the notes above
+
+
+def report_address(records: History) -> tuple[str, str]:
+    """Returns the line of a request, and the key under which the line gets the report."""
+    note = cast("Mapping[str, str]", records[keys.STARTED])  # from `request_note`
+    return note["line"], REPORT + note["ticket"]
+
+
+def skipped_ending(reason: str) -> dict[str, object]:
+    """Returns the ending of a request that changes nothing."""
+    return {"outcome": cancelled_outcome(reason), "report": {"skipped": reason}}
+
+
+def is_skipped(records: History) -> bool:
+    """Returns whether a request has such an ending."""
+    if ENDING not in records:
+        return False
+    ending = cast("Mapping[str, Mapping[str, object]]", records[ENDING])  # as under `ENDING`
+    return "skipped" in ending["report"]
+
+
+def ignores_cancel(records: History) -> bool:
+    """Returns whether `cancel` does not apply. [RUN-ENTITY-CANCEL]"""
+    role = role_of(records)
+    if role != "request":
+        return role == "line"
+    is_given_up = any(can_give_up(records, name) for name in given_up(records))
+    return keys.CANCELLED not in records and not is_given_up
+
+
+def can_give_up(request: History, name: str) -> bool:
+    """Returns whether a name is that of the whole request, or of a call that is still open."""
+    markers = (CALLED + name, keys.EACH + name)
+    has_begun = any(
+        key in markers or name in (keys.call_of(key), call_at_work(key))
+        for key in request
+        if keys.is_reserved(key)
+    )
+    return name == WHOLE_REQUEST or (has_begun and name not in request)
+
+
+def with_cancel_ignored(records: Mapping[str, T]) -> dict[str, T]:
+    """Renames `cancel:`, so that each record keeps its position."""
+    return {IGNORED_CANCEL if key == keys.CANCEL else key: records[key] for key in records}

@@ -1,0 +1,204 @@
+"""Which of the records before its fork point a fork copies, and what it adds. [RUN-FORK]
+
+A fork copies what has decided the workflow's path, and nothing about how the source was started,
+crashed, revived, cancelled or ended. So a marker is left out unless this module lists it.
+`durable_flow.fork` has the other half: where the fork point is.
+"""
+
+from collections.abc import Collection, Mapping
+from datetime import datetime
+from itertools import takewhile
+from typing import cast
+
+from durable_core import keys
+from durable_core.contract import Written
+from durable_core.engines.records import exhausted_key
+from durable_core.engines.values import is_list
+from durable_core.history.sealing import CODEC_NOTE
+from durable_flow.runtime.history._by_hand import BY_HAND, MISTYPED
+from durable_flow.runtime.history._cancellation import DISMISSED, GIVE_UP
+from durable_flow.runtime.history._children import LINK, child_of, end_key
+from durable_flow.runtime.history._context import CONTEXT, context_of, with_context
+from durable_flow.runtime.history._reads import noted_before_wait
+from durable_flow.runtime.history._records import History, format_1_keys
+from durable_flow.runtime.history._refusals import IN_HANDLER
+from durable_flow.runtime.history._results import RESULT_PREFIXES, progress_keys, result_keys
+from durable_flow.runtime.history._revivals import REVIVED
+from durable_flow.runtime.history._schedules import ADMITTED
+from durable_flow.runtime.history._snoozes import END_SNOOZE
+from durable_flow.runtime.history.bad_ends import _BAD_END  # pyright: ignore[reportPrivateUsage]
+from durable_flow.runtime.history.signals import signals_in
+from durable_flow.runtime.history.starts import StartNote
+
+PATH_MARKERS = (keys.ORDER, keys.PATCH)
+"""The markers that a replay needs to take the same path."""
+
+_COPIED_MARKERS = (*PATH_MARKERS, keys.FORMAT, CODEC_NOTE)
+# followed by that record's key
+_COPIED_WITH_RECORD = (keys.TAGGED, keys.ANSWERED, keys.REFUSED, MISTYPED)
+_COPIED_WITH_END = (keys.START, keys.UNTIL, keys.AGAIN)  # of their call
+_NEVER_COPIED = (
+    keys.OUTCOME,
+    keys.BEGAN,
+    keys.PARENT,
+    keys.CANCEL,
+    keys.CANCELLED,
+    GIVE_UP,
+    DISMISSED,
+    REVIVED,
+    ADMITTED,
+    END_SNOOZE,
+)
+# plain names in data format 1
+_RESERVED_LATER = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.CHILD, keys.AGAIN, keys.LIFE)
+
+
+def is_copied_by_fork(key: str, taken: History) -> bool:
+    """Returns whether one of the records that are `taken` up to the fork point is copied."""
+    call = keys.call_of(key)
+    if key.startswith(keys.CHILD):
+        return end_key(child_of(taken, call)) in taken
+    if key.startswith(_COPIED_WITH_END):
+        # not `has_result`: the end of a child is its first, and its attempts came after that
+        has_ended = any(prefix + call in taken for prefix in RESULT_PREFIXES)
+        return has_ended or exhausted_key(taken, call) is not None
+    if key.startswith(IN_HANDLER):  # or the fork would have to reach a call inside a step
+        return taken[key] is True
+    for prefix in _COPIED_WITH_RECORD:
+        if key.startswith(prefix):
+            return key.removeprefix(prefix) in taken
+    if key.startswith(keys.LIFE):
+        return key.startswith(_COPIED_MARKERS)
+    return not key.startswith(_NEVER_COPIED)
+
+
+def steps_with_reserved_names(records: Mapping[str, object], taken: Collection[str]) -> set[str]:
+    """Returns the steps of a workflow of data format 1 whose names look like engine records."""
+    if keys.FORMAT not in records:
+        return set()
+    migrated = format_1_keys(records)
+    of_engine = (keys.CHILD, _BAD_END)  # after the migration, though a step may have such a name
+    later = {key for key in taken if keys.is_former_name(key) and not key.startswith(of_engine)}
+    return {key for key in migrated | later if key.startswith(_RESERVED_LATER)}
+
+
+# The options of the start [RUN-FORK-OPTIONS]
+
+
+def start_without_options(source: str, records: Mapping[str, object]) -> dict[str, object]:
+    """Returns the start's notes besides the options, such as how a job was called."""
+    note = cast("Mapping[str, object]", records.get(keys.STARTED) or {})  # as a start writes it
+    # that context and that mark may be of an earlier run
+    dropped = {CONTEXT, BY_HAND, LINK, *StartNote.__annotations__}
+    others = {name: note[name] for name in note if name not in dropped}
+    others = with_context(others, context_of(source, records, signals_in(records)))
+    return {keys.STARTED: others} if others else {}
+
+
+def tags_at_fork_point(
+    present: Mapping[str, str], records: Mapping[str, object], copied: Mapping[str, object]
+) -> list[tuple[str, str]]:
+    """Undoes each `run.tag` of the source, and then repeats the calls that the fork has copied."""
+    calls = [key.removeprefix(keys.TAGGED) for key in records if key.startswith(keys.TAGGED)]
+    changes = [records[keys.TAGGED + call] for call in reversed(calls)]
+    tagging = set(calls)
+    changes += [value for key, value in copied.items() if key in tagging]
+    tags: dict[str, str | None] = dict(present)
+    for change in changes:
+        tags |= cast("dict[str, str | None]", change)  # as `run.tag` wrote it
+    return [(name, value) for name, value in tags.items() if value is not None]
+
+
+# The mark `life:fork`, which tells copied results from answers [RUN-FORK-ORDER]
+
+
+def fork_mark(history: Mapping[str, Written], copied: Mapping[str, object]) -> dict[str, object]:
+    """Returns the record that distinguishes copied results from answers, if a result is copied."""
+    answers = answer_keys(history)
+    plain = [key for key in copied if key != keys.INPUT and not keys.is_reserved(key)]
+    if answers.issuperset(plain):
+        return {}
+    return {keys.FORK: [key for key in plain if key in answers]}
+
+
+def answer_keys(history: Mapping[str, Written]) -> set[str]:
+    """Returns the keys that a client wrote.
+
+    In a fork no copy has a token, and the fork's mark lists the client's keys. If the mark is
+    unreadable, each copy counts as a result.
+    """
+    answers: set[str] = set()
+    for key, written in history.items():
+        if key == keys.FORK:
+            answers = set(map(str, written.value)) if is_list(written.value) else set[str]()
+        elif written.token is None:
+            answers.add(key)
+    return answers
+
+
+def copied_from_pass(records: History) -> set[str]:
+    """Returns the keys that a fork has copied, and that no client had written.
+
+        await run.patched("audit")  # added, and must be `False`
+        await run.step("charge", charge)  # a fork has copied its record
+
+    The copy has no token, and so would pass for an answer that no pass has read.
+    Test: `test_a_step_that_a_fork_has_copied_counts_as_progress`.
+    """
+    if keys.FORK not in records or not is_list(answers := records[keys.FORK]):
+        return set()
+    return set(takewhile(keys.FORK.__ne__, records)) - set(map(str, answers))
+
+
+# Answers that were stored before their waits [RUN-FORK-WAIT]
+
+
+def answer_markers(
+    history: Mapping[str, Written], copied: Mapping[str, object], before: str
+) -> dict[str, object]:
+    """Returns markers for the answers that were read on the way to the fork point. [RUN-PATCHED]
+
+    The source needs no marker if a later call has a record, but the later call may be the call
+    which runs again. An answer counts as read unless the source has recorded that this call
+    precedes the answer's wait.
+    """
+    answers = answer_keys(history)
+    records = {key: written.value for key, written in history.items()}
+    of_fork_point = result_keys(records, before) | progress_keys(before)
+    if answers.issuperset(of_fork_point & records.keys()):  # its position shows no pass's progress
+        return {}
+    markers: dict[str, object] = {}
+    later_results: set[str] = set()
+    for key in reversed(list(copied)):
+        if key not in answers and not key.startswith(keys.LIFE):
+            later_results.add(key)
+        elif key != keys.INPUT and not keys.is_reserved(key):
+            preceding = set(noted_before_wait(records, key) or ())
+            if of_fork_point.isdisjoint(preceding) and later_results <= preceding:
+                markers[keys.ANSWERED + key] = None
+    return markers
+
+
+def preceding_wait(history: Mapping[str, Written], before: str) -> list[str]:
+    """Returns the records that lie behind the answer to a wait, and yet precede that wait."""
+    if before not in history or before == keys.INPUT or keys.is_reserved(before):
+        return []
+    names = list(history)
+    later = names[names.index(before) + 1 :]
+    records = {key: written.value for key, written in history.items()}
+    if (noted := noted_before_wait(records, before)) is not None:
+        found = noted
+    elif keys.UNTIL + before in later:
+        # a history without an order has no position, but the deadline marks it
+        found = later[: later.index(keys.UNTIL + before)]
+    elif history[before].token is None:
+        # and so do the steps that were running when the answer came
+        found = [key for key in later if _began_before(history[key], history[before].at)]
+    else:
+        found = []
+    wanted = {keys.INPUT, *found}
+    return [key for key in later if key in wanted]
+
+
+def _began_before(step: Written, moment: datetime) -> bool:
+    return step.took is not None and step.at - step.took < moment

@@ -1,0 +1,43 @@
+"""Reads from a listing whether a workflow is held, and at which call.
+
+A store lists one field for a failure, its reason. The reason of a `Held` begins with the error's
+class, the workflow and the call, and only this module relies on that. So nobody has to load a
+history to count held workflows. Test: `test_a_listing_tells_what_holds_a_workflow`.
+"""
+
+import ast
+import re
+from dataclasses import dataclass
+
+from durable_core.contract import Listed
+from durable_core.errors import ChildAbandoned, Held, HistoryLeft, LateStep
+from durable_flow.runtime.history._quoted import QUOTED
+
+_ERRORS = {error.__name__: error for error in (HistoryLeft, ChildAbandoned, LateStep)}
+_HELD = re.compile(rf"({'|'.join(_ERRORS)}): workflow (?:{QUOTED}) is held at ({QUOTED}): ")
+
+
+@dataclass(frozen=True, slots=True)
+class HeldAt:
+    """Why a workflow is held: the class of the error, and the call that is its `key`."""
+
+    error: type[Held]
+    call: str
+
+    @property
+    def may_force(self) -> bool:
+        """Whether a forced retry lets the workflow go on. The other errors need other code."""
+        return self.error is HistoryLeft
+
+
+def label_of_held(error: Held) -> str:
+    """Returns the beginning of the error's reason, which has names but no values."""
+    return f"{type(error).__name__}: workflow {error.workflow!r} is held at {error.key!r}: "
+
+
+def held_at(listed: Listed) -> HeldAt | None:
+    """Returns what has held a workflow at its last attempt, if anything."""
+    found = _HELD.match(listed.reason or "")
+    if found is None or listed.state in ("failed", "finished"):
+        return None
+    return HeldAt(_ERRORS[found[1]], ast.literal_eval(found[2]))

@@ -1,0 +1,71 @@
+"""The markers that a step writes before it runs, if a lost attempt must not go unnoticed.
+
+An `at_most_once` step has `start:<step>`, which a fork copies with the step's end. A step with
+`count_lost` has `life:attempt:<n>:<step>` for each attempt, which no fork copies.
+`durable_flow.runtime._engine.steps.attempt` writes both. [RUN-STEP-LOST]
+"""
+
+from collections.abc import Mapping
+
+from durable_core import keys
+from durable_core.engines.records import attempt_count, is_outcome_unknown
+from durable_flow.runtime.history._records import History, format_1_keys
+
+
+def begun_key(records: History, step: str) -> str:
+    """Returns the key of the marker of a step's current attempt.
+
+    A failed attempt or a new round moves the key on, so only a lost attempt leaves the key taken.
+    """
+    return f"{keys.ATTEMPT}{attempt_count(records, step) + 1}:{step}"
+
+
+def read_begun_key(key: str) -> tuple[str, int]:
+    """Returns the step of a marker, and the position that the attempt's failure would have."""
+    position, _, step = key.removeprefix(keys.ATTEMPT).partition(":")
+    return step, int(position)
+
+
+def counted_steps(records: History) -> set[str]:
+    """Returns the steps of which an attempt with `count_lost` has begun."""
+    return {read_begun_key(key)[0] for key in records if key.startswith(keys.ATTEMPT)}
+
+
+def unfinished_counted_steps(records: History) -> set[str]:
+    """Returns those of the `counted_steps` that may run again."""
+    return {
+        step
+        for step in counted_steps(records)
+        if step not in records and keys.FAILED + step not in records
+    }
+
+
+def start_marker(token: int, result_type: str) -> dict[str, object]:
+    """Returns the value of `start:`. The token makes it differ from that of any other pass."""
+    return {"pass": token, "returns": result_type}
+
+
+def attempt_marker(result_type: str) -> dict[str, object]:
+    """Returns the value to record under `begun_key`."""
+    return {"returns": result_type}
+
+
+def noted_result_type(records: Mapping[str, object], step: str) -> str:
+    """Returns the type that a step's last marker names, as in `Wait.type`, or else ""."""
+    marker = records.get(keys.START + step)
+    for key in records:
+        if key.startswith(keys.ATTEMPT) and read_begun_key(key)[0] == step:
+            marker = records[key]
+    match marker:
+        case {"returns": str(result_type)}:
+            return result_type
+        case _:  # a bare token
+            return ""
+
+
+def unsettled_starts(records: History) -> dict[str, str]:
+    """Returns the key of the marker of each `at_most_once` step whose outcome is unknown."""
+    plain_names = format_1_keys(records)
+    markers = (key for key in records if key.startswith(keys.START) and key not in plain_names)
+    by_step = {keys.call_of(key): key for key in markers}
+    return {step: key for step, key in by_step.items() if is_outcome_unknown(records, step)}

@@ -1,0 +1,306 @@
+"""How the order of parallel calls is stored.
+
+The order is a list of events. The records `life:order:1`, `life:order:2` and so on each hold some
+changes to that list:
+
+    {"order": ["quote", {"event": "cancelled", "call": "timer"}], "waiting": ["approval"]}
+
+A name alone appends the return of that call. `{"event": ..., "call": ...}` appends any event, or
+inserts it if it has an `at`. `{"skip": 3}` removes the event at that index. `waiting` names calls
+that were open, so that a later pass can tell these calls from calls that a new version of the code
+has added. `added` names calls that were open while older events were still to be replayed: such a
+call follows the events of this record and of later records, and may precede the others. `_ticks`
+has the form for many timers at once. `deadlines` has the timers that were pending as a pass
+suspended, each with its deadline, and with `None` once the timer has ended.
+
+The change `{"repeats": {"card": 2}}` is no event. [RUN-AWAIT-REPEATED]
+
+A stored history may have one *bar*, a record whose `waiting` is `None`. It has a number, but is no
+part of the order.
+
+A fork copies the order, and ends it with `truncate_order`.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import count, takewhile
+from typing import Literal, NamedTuple, TypeAlias, cast, get_args
+
+from durable_core import keys
+from durable_core.errors import NotParsed, shortened
+from durable_flow.runtime.history._records import History
+from durable_flow.runtime.history._ticks import StoredTicks, names_of
+
+Kind: TypeAlias = Literal["returned", "cancelled", "began", "interrupted", "fired"]
+_KINDS = get_args(Kind)
+ENDS = ("returned", "cancelled", "interrupted")
+KEEPS_POSITION = "life:keeps-position:"
+"""Followed by a call: its retry returns where it has failed, and not behind the recorded order.
+
+The value lists the failed steps, of which an `each` may have several.
+"""
+POSITION_FITS = "life:position-fits:"
+"""Followed by such a call: it has succeeded, and a replay has reached all later calls."""
+_BAR: dict[str, object] = {"order": [], "waiting": None}
+_INVALID = "it is not a valid record of the call order"
+_MARKED = "a later release has run this workflow, and only such a release can go on. Upgrade"
+
+
+class Event(NamedTuple):
+    """Something that happened between a call and the workflow.
+
+    Two kinds are the engine's to time: the call `returned` (or raised), or was `cancelled` and
+    raised `CancelledError`. With the other two the workflow moved because of something outside the
+    run, such as a timer of asyncio: the call `began`, or was `interrupted` by a request to cancel.
+    With `fired`, the key is the name of a timer of the event loop.
+    """
+
+    kind: Kind
+    key: str
+
+
+@dataclass(slots=True)
+class Entry:
+    """An event in the order.
+
+    `is_inline` says that the event happened without a release [RUN-ORDER-OLD], and `turns` how many
+    turns of the event loop such a cancellation took. `timer` is the asyncio timeout that
+    interrupted the call, counted from the outermost timeout; only histories without `fired` have
+    `timer`. `origin` is the second name of a timer that fired. `has_all_noted` says that the order
+    names every call that was open at an inline return. `change` is the number of the change with
+    which this pass added the entry. `newest_marker` is the number of the newest record with this
+    entry or a later entry, as far as the history has `added` calls.
+    """
+
+    event: Event
+    is_inline: bool = False
+    timer: int | None = None
+    turns: int = 0
+    origin: str | None = None
+    has_all_noted: bool = False
+    change: int = 0
+    newest_marker: int = 0
+    has_happened: bool = False  # ahead of its turn
+
+
+class StoredOrder:
+    """The order that the records of a history amount to.
+
+    Attributes:
+        entries: The events.
+        marker_count: How many records there are.
+        has_bar: Whether one of the records is a bar.
+        known: The calls that the records name.
+        added: The calls that the records name only as added, each with the number of that record.
+        skipped: The calls whose return has lost its position.
+        deadlines: The deadlines of the timers that are still pending, by name.
+        repeats: How often the wait for each signal is repeated, once a pass has settled that.
+
+    Raises:
+        NotParsed: A record is damaged, or has the form of a later version.
+    """
+
+    def __init__(self, workflow: str, records: History) -> None:
+        self.entries: list[Entry] = []
+        self.marker_count: int = 0
+        self.has_bar: bool = False
+        self.known: set[str] = set()
+        self.added: dict[str, int] = {}
+        self.skipped: set[str] = set()
+        self.deadlines: dict[str, datetime] = {}
+        self.repeats: Mapping[str, int] | None = None
+        while (key := order_key(self.marker_count + 1)) in records:
+            self.marker_count += 1
+            stored = records[key]
+            if stored == _BAR:
+                self.has_bar = True
+                continue
+            try:
+                # as the engine made it, or this fails
+                self._apply_marker(cast("Mapping[str, Iterable[object]]", stored))
+            except LookupError, TypeError, AttributeError, ValueError:
+                reason = _MARKED if is_engine_mark(stored) else _INVALID
+                raise NotParsed(workflow, key, shortened(stored), reason) from None
+        if self.added:
+            newest = 0
+            for entry in reversed(self.entries):
+                entry.newest_marker = newest = max(newest, entry.newest_marker)
+
+    def _apply_marker(self, marker: Mapping[str, Iterable[object]]) -> None:
+        for key in map(str, marker.get("added", ())):
+            self.known.add(key)
+            self.added[key] = self.marker_count
+        for change in marker["order"]:
+            self._apply(change)
+        for key in map(str, marker.get("waiting", ())):
+            self.known.add(key)
+            self.added.pop(key, None)
+        for name, due in cast("Mapping[str, str | None]", marker.get("deadlines", {})).items():
+            if due is None:
+                self.deadlines.pop(name, None)
+            else:
+                self.deadlines[name] = datetime.fromisoformat(due)
+
+    def _apply(self, change: object) -> None:
+        index = len(self.entries)
+        match change:
+            case str(key):
+                entry = Entry(Event("returned", key))
+            case {"skip": int(skipped)}:
+                if (event := self.entries.pop(skipped).event).kind == "returned":
+                    self.skipped.add(event.key)
+                return
+            case {"event": str(kind), "call": str(key)} if kind in _KINDS:
+                rest = cast("Mapping[str, int]", change)
+                entry = Entry(
+                    Event(cast("Kind", kind), key),  # it is one of `_KINDS`
+                    bool(rest.get("inline")),
+                    rest.get("timer"),
+                    rest.get("turns", 0),
+                    str(rest["origin"]) if "origin" in rest else None,
+                    bool(rest.get("noted")),
+                )
+                index = rest.get("at", index)
+            case {"ticks": list(), "count": int()}:
+                self._apply_ticks(cast("StoredTicks", change))  # as `Ticks` made it
+                return
+            case {"repeats": dict()}:
+                # as `OrderLog.end_repeats` made it
+                self.repeats = cast("Mapping[str, Mapping[str, int]]", change)["repeats"]
+                return
+            case _:
+                raise TypeError
+        self.entries.insert(index, entry)
+        if entry.event.kind != "fired":
+            self.known.add(entry.event.key)
+            self.skipped.discard(entry.event.key)
+        if self.added:
+            entry.newest_marker = self.marker_count
+            if entry.event.kind in ENDS:
+                self.added.pop(entry.event.key, None)
+
+    def _apply_ticks(self, change: StoredTicks) -> None:
+        index = change.get("at", len(self.entries))
+        self.entries[index:index] = [
+            Entry(Event("fired", name), newest_marker=self.marker_count)
+            for name in names_of(change)
+        ]
+
+
+def open_before(records: History, event: Event) -> set[str]:
+    """Returns the calls that the order names as open, in its records before that of an event."""
+    named: set[str] = set()
+    wanted = insertion(Entry(event), None)
+    for key in takewhile(records.__contains__, map(order_key, count(1))):
+        # `StoredOrder` has accepted it
+        marker = cast("Mapping[str, list[object] | None]", records[key])
+        if wanted in (marker["order"] or ()):
+            return named
+        named.update(map(str, marker.get("waiting") or ()))
+    return set()
+
+
+def record_of_return(records: History, call: str) -> str | None:
+    """Returns the key of the last record that gives the return of a call a position."""
+    found = None
+    for key in takewhile(records.__contains__, map(order_key, count(1))):
+        # `StoredOrder` has accepted it
+        for change in cast("Mapping[str, list[object]]", records[key])["order"]:
+            match change:
+                case str(name) | {"event": "returned", "call": str(name)} if name == call:
+                    found = key
+                case _:
+                    pass
+    return found
+
+
+def is_engine_mark(record: object) -> bool:
+    """Returns whether a record of the order is the mark that `_engine_mark` describes."""
+    match record:
+        case {"order": [{"engine": int()}]}:
+            return True
+        case _:
+            return False
+
+
+def has_order(recorded: Iterable[str]) -> bool:
+    """Returns whether a workflow has recorded an order, as after parallel calls."""
+    return any(key.startswith(keys.ORDER) for key in recorded)
+
+
+def names_call(records: History, call: str) -> bool:
+    """Returns whether any record of the order names a call, which may have no result."""
+    return any(call in names_in(records[key]) for key in records if key.startswith(keys.ORDER))
+
+
+def names_in(record: object) -> list[object]:
+    order = cast("Mapping[str, list[str | Mapping[str, object]]]", record)  # as the engine wrote it
+    events = [*order["order"], *open_calls_in(record), *order.get("added", ())]
+    return [one if isinstance(one, str) else one.get("call") for one in events]
+
+
+def open_calls_in(record: object) -> list[str]:
+    """Returns the calls that one record of the order names as open."""
+    match record:
+        case {"waiting": object() as waiting}:
+            return cast("list[str]", waiting or [])  # as the engine wrote it
+        case _:
+            return []
+
+
+def order_key(number: int) -> str:
+    """Returns the key of a record of the order. The first has the number one."""
+    return f"{keys.ORDER}{number}"
+
+
+def insertion(entry: Entry, index: int | None) -> object:
+    """Returns the change that inserts an entry at an index, or appends it."""
+    details = {
+        "inline": entry.is_inline or None,
+        "timer": entry.timer,
+        "turns": entry.turns or None,
+        "origin": entry.origin,
+        "noted": entry.has_all_noted or None,
+        "at": index,
+    }
+    given = {name: value for name, value in details.items() if value is not None}
+    if entry.event.kind == "returned" and not given:
+        return entry.event.key
+    return {"event": entry.event.kind, "call": entry.event.key, **given}
+
+
+def removal(index: int) -> object:
+    """Returns the change that removes the entry at an index."""
+    return {"skip": index}
+
+
+def truncate_order(
+    workflow: str, records: History, runs_again: Callable[[str], bool]
+) -> dict[str, object]:
+    """Returns the record that ends the order of parallel calls before a call that runs again.
+
+    The order may be stored before the results announced. So in a copy of the first records of a
+    history, the order can reach beyond the copied results. The copy's pending timers start over.
+
+    Args:
+        workflow: The id of the workflow, for the error.
+        records: The copied records.
+        runs_again: Takes the name of a call. The order ends before the first return of a call for
+            which the function returns true.
+
+    Returns:
+        One key with a value, to add to the records. Empty if nothing has to change.
+
+    Raises:
+        NotParsed: A record of the order is damaged, or has the form of a later version.
+    """
+    order = StoredOrder(workflow, records)
+    record: dict[str, object] = {}
+    if order.deadlines:
+        record = {"order": [], "deadlines": dict.fromkeys(order.deadlines)}
+    for end, entry in enumerate(order.entries):
+        if entry.event.kind == "returned" and runs_again(entry.event.key):
+            record["order"] = [removal(index) for index in reversed(range(end, len(order.entries)))]
+            break
+    return {order_key(order.marker_count + 1): record} if record else {}

@@ -1,0 +1,218 @@
+"""What a history is, and its records of progress: checkpoints of steps, and markers of passes.
+
+A fork copies neither.
+"""
+
+from collections.abc import Callable, Iterable
+from itertools import takewhile
+
+from durable_core import keys
+from durable_core.contract import Value
+from durable_core.engines.records import History as History
+from durable_core.engines.records import count_numbered as count_numbered
+
+RUNNING_STEP = "running"
+"""The `type` of a `Wait` that stands for a running step. `due` is when the step began."""
+OVERDUE_STEP = "overdue"
+"""The `type` of a `Wait` for a step that runs past `timeout`. `due` is the pass's start."""
+
+MOST_WAITS = 20
+"""A status may leave out further waits, except those for values."""
+
+BACKOFF = "life:backoff:"  # see `_backoffs`
+LIBRARY = "life:library:"  # the markers of the note hook, which the engine never reads
+
+# Records that arrive from outside, or only note an order or a time: they show no progress.
+_NO_PROGRESS = (keys.INBOX, keys.CANCEL, keys.ENDED, keys.ORDER, BACKOFF)
+
+# The keys of the signals that are not for the workflow: see `waiters`, `_calls` and `_context`.
+CANCEL_MARK = "durable:cancel"
+LAST_END = "durable:end"
+NEXT_CONTEXT = "durable:context"
+FOR_ENGINE = (keys.WAITER, CANCEL_MARK, LAST_END, NEXT_CONTEXT)
+
+
+def without_backlog(records: History) -> Iterable[str]:
+    """Returns the keys in order, for a search that no message matters to.
+
+    The records of a pass leave out the messages that earlier iterations have left unread.
+    """
+    shorter: Callable[[], Iterable[str]] | None = getattr(records, "without_backlog", None)
+    return records if shorter is None else shorter()
+
+
+def has_begun_again(records: History) -> bool:
+    """Returns whether an earlier run or iteration has left its id to these records."""
+    if keys.LIFE not in records:
+        return False
+    life = records[keys.LIFE]
+    return not (isinstance(life, int) and life < 0)  # see `keys.first_life`
+
+
+def format_1_keys(records: History) -> frozenset[str]:
+    """Returns the keys that were migrated from data format 1, which reserved fewer prefixes."""
+    if keys.FORMAT not in records:
+        return frozenset()
+    return frozenset(takewhile(keys.FORMAT.__ne__, records))
+
+
+# The progress of a step [RUN-CHECKPOINT]
+
+
+def checkpoint_key(step: str, position: int) -> str:
+    """Returns the key of a step's checkpoint. `position` counts from 1, over all attempts."""
+    return f"{keys.CHECKPOINT}{position}:{step}"
+
+
+def checkpoint_count(records: History, step: str) -> int:
+    """Returns how many checkpoints of a step are stored."""
+    return count_numbered(records, keys.CHECKPOINT, f":{step}")
+
+
+# Markers of passes. A marker holds only until a pass records something else.
+
+
+class CrashCount(Value):
+    """The note that a pass writes before running a workflow whose lease keeps expiring."""
+
+    lapses: int
+    """The delivery's count of lease expiries at that time."""
+    crashes: int
+    """How many passes in a row had ended with their process."""
+
+    def as_record(self) -> dict[str, object]:
+        """Returns the value to record under `began_key`."""
+        return {"lapses": self.lapses, "crashes": self.crashes}
+
+
+def began_key(token: int) -> str:
+    """Returns the key of the marker at the start of a pass. `None` there voids earlier markers."""
+    return f"{keys.BEGAN}{token}"
+
+
+def crash_count(records: History) -> CrashCount | None:
+    """Returns the last crash count, or `None` if the workflow has made progress since."""
+    match _last_marker(records):
+        case {"lapses": int(lapses), "crashes": int(crashes)}:
+            return CrashCount(lapses, crashes)
+        case _:
+            return None
+
+
+def requeue_key(token: int) -> str:
+    """Returns the key of the marker of a pass that has run, and is requeued with its lapses."""
+    return f"{keys.BEGAN}{token}, requeued"
+
+
+def requeue_record(lapses: int) -> dict[str, object]:
+    """Returns the value to record under `requeue_key`."""
+    return {"requeued": lapses}
+
+
+def loss_record(records: History, lapses: int) -> dict[str, object]:
+    """Returns the marker of a lost worker. It repeats the crash count, or would void that."""
+    last = crash_count(records)
+    count = {} if last is None else last.as_record()
+    return count | {"lost": lapses}
+
+
+def is_pass_marker(key: str) -> bool:
+    """Returns whether a key is that of a marker of a pass."""
+    return key.startswith(keys.BEGAN)
+
+
+def most_lapses(records: History) -> int:
+    """Returns the longest series of lease expiries that a crash count has noted."""
+    counts = (crash_count({key: records[key]}) for key in filter(is_pass_marker, records))
+    return max((count.lapses for count in counts if count is not None), default=0)
+
+
+def noted_losses(records: History) -> dict[str, int]:
+    """Returns how many lost workers each marker was the first to note, by the marker's key."""
+    losses: dict[str, int] = {}
+    previous: dict[str, object] = {}  # the only marker that `unnoted_losses` needs
+    for key in filter(is_pass_marker, records):
+        match records[key]:
+            case {"lost": int(lapses)} | {"lapses": int(lapses)}:
+                losses[key] = unnoted_losses(previous, lapses)
+                previous = {key: records[key]}
+            case {"requeued": int()}:
+                previous = {key: records[key]}
+            case _:
+                pass
+    return losses
+
+
+def unnoted_losses(records: History, lapses: int) -> int:
+    """Returns how many of a delivery's lapses no marker has yet: each is a lost worker.
+
+    The count of lapses starts over with each acknowledgement but a requeue.
+    """
+    for key in reversed([key for key in records if key.startswith(keys.BEGAN)]):
+        match records[key]:
+            case {"requeued": int(noted)}:
+                return lapses - noted if noted <= lapses else lapses
+            case {"lost": int(noted)} | {"lapses": int(noted)}:
+                return lapses - noted if noted < lapses else lapses
+            case _:
+                pass
+    return lapses
+
+
+def failure_report_key(token: int) -> str:
+    """Returns the key of the marker that a child writes before reporting a failure."""
+    return f"{keys.BEGAN}{token}, ended"
+
+
+def is_failure_report(key: str) -> bool:
+    """Returns whether a key is a `failure_report_key`."""
+    return key.startswith(keys.BEGAN) and key.endswith(", ended")
+
+
+def last_failure_id(recorded: Iterable[str]) -> str:
+    """Returns the key of the first report of a child's last failure, or an empty text.
+
+    After a crash, a child reports the same failure again without having run.
+    """
+    first_report = ""
+    has_run = True
+    for key in recorded:
+        if is_failure_report(key):
+            first_report = key if has_run else first_report
+            has_run = False
+        elif not key.startswith(_NO_PROGRESS):
+            has_run = True
+    return first_report
+
+
+def failure_report_record(reason: str, trace: str = "") -> dict[str, object]:
+    """Returns the value to record under `failure_report_key`."""
+    return {"told": reason, "trace": trace} if trace else {"told": reason}
+
+
+def reported_failure(records: History) -> str | None:
+    """Returns the failure that a child reported to the parent, or `None` after a later run."""
+    match _last_marker(records):
+        case {"told": str(reason)}:
+            return reason
+        case _:
+            return None
+
+
+def reported_trace(records: History) -> str:
+    """Returns the traceback of `reported_failure`, or an empty text."""
+    match _last_marker(records):
+        case {"trace": str(trace)}:
+            return trace
+        case _:
+            return ""
+
+
+def _last_marker(records: History) -> object:
+    """Returns the last `began:` record, or `None` if a pass has recorded something else since."""
+    for key in reversed(list(records)):
+        if key.startswith(keys.BEGAN):
+            return records[key]
+        if not key.startswith(_NO_PROGRESS):
+            break
+    return None

@@ -1,0 +1,155 @@
+"""Why a retry of a failed workflow repeats nothing, and the request that overrides this.
+
+| Key | Written by | Value |
+| --- | --- | --- |
+| `life:followed:<n>` | a failing pass | a `Refusal` |
+| `life:followed:<n>` | a later pass | `None`: the refusal before it no longer holds |
+| `ended:durable:revive/force/<id>` | `revive(force=True)` | `None` |
+
+A fork copies none of these records. An earlier release ignores a refusal, and takes the request for
+that of a plain retry. `durable_flow.runtime._engine.failures.followers` has the rule.
+"""
+
+import os
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import cast
+
+from durable_core import keys
+from durable_flow.runtime.history._records import History, count_numbered
+from durable_flow.runtime.history._revivals import REVIVED
+from durable_flow.runtime.history._sagas import BLOCKED
+
+REFUSED = "life:followed:"
+FIRST_REFUSAL = f"{REFUSED}1"
+FORCED = f"{REVIVED}force/"
+IN_HANDLER = "life:in-handler:"
+"""Followed by the name of a step or a child: it may begin for an exception of the function.
+
+The value is true if no replay has to reach the call: it is inside a step, or only reports.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """A step or a child has followed a failure, and may have compensated for it.
+
+    Attributes:
+        calls: The failed calls that only a forced retry runs again. It is empty if the workflow
+            function has raised the exception itself, and then only a forced retry runs the
+            function.
+        follower: The first step or child that has followed.
+        may_force: Whether a forced retry overrides the refusal. It does not reopen an undone saga.
+        is_futile: Whether a plain retry is known to fail again. Otherwise the handler of the
+            failure has raised another exception, and a plain retry gets past that after a fix.
+        failure: The reason of the failure, if a retry does not run the function.
+        is_in_cleanup: Whether the cleanup of a cancellation had begun, so that another
+            cancellation changes nothing. The order of the records says so.
+    """
+
+    calls: tuple[str, ...]
+    follower: str
+    may_force: bool = True
+    is_futile: bool = True
+    failure: str = ""
+    is_in_cleanup: bool = False
+
+    @property
+    def keeps_function_from_running(self) -> bool:
+        """Whether the exception has no record, so that a replay of fixed code would go on."""
+        return self.may_force and not self.calls
+
+    @property
+    def reason(self) -> str:
+        """What has happened, as a clause."""
+        if not self.may_force:
+            return "its saga is undone"
+        failure = "an exception of the workflow function"
+        if self.calls:
+            failure = f"the failure of {self.calls[0]!r}"
+        return f"{self.follower!r} has run since {failure}, and may have compensated for it"
+
+    @property
+    def remedy(self) -> str:
+        """What an operator can do, as a sentence."""
+        if not self.may_force:
+            return "Start a new run"
+        end = (
+            "end it with `durable cancel --dismiss`"
+            if self.is_in_cleanup
+            else "cancel the workflow"
+        )
+        return f"If it has, {end}. Otherwise use `durable retry --force`"
+
+    def add_to(self, failure: str, most: int) -> str:
+        """Returns the reason of a failure, which ends with this refusal, in `most` characters."""
+        return self.remove_from(failure)[: most - len(self._addition)] + self._addition
+
+    def remove_from(self, failure: str) -> str:
+        """Returns the reason of a failure without what `add_to` has added."""
+        return failure.removesuffix(self._addition)
+
+    @property
+    def _addition(self) -> str:
+        return f". It is not retried without force, because {self.reason}. {self.remedy}"
+
+    def as_record(self) -> dict[str, object]:
+        """Returns the value to record under `next_refusal_key`."""
+        flags = {"force": self.may_force, "futile": self.is_futile, "failure": self.failure}
+        return {"calls": list(self.calls), "follower": self.follower, **flags}
+
+
+def next_refusal_key(records: History) -> str:
+    """Returns the key for the next refusal, or for the `None` that ends the last one."""
+    return f"{REFUSED}{count_numbered(records, REFUSED) + 1}"
+
+
+def last_refusal_key(records: History) -> str:
+    """Returns the key before `next_refusal_key`. It has no record if nothing was ever refused."""
+    return f"{REFUSED}{count_numbered(records, REFUSED)}"
+
+
+def standing_refusal(records: History) -> Refusal | None:
+    """Returns the refusal that holds for the workflow's last permanent failure, if any."""
+    key = last_refusal_key(records)
+    match records[key] if key in records else None:
+        case {"follower": follower} if follower == BLOCKED:  # pyright: ignore[reportUnknownVariableType]
+            return None  # a stored history may have this, although that step has done nothing
+        case {
+            "calls": names,  # pyright: ignore[reportUnknownVariableType]
+            "follower": str(follower),
+            "force": bool(may_force),
+            "futile": bool(is_futile),
+            "failure": str(failure),
+        }:
+            calls = tuple(cast("list[str]", names))  # as the failing pass wrote it
+            is_in_cleanup = may_force and keys.CANCELLED in takewhile(key.__ne__, records)
+            return Refusal(calls, follower, may_force, is_futile, failure, is_in_cleanup)
+        case _:
+            return None
+
+
+def refusal_to_run(records: History) -> Refusal | None:
+    """Returns the refusal for which a workflow fails again without a pass, if it has to.
+
+    A cancellation has to get to the cleanup, unless that had begun before the failure.
+    Test: `test_a_cancellation_that_has_met_the_bug_gets_to_its_cleanup_after_the_fix`.
+    """
+    refusal = standing_refusal(records)
+    if refusal is None or not refusal.keeps_function_from_running:
+        return None
+    return None if keys.CANCEL in records and not refusal.is_in_cleanup else refusal
+
+
+def force_request() -> tuple[str, None]:
+    """Returns the key and the value of a new request, which also serves as that of `revive`."""
+    return FORCED + os.urandom(8).hex(), None
+
+
+def is_forced(records: History) -> bool:
+    """Returns whether a forced retry was requested since the last refusal was recorded or ended."""
+    is_requested = False
+    for key in records:
+        if key.startswith((FORCED, REFUSED)):
+            is_requested = key.startswith(FORCED)
+    return is_requested

@@ -1,0 +1,68 @@
+"""How the stored texts of a failure name its call, class or worker. A store has no such fields.
+
+`reasons` takes the reason of a failed step apart.
+"""
+
+import re
+
+from durable_core.engines.records import step_line as step_line
+from durable_flow.runtime.history.reasons import JOB_STEP
+
+POSTPONED = "no function called"
+"""Begins the reason that a worker stores if it lacks the function of a workflow.
+
+Do not reword it: a catalog keeps nothing else about a postponement, and released workers read it.
+"""
+
+_STEP_LINE = r"^in step '{step}'\n?\Z"
+_STEP_FAILED = (
+    r"(\n(The above exception was|During handling of) [^\n]*\n\n)?"
+    r"^durable_core\.errors\.StepFailed: step '{step}' .*"
+)
+
+
+def step_in_trace(trace: str) -> str | None:
+    """Returns the step that the last line of a traceback names, if any."""
+    found = re.search(_STEP_LINE.format(step="(.*)"), trace, re.M)
+    return None if found is None else found[1]
+
+
+def trace_without_step(trace: str, step: str) -> str:
+    """Returns a traceback without that line, and without the `StepFailed` of the step."""
+    ending = f"{_STEP_FAILED}|{_STEP_LINE}".format(step=re.escape(step))
+    return re.sub(ending, "", trace, flags=re.M | re.S)
+
+
+def in_words_of_jobs(message: str, *, except_for: str = "") -> str:
+    """Returns a stored message with "job 'a/1'" in place of "step 'run' of workflow 'a/1'".
+
+    That is a guess. `except_for` is a workflow that is known to be no job.
+    """
+    of_step = f"step {JOB_STEP!r} of workflow "
+    kept = f"{of_step}{except_for!r}"
+    return kept.join(part.replace(of_step, "job ") for part in message.split(kept))
+
+
+def is_about_unparsed(reason: str, key: str) -> bool:
+    """Returns whether a stored reason is the `NotParsed` of a record."""
+    return reason.startswith(f"NotParsed: {key!r} of workflow")
+
+
+def mentions_unparsed(reason: str, workflow: str, key: str) -> bool:
+    """As `is_about_unparsed`, but the error may be inside another, such as an exception group."""
+    return f"NotParsed: {key!r} of workflow {workflow!r}" in reason
+
+
+def mentions_error(reason: str, error: type[Exception]) -> bool:
+    """Returns whether a stored reason has the name of an exception, or one that ends like it."""
+    return f"{error.__name__}: " in reason
+
+
+def is_give_up(reason: str, trace: str, step: str) -> bool:
+    """Returns whether a failure is a `GiveUp`. Any other reason begins with its class's name."""
+    return trace.removesuffix(step_line(step)).endswith(f": {reason}\n")
+
+
+def postponed_by(reason: str) -> str:
+    """Returns the worker that a reason with `POSTPONED` names."""
+    return reason.partition(" in ")[2]

@@ -1,0 +1,238 @@
+"""How signals are stored, for the engine and for tools that read or copy a history. [RUN-SIGNAL]
+
+`durable_flow.runtime.client._signal` has the other half: how a signal is sent.
+
+A signal is an entry of the inbox that names the wait to be answered. The inbox is the one place
+that every store keeps across a restart, atomically, and writes to only while the workflow is
+unfinished. When the workflow asks, the pass records the value under the key of the wait, like an
+answer.
+
+A restart removes a prefix of the inbox. Where the removal would not leave exactly the unread
+signals, the pass first adds a *carrier*: an entry that holds the unread signals of that prefix, and
+withdraws the spent signals behind the prefix.
+
+A *late* signal has no id, and was sent when the key had an answer. Only a later wait of that
+iteration may take the signal. A late signal is stored beside an empty carrier, so that a worker
+without late signals finds none, and neither passes the carrier to `receive` nor keeps it.
+[RUN-SIGNAL-LATE]
+"""
+
+from collections.abc import Container, Mapping, Sequence
+from itertools import accumulate, count
+
+from durable_core.contract import Value
+from durable_core.engines.records import CARRIER as _CARRIER
+from durable_core.engines.records import SIGNAL as _SIGNAL
+from durable_core.engines.records import signal_entry
+from durable_core.engines.values import is_dict, is_list, is_same_value
+from durable_core.errors import NotParsed
+from durable_core.keys import INBOX, LIFE, UNTIL
+from durable_flow.runtime.history._later_waits import ended_waits, signal_of
+from durable_flow.runtime.history._records import FOR_ENGINE, History, without_backlog
+
+__all__ = [
+    "History",
+    "Signal",
+    "carrier",
+    "holds_signals",
+    "is_signal",
+    "signals_at",
+    "signals_in",
+    "unread_signals",
+]
+
+_LATE = "durable:late"
+
+
+class Signal(Value):
+    """A value for a wait.
+
+    Attributes:
+        key: The key of the wait.
+        value: What was sent.
+        has_id: Whether the sender gave `once`.
+        origin: The key under which the signal entered the inbox.
+        entry: The key that holds the signal, which is `origin` or a carrier's key.
+    """
+
+    key: str
+    value: object
+    has_id: bool
+    origin: str = ""
+    entry: str = ""
+
+    def as_message(self) -> dict[str, object]:
+        """Returns the entry for the inbox."""
+        return signal_entry(self.key, self.value, self.has_id)
+
+
+class _LateSignal(Signal):
+    """A signal that never leaves its iteration."""
+
+    def as_entry(self, life: object) -> dict[str, object]:
+        """Returns the entry for the inbox. `life` is the iteration's record `LIFE`, if any."""
+        return {_CARRIER: [], _LATE: self.key, "value": self.value, "life": life}
+
+
+def carrier(
+    kept: Sequence[Signal], spent: Sequence[Signal] = (), life: object = None
+) -> dict[str, object]:
+    """Returns an entry that holds `kept`, and withdraws `spent` once `life` has ended."""
+    messages = [{**signal.as_message(), "origin": signal.origin} for signal in kept]
+    return {_CARRIER: messages, "spent": [signal.origin for signal in spent], "life": life}
+
+
+def is_signal(message: object) -> bool:
+    """Returns whether an inbox value is a signal or a carrier, which `receive` skips."""
+    return is_dict(message) and (_SIGNAL in message or _CARRIER in message)
+
+
+def holds_signals(records: History, entry: str) -> bool:
+    """Returns whether an entry of the inbox is a signal or a carrier."""
+    try:
+        return is_signal(records[entry])
+    except NotParsed:  # whoever reads it as a message gets this error
+        return False
+
+
+def signals_at(records: History, entry: str) -> list[Signal]:
+    """Returns the signals that one entry of the inbox holds."""
+    stored = records[entry] if holds_signals(records, entry) else None
+    if is_dict(stored) and isinstance(key := stored.get(_LATE), str):
+        is_current = stored.get("life") == _life_of(records)
+        return [_LateSignal(key, stored.get("value"), False, entry, entry)] if is_current else []
+    carried = stored.get(_CARRIER) if is_dict(stored) else None
+    signals: list[Signal] = []
+    for message in carried if is_list(carried) else (stored,):
+        if is_dict(message) and isinstance(key := message.get(_SIGNAL), str):
+            origin = str(message.get("origin", entry))
+            has_id = bool(message.get("has_id"))
+            signals.append(Signal(key, message.get("value"), has_id, origin, entry))
+    return signals
+
+
+def _texts_of(key: str | None) -> tuple[str, ...]:  # pyright: ignore[reportUnusedFunction]
+    """Returns the texts to search an inbox for, to find the signals for a key, or with `None` all.
+
+    Each carrier counts, since a carrier may withdraw a signal without naming the signal's key.
+    """
+    return _SIGNAL if key is None else key, _CARRIER
+
+
+class _SignalIndex:
+    """The signals of the current iteration, read or not. It reads each entry of the inbox once."""
+
+    def __init__(self) -> None:
+        self.by_origin: dict[str, Signal] = {}
+        self._by_key: dict[str, dict[str, Signal]] = {}
+
+    def add(self, records: History, entry: str) -> None:
+        """Takes an entry that holds signals. Entries have to come in key order."""
+        for signal in signals_at(records, entry):
+            if self.by_origin.setdefault(signal.origin, signal) is signal:
+                self._by_key.setdefault(signal.key, {})[signal.origin] = signal
+        for origin in _withdrawn_at(records, entry):
+            if (spent := self.by_origin.pop(origin, None)) is not None:
+                del self._by_key[spent.key][origin]
+
+    def of(self, key: str) -> list[Signal]:
+        """Returns the signals for the first wait under a key, oldest first."""
+        return [signal for signal in self._all_of(key) if not isinstance(signal, _LateSignal)]
+
+    def for_wait(self, records: History, name: str) -> list[Signal]:
+        """Returns the signals that the wait of this name may take, oldest first."""
+        key = signal_of(name)
+        if key == name:
+            return self.of(key)
+        if not (signals := self._all_of(key)):
+            return []
+        taken = _count_taken(records, _positions(records), signals, ended_waits(records, key))
+        return signals[taken:]
+
+    def _all_of(self, key: str) -> list[Signal]:
+        signals = self._by_key.get(key, {})
+        return [signals[origin] for origin in sorted(signals)]
+
+
+def _withdrawn_at(records: History, entry: str) -> list[str]:
+    """Returns the origins of the signals that a carrier of an earlier iteration has withdrawn."""
+    stored = records[entry]
+    if not is_dict(stored) or not is_list(spent := stored.get("spent")):
+        return []
+    return [] if stored.get("life") == _life_of(records) else list(map(str, spent))
+
+
+def _life_of(records: History) -> object:
+    return records[LIFE] if LIFE in records else None
+
+
+def signals_in(records: History) -> list[Signal]:
+    """Returns the signals of the current iteration, oldest first, read or not."""
+    index = _index_of(records)
+    return [index.by_origin[origin] for origin in sorted(index.by_origin)]
+
+
+def _signals_for_wait(records: History, name: str) -> list[Signal]:  # pyright: ignore[reportUnusedFunction]
+    """Returns the signals that the wait of this name may take, oldest first."""
+    return _index_of(records).for_wait(records, name)
+
+
+def _index_of(records: History) -> _SignalIndex:
+    index = _SignalIndex()
+    for entry in sorted(key for key in without_backlog(records) if key.startswith(INBOX)):
+        if holds_signals(records, entry):
+            index.add(records, entry)
+    return index
+
+
+def unread_signals(records: History, read: Container[str]) -> list[Signal]:
+    """Returns the undelivered signals. `read` has the keys whose answers the workflow has read.
+
+    Signals for the engine do not count, and neither do signals that a restart discards.
+    """
+    return _untaken_signals(records, read)[0]
+
+
+def _untaken_signals(records: History, read: Container[str]) -> tuple[list[Signal], list[Signal]]:
+    """Returns the signals that a restart keeps, and those that only a later wait could take."""
+    by_key: dict[str, list[Signal]] = {}
+    for signal in signals_in(records):
+        if signal.key not in FOR_ENGINE:
+            by_key.setdefault(signal.key, []).append(signal)
+    positions = _positions(records) if by_key else {}
+    unread: list[Signal] = []
+    surplus: list[Signal] = []
+    for key, signals in by_key.items():
+        # those before the last one that was taken were taken too, or of a wrong type
+        taken = _count_taken(records, positions, signals, ended_waits(read, key))
+        for signal in signals[taken:]:
+            if signal.has_id or key not in read:
+                is_kept = not isinstance(signal, _LateSignal)
+            else:  # a repeat, unless it lost to the wait's timeout
+                has_timed_out = not taken and UNTIL + key in records
+                is_kept = has_timed_out and positions[signal.entry] < positions[key]
+            (unread if is_kept else surplus).append(signal)
+    return sorted(unread, key=lambda signal: signal.origin), surplus
+
+
+def _count_taken(
+    records: History, positions: Mapping[str, int], signals: Sequence[Signal], waits: Sequence[str]
+) -> int:
+    """Returns how many signals of one key there are up to the last that has answered a wait."""
+    taken = 0
+    # the first position among each signal and the later ones, so that a timeout reads none of them
+    backwards = (positions[signal.entry] for signal in reversed(signals))
+    earliest = list(accumulate(backwards, min))[::-1]
+    for name in waits:
+        for number in range(taken, len(signals)):
+            if earliest[number] > positions[name]:
+                break
+            came_in_time = positions[signals[number].entry] < positions[name]
+            if came_in_time and is_same_value(signals[number].value, records[name]):
+                taken = number + 1
+                break
+    return taken
+
+
+def _positions(records: History) -> dict[str, int]:
+    return dict(zip(without_backlog(records), count()))

@@ -1,0 +1,81 @@
+"""The hooks as a library gets them: they refuse a slip before the engine acts on it.
+
+Core and flow use the engine's hooks directly. They write the product's own markers, and their
+paths pay for no check.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from durable_flow.runtime.hooks import Hooks
+from durable_flow.runtime.hooks._checked.attempt import CheckedAttempts
+from durable_flow.runtime.hooks._checked.note import CheckedNotes
+from durable_flow.runtime.hooks._checked.wait import CheckedWaits
+from durable_flow.runtime.hooks.attempt import Attempts
+from durable_flow.runtime.hooks.gate import Gates
+from durable_flow.runtime.hooks.note import Notes
+from durable_flow.runtime.hooks.turn import TurnListener, Turns
+from durable_flow.runtime.hooks.wait import Waits
+
+_Listener = TypeVar("_Listener", bound=TurnListener)
+
+
+class CheckedHooks:
+    """Implements `Hooks` over those of the engine."""
+
+    def __init__(self, hooks: Hooks) -> None:
+        self._hooks = hooks
+
+    @property
+    def notes(self) -> Notes:
+        return CheckedNotes(self._hooks.notes)
+
+    @property
+    def attempts(self) -> Attempts:
+        return CheckedAttempts(self._hooks.attempts, self._hooks.notes.workflow)
+
+    @property
+    def gates(self) -> Gates:
+        return self._hooks.gates
+
+    @property
+    def waits(self) -> Waits:
+        return CheckedWaits(self._hooks.waits, self._hooks.notes)
+
+    @property
+    def turns(self) -> Turns:
+        return _CheckedTurns(self._hooks.turns)
+
+
+class _CheckedTurns:
+    def __init__(self, turns: Turns) -> None:
+        self._turns = turns
+
+    @property
+    def is_closing(self) -> bool:
+        return self._turns.is_closing
+
+    @property
+    def is_suspending(self) -> bool:
+        return self._turns.is_suspending
+
+    @property
+    def has_ended(self) -> bool:
+        return self._turns.has_ended
+
+    def listener(self, create: Callable[[Notes], _Listener], /) -> _Listener:
+        return self._turns.listener(_WithCheckedNotes(create))
+
+    def never_cache(self) -> None:
+        self._turns.never_cache()
+
+
+@dataclass(frozen=True)
+class _WithCheckedNotes(Generic[_Listener]):
+    """Compares as `create` does, by which the pass finds the listener again."""
+
+    create: Callable[[Notes], _Listener]
+
+    def __call__(self, notes: Notes) -> _Listener:
+        return self.create(CheckedNotes(notes))

@@ -1,0 +1,69 @@
+"""Asks the store to bring a cached workflow back to this worker.
+
+[RUN-CACHE-STAYS] A worker that caches a workflow asks a store with `Affinity` for the workflow's
+    next wakeup, unless the worker takes no more work.
+[RUN-CACHE-SPREADS] A worker with several turns leaves some wakeups of cached workflows to any
+    worker: about one in 20 for each other turn, or all while the turns compete for its CPU. The
+    longer their histories are, the fewer it leaves. It also leaves fewer after it has taken over a
+    long workflow itself.
+
+Reason for RUN-CACHE-SPREADS: Workflows that one worker took in a burst would otherwise share its
+core, its model or its pool indefinitely. Whatever the bottleneck is, turns pile up before it. But
+each move costs a replay, and unbounded moves would overload a busy fleet.
+"""
+
+import math
+import time
+from datetime import timedelta
+
+from durable_core.contract import Affinity, Turn, offers
+from durable_flow.runtime.worker._settings import WorkerSettings
+
+_BUSY = 0.7  # the share of one core from which the process counts as busy
+_SAMPLE = 0.1  # seconds over which that share is measured, at least
+_OVERLAPS_PER_MOVE = 20  # an overlap: a cached workflow pauses beside one other turn
+_OVERLAPS_AFTER_TAKEOVER = 80
+_MOVED_RECORDS = 100  # a second: what other workers may have to replay for a busy one
+_BURST = 3.0  # seconds for which that allowance adds up
+
+
+class Preferences:
+    """Decides for which cached workflows one run of a worker asks."""
+
+    def __init__(self, settings: WorkerSettings) -> None:
+        self._monotonic = settings.monotonic
+        self._sampled_at = self._monotonic()
+        self._sampled_cpu = time.process_time()
+        self._is_busy = False
+        self._overlaps_to_move = _OVERLAPS_PER_MOVE
+        self._next_move = -math.inf
+
+    def ask(
+        self, store: object, turn: Turn, period: timedelta, *, records: int, other_turns: int
+    ) -> None:
+        """Asks for the wakeup that follows a turn, unless the workflow is to move."""
+        if not offers(store, Affinity):
+            return
+        now = self._monotonic()
+        self._sample(now)
+        self._overlaps_to_move -= other_turns
+        is_loaded = self._is_busy or self._overlaps_to_move <= 0
+        if other_turns and is_loaded and now >= self._next_move:
+            self._overlaps_to_move = _OVERLAPS_PER_MOVE
+            self._next_move = max(self._next_move, now - _BURST) + records / _MOVED_RECORDS
+        else:
+            store.prefer(turn, period)
+
+    def note_takeover(self) -> None:
+        """Delays the next move, because this worker has replayed a workflow that it now caches.
+
+        Workers that all wait for a slow store would otherwise keep swapping their workflows.
+        """
+        self._overlaps_to_move = _OVERLAPS_AFTER_TAKEOVER
+
+    def _sample(self, now: float) -> None:
+        elapsed = now - self._sampled_at
+        if elapsed >= _SAMPLE:
+            cpu = time.process_time()
+            self._is_busy = cpu - self._sampled_cpu > _BUSY * elapsed
+            self._sampled_at, self._sampled_cpu = now, cpu

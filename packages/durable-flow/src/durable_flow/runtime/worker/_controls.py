@@ -1,0 +1,44 @@
+"""What the worker command reads and sets on a `Worker`, beyond its public interface."""
+
+from collections.abc import Callable
+
+from durable_core.contract import Delivery, E
+from durable_flow.runtime.worker import Worker
+from durable_flow.runtime.worker._left_threads import LeftThreads
+from durable_flow.runtime.worker._loop import TakesTurns
+
+
+def left_threads_of(worker: Worker[E]) -> LeftThreads:
+    """Returns the threads that the steps of a worker's latest run have left behind."""
+    return worker._left_threads  # pyright: ignore[reportPrivateUsage]
+
+
+def end_for_restart(worker: Worker[E], before: Callable[[], None]) -> None:
+    """Has a worker call `before`, end its passes and raise, when its store cannot recover.
+
+    Clauses: [RUN-WORK-RESTART]
+    """
+    worker._before_restart = before  # pyright: ignore[reportPrivateUsage]
+
+
+def work_in_burst(worker: Worker[E], burst: TakesTurns) -> None:
+    """Has a worker's `run` return when it has nothing to do. [RUN-WORK-BURST]"""
+    worker._burst = burst  # pyright: ignore[reportPrivateUsage]
+
+
+def share_name(worker: Worker[E]) -> None:
+    """Tells a worker that its replacement will have its name. [RUN-WORK-SHARED-NAME]"""
+    worker._shares_name = True  # pyright: ignore[reportPrivateUsage]
+
+
+def burst_of(worker: Worker[E]) -> TakesTurns | None:
+    """Returns what `work_in_burst` has set."""
+    return worker._burst  # pyright: ignore[reportPrivateUsage]
+
+
+def delivery_of(worker: Worker[E], workflow: str, token: int) -> Delivery | None:
+    """Returns the delivery of a pass that a worker is running, unless the pass has no turn."""
+    loop = worker._loop  # pyright: ignore[reportPrivateUsage]
+    assert loop is not None
+    turns = loop._by_workflow.get(workflow, ())  # pyright: ignore[reportPrivateUsage]
+    return next((one.lease.turn.delivery for one in turns if one.holder.token == token), None)

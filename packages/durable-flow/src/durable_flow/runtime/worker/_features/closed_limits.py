@@ -1,0 +1,18 @@
+"""Retries a workflow that has met a `Limit` of 0.
+
+[RUN-WORK-CLOSED-LIMIT] A workflow that raises the error of a `Limit` of 0 is tried again after
+    20 to 40 seconds, without end and without using up an attempt, because the number may change.
+    That does not hold for a `Limit` that a step function makes, or for a job that is cancelled.
+"""
+
+from datetime import timedelta
+
+from durable_core import Retry
+from durable_core.engines.failures import is_of_closed_limit
+
+_RETRY = Retry(first=timedelta(seconds=40))
+
+
+def backoff_after(error: BaseException | None) -> timedelta | None:
+    """Returns the delay after such an error, or `None` for another."""
+    return _RETRY.delay(1) if is_of_closed_limit(error) else None

@@ -1,0 +1,132 @@
+"""Frees the slots of `run.hold` when a turn ends. [RUN-HOLD-ENDS] [RUN-HOLD-LEAVE]
+
+The slots are freed before the store gets the decision. Afterwards a crash would leave the slots
+behind, and a revived workflow could be relying on the slots.
+"""
+
+import asyncio
+from contextlib import suppress
+
+from durable_core.contract import Durable
+from durable_core.errors import DurableError, Fenced, Unread
+from durable_core.keys import PARENT, STARTED, WAIT_LISTS
+
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_flow.runtime import execution as execution
+from durable_flow.runtime._operations.ended_holders import free_above, free_if_ended
+from durable_flow.runtime._operations.held_children import bequeath, is_still_held, open_children
+from durable_flow.runtime._operations.holds import slots_of
+from durable_flow.runtime.execution._holds import free_all
+from durable_flow.runtime.history._holds import Held, open_holds
+from durable_flow.runtime.run import Again
+from durable_flow.runtime.worker._decisions import Decision, Fail, Finish, HandBack
+from durable_flow.runtime.worker._features.feature import Feature
+from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
+
+
+class Holds(Feature):
+    """The part of a workflow that may hold slots, or for which its parent may keep some."""
+
+    def __init__(self, turn: TurnView) -> None:
+        self._turn = turn
+
+    async def release(self, decision: Decision) -> None:
+        """Frees the slots that the workflow does not need after a decision.
+
+        Raises:
+            Unread: A message came that the workflow has to see before finishing.
+        """
+        turn, records = self._turn, self._turn.notes
+        if isinstance(decision, HandBack) or (records is not None and not records.hold_markers):
+            return
+        if not (isinstance(decision, Finish) or _is_final_failure(decision)):
+            await turn.free_unneeded_holds(has_failed=isinstance(decision, Fail))
+            return
+        if records is None:
+            try:
+                records = await turn.load_notes()
+            except DurableError:  # a history that cannot be read is left to the next waiter
+                return
+        if isinstance(decision, Finish) and turn.depends_on_empty_inbox:
+            await _refuse_if_unread(decision, records)
+        kept = await _kept_for_children(turn, records) if _is_bad_end(decision) else []
+        if isinstance(decision, Finish):
+            await bequeath(turn.store, turn.workflow, kept, records)
+        await free_all(turn.store, records, kept)
+
+    async def follow_up(self, accepted: Decision | None) -> None:
+        """Frees the slots that only the store's answer to a decision shows to be unneeded."""
+        if (records := self._turn.notes) is not None:
+            await _free_after(accepted, self._turn.store, records)
+
+
+async def free_while_running(turn: TurnView) -> None:
+    """Frees the slots of the blocks that a running pass has left."""
+    if turn.has_ended_holds:
+        with suppress(Exception, Fenced):  # the next call or the pause frees them otherwise
+            await turn.free_ended_holds()
+
+
+def _is_final_failure(decision: Decision | None) -> bool:
+    return isinstance(decision, Fail) and decision.is_permanent
+
+
+def _is_bad_end(decision: Decision | None) -> bool:
+    """A failed workflow that is cancelled may end before the cleanups of its children."""
+    is_cancelled = isinstance(decision, Finish) and decision.ending == "cancelled"
+    return is_cancelled or _is_final_failure(decision)
+
+
+async def _kept_for_children(turn: TurnView, records: TurnNotes) -> list[Held]:
+    """Returns the holds that outlast a workflow's bad end. [RUN-HOLD-CHILDREN]"""
+    if not records.hold_markers or not (children := open_children(records)):
+        return []
+    store = turn.store
+    kept: list[Held] = []
+    for held in open_holds(records, records.hold_markers):
+        if turn.has_left(held):
+            continue
+        slots = await slots_of(store, records.workflow, held)
+        kept += [held for slot in slots if await is_still_held(store, held.limit, slot, children)]
+    return kept
+
+
+async def _refuse_if_unread(finish: Finish, records: TurnNotes) -> None:
+    """Keeps the slots of a workflow whose finish the store would refuse. [RUN-RECEIVE-NONE]
+
+        if await run.pending("notes", str, after=None):  # is empty, and a message comes just after
+            await run.step("note", note)
+
+    The next pass runs the step, and needs the slot of the workflow's `limit=` for the step. Test:
+    `test_a_finish_that_a_message_delays_keeps_the_slot`.
+    """
+    is_restart = isinstance(finish.value, Again)
+    if finish.seen is not None and not is_restart:
+        await records.refresh()
+        if records.entries(finish.seen or None):
+            raise Unread(records.workflow)
+
+
+async def _free_after(accepted: Decision | None, store: Durable, records: TurnNotes) -> None:
+    """Frees the slots of a lost or badly ended workflow, and those that were kept for it.
+
+    A pass may have taken a slot while `delete` was at work, and `delete` has not seen the slot. The
+    last child may have ended while the parent was failing. And this workflow may be such a child.
+    Tests: `test_a_slot_that_is_taken_during_a_deletion_is_freed`,
+    `test_a_child_that_ends_while_its_parent_fails_frees_the_slot`.
+    """
+    is_lost = accepted is None or accepted.ending == "lost"
+    has_holds = bool(records.hold_markers)
+    may_hold = has_holds and (is_lost or (_is_bad_end(accepted) and records.may_have_children))
+    has_finished = isinstance(accepted, Finish) and not isinstance(accepted.value, Again)
+    has_ended = has_finished or _is_final_failure(accepted)
+    may_wait = has_holds or f"{WAIT_LISTS}1" in records
+    may_free_above = (has_ended or may_wait) and STARTED in records and PARENT in records
+    if not (may_hold or may_free_above):
+        return
+    workflow = records.workflow
+    with suppress(Exception):  # the next waiter frees them otherwise
+        async with asyncio.timeout(records.claim.alive.total_seconds() / 10):
+            if may_hold:
+                await free_if_ended(store, workflow, open_holds(records, records.hold_markers))
+            await free_above(store, workflow, records, has_ended=has_ended)

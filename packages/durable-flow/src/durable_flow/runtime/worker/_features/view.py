@@ -1,0 +1,137 @@
+"""What a feature sees of a turn. This is where the features meet the engine."""
+
+from collections.abc import Collection, Mapping
+from datetime import datetime
+from typing import Protocol
+
+from durable_core.contract import Durable
+
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_flow.runtime import execution as execution
+from durable_flow.runtime._engine.passes import WorkerPass
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
+from durable_flow.runtime.execution._holds import HoldersNotes, free_ended
+from durable_flow.runtime.history._holds import Held
+from durable_flow.runtime.history.signals import Signal
+from durable_flow.runtime.worker._decisions import Fail
+from durable_flow.runtime.worker._lease import Lease
+from durable_flow.runtime.worker._settings import WorkerSettings
+
+
+class TurnNotes(HoldersNotes, Protocol):
+    """The note hook, and what the worker knows of a history without a search."""
+
+    @property
+    def loaded(self) -> Mapping[str, object]:
+        """The records with which the turn began."""
+        ...
+
+    @property
+    def deadline(self) -> datetime | None:
+        """When the workflow is cancelled, once it has been admitted."""
+        ...
+
+    @property
+    def has_failures(self) -> bool:
+        """Whether an attempt or a step may have a recorded failure."""
+        ...
+
+    @property
+    def may_have_children(self) -> bool:
+        """Whether a call has started a child, or may have."""
+        ...
+
+
+class TurnView:
+    """A turn, as far as it has come.
+
+    Attributes:
+        function: The workflow function, or `None` if the turn is only acknowledged.
+        passed_over: A failure to report, which the store does not get because another run follows.
+    """
+
+    function: object = None
+    passed_over: Fail | None = None
+    _records: Records | None = None
+    _pass: WorkerPass | None = None
+
+    def __init__(self, settings: WorkerSettings, lease: Lease) -> None:
+        self.settings: WorkerSettings = settings
+        self.store: Durable = settings.durable
+        self.lease: Lease = lease
+        self.workflow: str = lease.turn.holder.workflow
+
+    def attach(self, records: Records, active: WorkerPass | None = None) -> None:
+        """For the worker: shows the features its records, and later its pass."""
+        self._records = records
+        self._pass = active
+
+    def detach(self) -> None:
+        """For the worker: drops all that may refer back to the turn, as a traceback does."""
+        self._records = self._pass = self.passed_over = None
+
+    # The records
+
+    @property
+    def notes(self) -> TurnNotes | None:
+        """The records, or `None` if the turn has ended before it could read them."""
+        return self._records
+
+    @property
+    def engines_records(self) -> Records:
+        """The `notes` with their engine's type, through which an entity meets the engine."""
+        assert self._records is not None
+        return self._records
+
+    async def load_notes(self) -> TurnNotes:
+        """Loads the records for a turn that has none."""
+        loaded = await self.store.checkpointer.load(self.workflow)
+        return Records(self.store.checkpointer, self.lease.claim, loaded, None)
+
+    async def carry_over(
+        self, after: str, *, used: Collection[Signal], added: Collection[Signal]
+    ) -> str | None:
+        """Gives the next run the signals but the `used` ones, and returns the restart's `after`."""
+        return await EarlyAnswers(self.engines_records).carry_over(after, used=used, added=added)
+
+    # The pass. Without one, there is nothing to report or to do.
+
+    @property
+    def has_run(self) -> bool:
+        """Whether the workflow function has run in this turn."""
+        return self._pass is not None
+
+    @property
+    def reached(self) -> Collection[str]:
+        """The names of the calls to which the function has come."""
+        return () if self._pass is None else self._pass.reached
+
+    @property
+    def depends_on_empty_inbox(self) -> bool:
+        """Whether a read has found no message, and a replay would find one that has come since."""
+        return self._pass is not None and self._pass.has_unrecorded_reads
+
+    async def reset_attempts(self, error: BaseException | None) -> None:
+        """Lets a revival run the calls again that have failed the workflow with this error."""
+        if self._pass is not None:
+            await self._pass.reset_attempts(error)
+
+    def has_left(self, held: Held) -> bool:
+        """Returns whether the function has left the block of a hold without an exception."""
+        return self._pass is not None and self._pass.has_left(held)
+
+    @property
+    def has_ended_holds(self) -> bool:
+        """Whether such a block has ended, and the pass goes on with a step outside."""
+        return self._pass is not None and self._pass.has_ended_holds
+
+    async def free_ended_holds(self) -> None:
+        """Frees the slots of such blocks."""
+        if self._pass is not None:
+            await self._pass.free_ended_holds()
+
+    async def free_unneeded_holds(self, *, has_failed: bool) -> None:
+        """Frees the slots that the workflow does not need during a pause, or until a retry."""
+        if self._pass is not None:
+            await free_ended(self._pass, has_failed=has_failed)

@@ -1,0 +1,73 @@
+"""The configuration shared by a worker's parts, and the types of workflow functions."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextvars import ContextVar
+from datetime import timedelta
+from typing import Never, Protocol, TypeAlias
+
+from durable_core import Retry
+from durable_core.contract import Durable, E, E_contra
+from durable_core.history.sealing import Sealer
+from durable_flow.runtime.events import Observer
+from durable_flow.runtime.run import Run
+from durable_flow.runtime.run.caching import WorkflowCache
+
+WorkflowFunction: TypeAlias = Callable[[Run[E]], Awaitable[object]]
+"""A workflow function."""
+
+WorkflowFunctions: TypeAlias = (
+    Mapping[str, WorkflowFunction[E]] | Sequence[WorkflowFunction[E]] | WorkflowFunction[E]
+)
+"""Workflow functions by name, a list of functions with names, or one `@workflow`."""
+
+
+class _Job(Protocol):
+    """A `@job` of `durable_flow`, on which this package does not depend."""
+
+    @property
+    def workflow(self) -> WorkflowFunction[Never]: ...
+
+
+_FunctionOrJob: TypeAlias = WorkflowFunction[E] | _Job
+FunctionsOrJobs: TypeAlias = (
+    Mapping[str, _FunctionOrJob[E]] | Sequence[_FunctionOrJob[E]] | _FunctionOrJob[E]
+)
+"""`WorkflowFunctions`, of which any may be a job. Called with a `Run`, a job runs its workflow."""
+
+queue_of_pass: ContextVar[str | None] = ContextVar("durable_queue_of_pass", default=None)
+"""The queue of the current turn, if its store says which that is."""
+
+
+class WorkerSettings(Protocol[E_contra]):
+    """The arguments of `Worker`, documented there, and the values derived from the store."""
+
+    limit: int
+    budget: timedelta
+    retry: Retry
+    observer: Observer | None
+    give_up_on: Sequence[type[BaseException]]
+    crashes: int
+    grace: timedelta
+    name: str
+    log_messages: bool
+    cache: WorkflowCache | None
+    queues: Sequence[str] | None
+
+    lease: timedelta
+    monotonic: Callable[[], float]
+    sealer: Sealer
+
+    @property
+    def durable(self) -> Durable[E_contra]:
+        """The store."""
+        ...
+
+
+def heartbeat_interval(settings: WorkerSettings[E]) -> float:
+    """Returns the seconds between two renewals of a turn."""
+    return settings.lease.total_seconds() / 3
+
+
+def may_log_messages(settings: WorkerSettings[E]) -> bool:
+    """Returns whether the log may show the message of an exception, and not only the type."""
+    return settings.log_messages and not settings.sealer.hides_values

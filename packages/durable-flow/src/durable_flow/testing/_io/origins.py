@@ -1,0 +1,140 @@
+"""Finds the application's lines that have led to a call, across tasks and threads."""
+
+import asyncio
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from types import FrameType
+from typing import NamedTuple, TypeAlias
+
+from durable_flow.runtime.execution.frames import calls_workflow, runs_workflows
+from durable_flow.testing._changes import is_application
+from durable_flow.testing._io.kinds import Kind
+
+# These modules run a workflow's code as the engine does, so nothing further out belongs to it.
+_RUNNERS = (
+    "durable_flow.entities._inline",
+    "durable_flow.testing._interceptor",
+    "durable_flow.testing._io.hook",
+)
+# All that these call is allowed. Not listed are the modules that run the application's own code:
+# the engine, loguru's `catch`, and the integrations of Sentry and OpenTelemetry.
+_EXEMPT_MODULES = re.compile(
+    r"""(logging | structlog | loguru\._handler | sentry_sdk\.client | opentelemetry\.sdk
+    | importlib | [bp]db | durable_conformance\.(memory|testing\._real_store))\b""",
+    re.VERBOSE,
+)
+_EXEMPT_FUNCTIONS = ("_write_to_self", "__del__")  # asyncio wakes its loop through a socket
+_OUR_PACKAGES = ("durable_ai", "durable_flow", "durable_split")
+
+
+class Line(NamedTuple):
+    """A line of the application's source."""
+
+    path: str
+    number: int
+
+
+Lines: TypeAlias = tuple[Line, ...]  # the workflow's own line comes first
+
+
+class Found(NamedTuple):
+    """The first I/O of some lines. A crash test has only one workflow, and leaves out its id."""
+
+    kind: Kind
+    workflow: str
+
+
+@dataclass
+class Watch:
+    """What one run has done.
+
+    Attributes:
+        packages: Those of the workflows. They are the application's, even if they are installed.
+        ignore: The clients that may do I/O.
+        skipped: The workflow's first calls, which another run has watched.
+        find_workflow: Returns the id of the workflow whose function calls it, or `None` in a step.
+            It is for a run in which steps or several workflows run.
+        begin: Hooks the event loop's thread, if that is still to do.
+        is_complete: Whether the hook has stayed in place.
+    """
+
+    packages: Collection[str]
+    ignore: Sequence[object]
+    skipped: Sequence[str] = ()
+    find_workflow: Callable[[], str | None] | None = None
+    begin: Callable[[], None] | None = None
+    found: dict[Lines, Found] = field(default_factory=dict[Lines, Found])
+    is_complete: bool = True
+
+    def ignores(self, client: object) -> bool:
+        """Returns whether the test allows the I/O of an object."""
+        return any(client is one for one in self.ignore)
+
+    def is_own(self, frame: FrameType) -> bool:
+        """Returns whether a frame runs the application's code."""
+        module = module_of(frame)
+        package = module.partition(".")[0]
+        return package not in _OUR_PACKAGES and (package in self.packages or is_application(module))
+
+    def exempts(self, frame: FrameType) -> bool:
+        """Returns whether all that a frame calls is allowed."""
+        code = frame.f_code
+        if _EXEMPT_MODULES.match(module_of(frame)) or code.co_name in _EXEMPT_FUNCTIONS:
+            return True
+        if code.co_name in ("encode", "decode") and frame.f_back:  # a codec may ask a key service
+            return module_of(frame.f_back).startswith("durable_")
+        if self.ignore and "self" in code.co_varnames:
+            return self.ignores(frame.f_locals.get("self"))
+        return False
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The lines that have started a task or a thread, or `None` if it is not the workflow's."""
+
+    watch: Watch
+    lines: Lines | None
+    workflow: str = ""
+
+    def of_caller(self) -> Origin | None:
+        """Returns it with the id of the calling workflow, or `None` if the caller is no such."""
+        if self.watch.find_workflow is None:
+            return self
+        workflow = self.watch.find_workflow()
+        return None if workflow is None else Origin(self.watch, self.lines, workflow)
+
+    def through(self, innermost: FrameType | None) -> Origin:
+        """Returns the origin of what a frame of this task or thread calls."""
+        if self.lines is None:
+            return self
+        lines: list[Line] = []
+        for frame in _callers(innermost):
+            if self.watch.exempts(frame):
+                return Origin(self.watch, None)
+            if self.watch.is_own(frame):
+                lines.append(Line(frame.f_code.co_filename, frame.f_lineno))
+        return Origin(self.watch, (*self.lines, *reversed(lines)), self.workflow)
+
+
+def module_of(frame: FrameType) -> str:
+    """Returns the name of the module whose code a frame runs."""
+    return str(frame.f_globals.get("__name__"))
+
+
+def _callers(frame: FrameType | None) -> Iterator[FrameType]:
+    outermost = _frame_of_task()  # an eager task begins on the stack of its creator
+    while frame is not None and module_of(frame) not in _RUNNERS and not calls_workflow(frame):
+        yield frame
+        frame = None if frame is outermost else frame.f_back
+
+
+def _frame_of_task() -> object:
+    try:
+        task = asyncio.current_task()
+    except RuntimeError:  # this thread has no event loop
+        return None
+    # Only the tasks of a pass have an origin, not those of an `asyncio.run` in a `def` workflow.
+    if task is None or not runs_workflows(task.get_loop()):
+        return None
+    return getattr(task.get_coro(), "cr_frame", None)

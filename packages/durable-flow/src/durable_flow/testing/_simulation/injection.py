@@ -1,0 +1,270 @@
+"""Runs each attempt of a step under the fault that is planned for it."""
+
+import asyncio
+import sys
+from asyncio.tasks import sleep
+from collections import defaultdict
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import asynccontextmanager, nullcontext, suppress
+from datetime import timedelta
+from typing import Never, cast
+
+from durable_core.errors import Fenced
+from durable_core.frozen import AsyncTransparent
+from durable_flow.runtime.history.reader import Reader
+from durable_flow.testing._simulation.faults import CANCEL_IN_OUTAGE, Fault
+from durable_flow.testing._simulation.inside import Attempt, current_attempt
+from durable_flow.testing._simulation.proxies import bare
+from durable_flow.testing._simulation.steps import Step
+from durable_flow.testing._simulation.trial import Attempts, Stalled, Trial
+from durable_flow.testing._simulation.workers import Link, Workers, running_step
+
+_NOTICING = timedelta(seconds=4)  # a pass looks for a cancellation every three seconds
+_STOPPING = 2.0  # real seconds in which a pass stops a cancellable step, unless that is protected
+_LONGEST_TURN = 2.0  # real seconds that a thread may hold up the next, for which it may be waiting
+_MOST_FAILURES = 200  # of the fake itself, in a step with practically unlimited attempts
+_MOST_SNOOZES = 1_000  # of a job without `give_up_after`
+_UNLIMITED = 1_000  # attempts
+
+
+def failed_assertions() -> tuple[type[BaseException], ...]:
+    """Returns what a test raises. `pytest.fail` and `pytest.raises` raise no `Exception`."""
+    pytest = sys.modules.get("pytest")
+    return (AssertionError, pytest.fail.Exception) if pytest else (AssertionError,)
+
+
+class Injector:
+    """Stands between the workers of a trial and its step functions."""
+
+    def __init__(self, trial: Trial, workers: Workers) -> None:
+        self._trial = trial
+        self._workers = workers
+        self._turns: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # by workflow
+        self._unstoppable: dict[str, set[asyncio.Task[object]]] = defaultdict(set)  # likewise
+        self.polls: dict[str, Callable[[], None]] = {}  # by workflow, of its latest pass
+
+    async def run(self, link: Link, step: Step, call: Callable[[], Awaitable[object]]) -> object:
+        """Returns or raises what the engine is to take for the end of the attempt."""
+        running_step.set(f"{step} of {step.workflow}")  # in the step's own task
+        async with AsyncTransparent(self._turn_of(step.workflow)) if step.blocks else nullcontext():
+            if link.is_cut:
+                _end_pass(link, step)
+            fault = self._trial.reach(step.workflow, step.key, step.service, step)
+            attempts = self._trial.attempts_of(step)
+            if fault == CANCEL_IN_OUTAGE:
+                await self._cancel(step)
+            if fault in (Fault.OUTAGE, CANCEL_IN_OUTAGE):
+                self._trial.begin_outage(step.service)
+            self._raise_if_down(attempts)
+            attempt = Attempt(link, attempts)
+            try:
+                value = await self._call(link, attempts, attempt, call)
+            except BaseException as error:
+                if attempt.is_stopped:
+                    attempt.task.uncancel()
+                    await self._cancel(step)  # raises, unless the engine protects the step
+                    self._void(link, step)
+                if isinstance(error, Exception) or attempt.owed:
+                    await self._strike(link, attempts, fault | attempt.owed)
+                raise
+            if attempt.is_interrupted:  # the step has swallowed that
+                self._void(link, step)
+            await self._strike(link, attempts, fault | attempt.owed)
+            return bare(value)
+
+    def _void(self, link: Link, step: Step) -> Never:
+        """Discards the trial. The scenario goes on to its end, where it may clean up."""
+        self._trial.is_void = True
+        _end_pass(link, step)
+
+    @asynccontextmanager
+    async def _turn_of(self, workflow: str) -> AsyncGenerator[None]:
+        """Keeps the threads of a workflow from racing. Like a thread, it cannot be cancelled."""
+        lock = self._turns[workflow]
+        acquiring = asyncio.ensure_future(lock.acquire())
+        await _wait_like_a_thread(acquiring, _LONGEST_TURN)
+        has_lock = not acquiring.cancel()
+        try:
+            yield
+        finally:
+            if has_lock:
+                lock.release()
+
+    async def _call(
+        self,
+        link: Link,
+        attempts: Attempts,
+        attempt: Attempt,
+        call: Callable[[], Awaitable[object]],
+    ) -> object:
+        step = attempts.step
+        if step.blocks or step.is_transactional:
+            self._unstoppable[step.workflow].add(attempt.task)
+            attempt.task.add_done_callback(self._unstoppable[step.workflow].discard)
+        attempts.is_last_simulated = False
+        attempts.error = None
+        attempts.is_repeated = attempts.has_returned
+        token = current_attempt.set(attempt)
+        try:
+            value = await call()
+        except asyncio.CancelledError:
+            self._note(step, "is stopped")
+            raise
+        except BaseException as error:
+            if attempt.cut_off_after is not None:  # on a real store the commit records the step
+                attempt.owed &= ~Fault.CRASH
+                attempts.has_lost_hooks = True
+                self._note(step, "has committed, and its hooks are cut off", is_fault=True)
+                return attempt.cut_off_after.result
+            if link.is_cut and attempt.raised:  # the worker has died in a step beside this one
+                _end_pass(link, step)
+            if step.is_job and (snoozes := _snoozes_in(error)):
+                self._note_snooze(link, attempts, snoozes)
+            elif not attempt.is_interrupted:
+                self._note_failure(link, attempts, attempt, error)
+            raise
+        finally:
+            attempt.is_over = True
+            current_attempt.reset(token)
+        self._note(step, "returns" if attempts.calls else "runs")
+        attempts.has_returned = True
+        return value
+
+    def _note_snooze(self, link: Link, attempts: Attempts, snoozes: list[BaseException]) -> None:
+        attempts.snoozes += 1
+        self._note(attempts.step, "raises Snooze")
+        will_give_up = any(getattr(one, "give_up_after", None) is not None for one in snoozes)
+        if attempts.snoozes < _MOST_SNOOZES or will_give_up or self._workers.end is not None:
+            return
+        self._trial.fail(
+            Stalled(
+                f"{attempts.step} has snoozed {attempts.snoozes:,} times. If that is right, pass a "
+                "duration as until=. Otherwise give its Snooze a give_up_after"
+            )
+        )
+        _end_pass(link, attempts.step)
+
+    def _note_failure(
+        self, link: Link, attempts: Attempts, attempt: Attempt, error: BaseException
+    ) -> None:
+        attempts.failures += 1
+        attempts.is_last_simulated = bool(attempt.raised)
+        if error not in attempt.raised:  # which the timeline has already
+            attempts.error = error
+            self._note(attempts.step, f"raises {type(error).__name__}")
+        if (fatal := _assertion_in(error) or self._check_endless(attempts, error)) is not None:
+            self._trial.fail(fatal)
+            _end_pass(link, attempts.step)
+
+    def _check_endless(self, attempts: Attempts, error: BaseException) -> Stalled | None:
+        is_unlimited = getattr(attempts.step.retry, "attempts", 0) > _UNLIMITED
+        if not is_unlimited or attempts.failures < _MOST_FAILURES or self._workers.end is not None:
+            return None
+        return Stalled(
+            f"{attempts.step} has failed {attempts.failures} times, and is still retried. If that "
+            f"is right, pass a duration as until=. It raises {error!r}"
+        )
+
+    async def _strike(self, link: Link, attempts: Attempts, fault: Fault) -> None:
+        """Applies the faults that follow the step's effect."""
+        step = attempts.step
+        if Fault.CRASH in fault:
+            await self._crash(link, step, fault)
+        if Fault.LOST_REPLY in fault:
+            self._note(step, "loses its reply", is_fault=True)
+        if Fault.CANCEL in fault:
+            await self._cancel(step)
+        if Fault.OUTAGE in fault:
+            self._trial.begin_outage(step.service)
+        if Fault.LOST_REPLY in fault:
+            _fail(attempts, ConnectionResetError, "simulated loss of the reply")
+
+    async def _crash(self, link: Link, step: Step, fault: Fault) -> Never:
+        """Waits for the records of threads and transactions first.
+
+        A thread would outlive the crash. And in memory an ORM commits before the record, while on
+        a real store nothing can come between the two.
+        """
+        while others := self._unstoppable[step.workflow] - {asyncio.current_task()}:
+            await _wait_like_a_thread(others.pop())
+        self._trial.note("the worker dies", is_fault=True)
+        if Fault.CANCEL in fault:
+            link.cut()
+            cancelling = asyncio.ensure_future(self._trial.cancel_family_of(step.workflow))
+            await _wait_like_a_thread(cancelling)
+            cancelling.result()
+        _end_pass(link, step)
+
+    async def _cancel(self, step: Step) -> None:
+        """Makes the step last until its ancestors and its own pass have noticed."""
+        task = cast("asyncio.Task[object]", asyncio.current_task())  # each attempt has one
+        passing_on = asyncio.ensure_future(self._cancel_and_pass_on(step.workflow))
+        await _wait_like_a_thread(passing_on)
+        passing_on.result()
+        records = self._trial.memory.see(step.workflow).ledger.records
+        if step.can_be_stopped and Reader(records).cancellation.is_requested:
+            if (poll := self.polls.get(step.workflow)) is not None:
+                poll()
+            with suppress(asyncio.CancelledError):
+                await sleep(0 if task.cancelling() else _STOPPING)
+            if task.cancelling():
+                self._note(step, "is stopped before its record")
+                raise asyncio.CancelledError
+
+    async def _cancel_and_pass_on(self, workflow: str) -> None:
+        await self._trial.cancel_family_of(workflow)
+        self._trial.clock.advance(_NOTICING)
+        await self._workers.begin_due_work()
+
+    def _raise_if_down(self, attempts: Attempts) -> None:
+        service = attempts.step.service
+        if self._trial.is_down(service):
+            self._trial.note(f"{service}() cannot connect", is_fault=True)
+            _fail(attempts, ConnectionRefusedError, "simulated outage")
+
+    def _note(self, step: Step, what: str, *, is_fault: bool = False) -> None:
+        self._trial.note(f"{step.subject} {what}", is_fault=is_fault)
+
+
+def _fail(attempts: Attempts, kind: type[Exception], text: str) -> Never:
+    attempts.failures += 1
+    attempts.is_last_simulated = True
+    raise attempts.step.network_error(kind, text)
+
+
+def _snoozes_in(error: BaseException) -> list[BaseException]:
+    """Returns the exceptions that an error stands for, but only if each is a `Snooze`."""
+    if isinstance(error, BaseExceptionGroup):
+        group = cast("BaseExceptionGroup[BaseException]", error)  # as every group is
+        members = list(map(_snoozes_in, group.exceptions))
+        return [one for member in members for one in member] if all(members) else []
+    snooze = getattr(sys.modules.get("durable_flow.jobs"), "Snooze", ())  # flow may be absent
+    return [error] if isinstance(error, snooze) else []
+
+
+def _end_pass(link: Link, step: Step) -> Never:
+    link.cut()
+    raise Fenced(step.workflow, 0, step.key)
+
+
+def _assertion_in(error: BaseException) -> BaseException | None:
+    """Looks inside groups, and behind an error that a job or a client has raised in its place."""
+    pending, seen = [error], set[int]()
+    while pending:
+        one = pending.pop()
+        if isinstance(one, failed_assertions()):
+            return one
+        if id(one) not in seen:
+            seen.add(id(one))
+            pending += [one.__cause__] if one.__cause__ else []
+            if isinstance(one, BaseExceptionGroup):
+                pending += cast("BaseExceptionGroup[BaseException]", one).exceptions
+    return None
+
+
+async def _wait_like_a_thread(task: asyncio.Task[object], seconds: float | None = None) -> None:
+    """Ignores cancellations. The engine records the result of a function that returns anyway."""
+    while True:
+        with suppress(asyncio.CancelledError):
+            await asyncio.wait([task], timeout=seconds)
+            return

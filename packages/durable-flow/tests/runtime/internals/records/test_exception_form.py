@@ -1,0 +1,23 @@
+"""Rebuilds an exception from a record that names classes."""
+
+from durable_core import StepFailed
+from durable_core.history._exception_form import form_of_exception, rebuild
+
+
+def test_a_class_that_is_gone_is_replaced_by_its_base():
+    """RUN-CAUGHT-CLASS: or by `StepFailed`."""
+    form = form_of_exception(ConnectionError("away"))
+    with_base = rebuild("order/1", "ship", form | {"classes": ["gone:Away", *form["classes"]]})
+    assert isinstance(with_base, ConnectionError)
+    assert (type(with_base).__name__, str(with_base)) == ("Away", "away")
+    alone = rebuild("order/1", "ship", form | {"classes": ["gone:Away"]})
+    assert isinstance(alone, StepFailed)
+    assert (alone.kind, alone.message) == ("Away", "away")
+
+
+def test_a_record_cannot_name_a_class_that_is_no_exception():
+    """RUN-CAUGHT-CLASS: nothing else is instantiated."""
+    form = {"classes": ["builtins:KeyError"], "text": "x"}
+    named = {"attributes": {"thing": {"class": "fractions:Fraction", "value": 1}}}
+    assert vars(rebuild("order/1", "ship", form | named).thing) == {}
+    assert isinstance(rebuild("order/1", "ship", form | {"classes": ["builtins:dict"]}), StepFailed)
