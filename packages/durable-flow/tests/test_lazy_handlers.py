@@ -28,8 +28,16 @@ async def with_attribute(run):
         return
 
 
-@pytest.mark.parametrize("remind", [with_imported_class, with_attribute])
-async def test_a_handler_of_failures_does_not_draw_cancel_to_a_background_task(remind):
+async def with_attribute_of_runtime(run):
+    try:
+        await run.sleep("reminder", DAY)
+    except durable_flow.runtime.StepFailed:
+        return
+
+
+@pytest.mark.parametrize("remind", [with_imported_class, with_attribute, with_attribute_of_runtime])
+async def test_a_handler_of_failures_does_not_draw_cancel_to_a_background_task(remind, monkeypatch):
+    monkeypatch.delitem(vars(durable_flow.runtime), "StepFailed", raising=False)  # not used so far
     effects = []
 
     async def release() -> None:

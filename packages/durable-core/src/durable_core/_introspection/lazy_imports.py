@@ -18,8 +18,9 @@ def resolved(found: object) -> object:
 
 
 def member_of(owner: types.ModuleType | type, name: str) -> object:
-    """Returns an attribute, or `None`. It runs the `__getattr__` of our own packages only."""
-    if vars(owner).get("__name__") in LIBRARY_PACKAGES and name in dir(owner):
+    """Returns an attribute, or `None`. It runs the `__getattr__` of our own modules only."""
+    package = str(vars(owner).get("__name__")).partition(".")[0]
+    if package in LIBRARY_PACKAGES and name in dir(owner):
         return getattr(owner, name)
     return resolved(vars(owner).get(name))
 
