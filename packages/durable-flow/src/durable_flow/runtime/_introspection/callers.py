@@ -25,12 +25,6 @@ def frame_above(calls: int) -> FrameType | None:
         return None
 
 
-def is_called_by_asyncio() -> bool:
-    """Returns whether asyncio or anyio has called the function that asks; `False` if unknown."""
-    caller = frame_above(2)
-    return caller is not None and is_of_asyncio(caller)
-
-
 def is_called_by_shield() -> bool:
     """Returns whether `asyncio.shield` has called the function that asks; `True` if unknown."""
     caller = frame_above(2)

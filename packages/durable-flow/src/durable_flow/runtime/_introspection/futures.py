@@ -7,7 +7,7 @@ from contextvars import Context
 from types import FunctionType, MethodType
 
 from durable_core.contract import T
-from durable_flow.runtime._introspection.owners import TOOLS
+from durable_flow.runtime._introspection.owners import RUNTIME, TOOLS
 
 WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
 _COMPLETION = "_AsCompletedIterator._handle_completion"  # the same for `as_completed`
@@ -124,9 +124,7 @@ def is_awaited(future: object) -> bool:
     """Returns whether a branch waits for a future. A task group does once its block has ended."""
     for callback, _ in callbacks_of(future):
         owner = getattr(callback, "__self__", None)
-        is_own = str(getattr(callback, "__module__", "")).startswith(
-            ("durable_core.", "durable_flow.runtime.")
-        )
+        is_own = str(getattr(callback, "__module__", "")).startswith(RUNTIME)
         if isinstance(owner, asyncio.TaskGroup):
             if getattr(owner, "_exiting", True):
                 return True

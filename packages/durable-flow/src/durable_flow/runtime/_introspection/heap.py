@@ -33,6 +33,7 @@ from types import CodeType, FrameType, FunctionType
 from typing import cast
 from weakref import WeakValueDictionary
 
+from durable_flow.runtime._introspection.owners import RUNTIME
 from durable_flow.runtime._introspection.references import containers_in, is_part_of_context
 from durable_flow.runtime._introspection.tasks import Task, namespaces_of
 
@@ -169,6 +170,4 @@ def _is_followed(referent: object) -> bool:
     if may_lead_to_branch or is_part_of_context(referent):
         return False
     is_running = kind.__name__ in ("coroutine", "generator", "async_generator")
-    return not is_running and not str(kind.__module__).startswith(
-        ("durable_core.", "durable_flow.runtime.")
-    )
+    return not is_running and not str(kind.__module__).startswith(RUNTIME)

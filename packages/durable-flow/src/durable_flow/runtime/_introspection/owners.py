@@ -20,24 +20,30 @@ from types import CodeType, CoroutineType, FrameType, ModuleType
 
 from durable_core.engines.failures import LIBRARY_PACKAGES
 
-ENGINE = (  # with the helpers that it shares
-    "durable_core.engines.claim",
-    "durable_core._steps.declared_effects",
-    "durable_core._steps.results",
-    "durable_core._steps.checks",
-    "durable_core._steps.unawaited",
+RUNTIME = ("durable_core.", "durable_flow.runtime.")
+"""How the module names of the runtime begin, with core, on which it is built.
+
+Flow's features and test tools are outside it. The engine reads their frames, callbacks and objects
+as it reads the application's.
+"""
+
+ENGINE = (
+    "durable_flow.runtime._claim",
+    "durable_flow.runtime._engine.",
+    "durable_flow.runtime._functions.",
+    "durable_flow.runtime._introspection.",
+    "durable_flow.runtime._step_options",
+    "durable_flow.runtime._steps.",
+    # What it shares with the small engine
+    "durable_core._backoff",
+    "durable_core._failure_report",
+    "durable_core._steps.",
+    "durable_core.engines.",
     "durable_core.history._caught",
     "durable_core.history._exception_form",
     "durable_core.history._failures",
-    "durable_flow.runtime._engine.",
-    "durable_flow.runtime._introspection.",
-    "durable_flow.runtime._functions.",
-    "durable_flow.runtime._steps.",
-    "durable_core._backoff",
-    "durable_flow.runtime._claim",
-    "durable_core._failure_report",
-    "durable_flow.runtime._step_options",
 )
+"""How the module names of the engine begin: the part of `RUNTIME` that runs a pass."""
 
 # These wrap a coroutine where a lane does not see it: before the loop gets it, or only at times.
 TOOLS = ("opentelemetry.instrumentation.asyncio", "ddtrace.contrib.internal.asyncio")
@@ -55,11 +61,11 @@ class Owner(Enum):
     ANYIO = auto()
     ASYNCIO = auto()
     ENGINE = auto()
-    CORE = auto()  # the rest of `durable_core`
+    RUNTIME = auto()  # apart from the engine
     TOOL = auto()  # a wrapper around a task's coroutine
 
 
-_PACKAGES = {"asyncio": Owner.ASYNCIO, "anyio": Owner.ANYIO, "durable_core": Owner.CORE}
+_PACKAGES = {"asyncio": Owner.ASYNCIO, "anyio": Owner.ANYIO}
 
 
 def owner_of(frame: FrameType) -> Owner:
@@ -67,8 +73,8 @@ def owner_of(frame: FrameType) -> Owner:
     module = str(frame.f_globals.get("__name__"))
     if module.startswith(ENGINE):
         return Owner.ENGINE
-    if module.startswith("durable_flow.runtime"):
-        return Owner.CORE
+    if f"{module}.".startswith(RUNTIME):
+        return Owner.RUNTIME
     if (owner := _PACKAGES.get(module.partition(".")[0])) is not None:
         return owner
     is_tool = id(frame.f_code) in _wrappers or module.startswith(TOOLS)

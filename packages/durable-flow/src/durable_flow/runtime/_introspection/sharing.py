@@ -30,6 +30,7 @@ from types import CodeType, FrameType, FunctionType, ModuleType
 from typing import cast
 
 from durable_flow.runtime._introspection.heap import HEAP, is_global
+from durable_flow.runtime._introspection.owners import RUNTIME
 from durable_flow.runtime._introspection.references import (
     containers_in,
     is_part_of_context,
@@ -159,7 +160,5 @@ def _is_followed(holder: object, referent: object) -> bool:
     if issubclass(kind, BaseException):
         return True
     module = str(kind.__module__)
-    is_engine = module.startswith(
-        ("durable_core.", "durable_flow.runtime.")
-    ) and not module.startswith(_BEHIND_FAILURES)
+    is_engine = module.startswith(RUNTIME) and not module.startswith(_BEHIND_FAILURES)
     return not is_engine and not issubclass(kind, _NOT_FOLLOWED)

@@ -9,6 +9,7 @@ from durable_core.backend import thresholds
 from durable_core.contract import Delivery, Durable, Turn, Value, Wait
 from durable_core.engines.steps import SOON, AgainWithCopy
 from durable_core.history.sealing import Sealer
+from durable_flow.runtime._introspection.owners import RUNTIME
 from durable_flow.runtime.events import GaveUp, PutBack, Retried, log, notify
 from durable_flow.runtime.history import cancelled_outcome
 from durable_flow.runtime.run import Again, Run
@@ -131,12 +132,8 @@ def is_bad_call(error: BaseException) -> bool:
     The interpreter raises this before the method has a frame, and gives the error no attribute. The
     error's message, which begins with the method's qualified name, is the only evidence.
     """
-    in_core = (
-        base
-        for base in Run.__mro__
-        if base.__module__.startswith(("durable_core.", "durable_flow.runtime."))
-    )
-    classes = tuple(f"{base.__qualname__}." for base in in_core)
+    own = (base for base in Run.__mro__ if base.__module__.startswith(RUNTIME))
+    classes = tuple(f"{base.__qualname__}." for base in own)
     return type(error) is TypeError and str(error).startswith((*classes, "BlockingRun."))
 
 

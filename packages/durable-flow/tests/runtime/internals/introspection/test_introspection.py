@@ -13,16 +13,17 @@ from types import FunctionType, SimpleNamespace
 
 import pytest
 
-import durable_core
+import durable_flow.runtime
 from durable_core import Blocked, Completed
 from durable_flow.runtime._introspection.callers import (
     Setters,
-    is_called_by_asyncio,
     is_called_for_awaiter,
+    owner_of_caller,
     setters_of_timer,
 )
 from durable_flow.runtime._introspection.futures import has_unretrieved_error
 from durable_flow.runtime._introspection.heap import Heap
+from durable_flow.runtime._introspection.owners import RUNTIME, Owner
 from durable_flow.runtime._introspection.references import (
     _unknown_count,
     containers_in,
@@ -67,11 +68,11 @@ async def waiting(coroutine):
         await asyncio.wait([task])
 
 
-def test_no_other_module_of_core_reads_internals():
-    core = Path(durable_core.__file__).parent
-    found = [path for path in core.rglob("*.py") if re.search(INTERNALS, path.read_text())]
-    elsewhere = [path for path in found if path.parent != core / "_introspection"]
-    assert sorted(elsewhere) == [core / "execution/frames.py", core / "frozen.py"]  # both public
+def test_no_other_module_of_the_runtime_reads_internals():
+    folder = Path(durable_flow.runtime.__file__).parent
+    found = [path for path in folder.rglob("*.py") if re.search(INTERNALS, path.read_text())]
+    elsewhere = [path for path in found if path.parent != folder / "_introspection"]
+    assert elsewhere == [folder / "execution/frames.py"]  # which is public
 
 
 def test_references_are_counted_and_found():
@@ -195,7 +196,7 @@ async def test_it_finds_the_functions_that_set_a_timer(monkeypatch):
 
 async def test_it_knows_when_asyncio_is_the_caller():
     def ask():
-        answers.append(is_called_by_asyncio())
+        answers.append(owner_of_caller() is Owner.ASYNCIO)
 
     answers = []
     ask()
@@ -269,8 +270,8 @@ def test_objects_without_the_details_get_the_safe_answers(monkeypatch):
     assert line_of(plain) == "task"
     with monkeypatch.context() as patch:
         patch.delattr(sys, "_getframe")
-        answers = is_called_by_asyncio(), setters_of_timer()
-    assert answers == (False, Setters("", "", ""))
+        answers = owner_of_caller(), setters_of_timer()
+    assert answers == (Owner.APPLICATION, Setters("", "", ""))
 
 
 @pytest.mark.parametrize(
@@ -283,7 +284,7 @@ def test_objects_without_the_details_get_the_safe_answers(monkeypatch):
 )
 async def test_a_race_keeps_its_winner_without_a_detail(probe, monkeypatch, real, fallback):
     """The pass may wait for longer, which the short lease limits here."""
-    for module in [one for key, one in sys.modules.items() if key.startswith("durable_core.")]:
+    for module in [one for key, one in sys.modules.items() if key.startswith(RUNTIME)]:
         for name in [name for name, value in vars(module).items() if value is real]:
             monkeypatch.setattr(module, name, fallback)
 
