@@ -30,6 +30,7 @@ _LEFT_OUT = (
     "packages/durable-conformance/tests/runner",
     "packages/durable-conformance/tests/servers",
     "packages/durable-core/tests/test_imports.py",
+    "packages/durable-flow/tests/runtime/test_imports.py",
     "packages/durable-flow/tests/worker",
     # They need system packages, which `.ci/run` is still installing during the sample.
     "packages/durable-console/tests/web/test_browser.py",
@@ -40,14 +41,15 @@ _LEFT_OUT = (
 # The sample is all that CI runs on Windows, so there it has these too, and takes each file whole.
 _ONLY_ON_WINDOWS = ("conformance/test_sqlite.py",)
 
+_OF_FLOW = [one.name for one in (_ROOT / "packages/durable-flow/tests").iterdir()]
+
 # Many of these assume Unix or a server.
 _UNTRIED_ON_WINDOWS = (
-    "packages/durable-flow/tests/testing",
     "packages/durable-console/tests",
+    "packages/durable-core/tests/values",
+    *(f"packages/durable-flow/tests/{name}" for name in _OF_FLOW if name != "runtime"),
     "packages/durable-flow/tests/runtime/engine/cancellation",
     "packages/durable-flow/tests/runtime/engine/failures",
-    "packages/durable-core/tests/values",
-    "packages/durable-flow/tests",
     "packages/durable-postgres/tests",
     "packages/durable-redis/tests",
     "packages/durable-sqlite/tests",

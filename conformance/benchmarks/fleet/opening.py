@@ -48,7 +48,7 @@ CLIENTS = {
         "import durable_postgres; from durable_core import open, start", _DURABLE
     ),
     "durable_flow": Client(
-        "import durable_postgres; from durable_core import open, start; "
+        "import durable_postgres; from durable_flow.runtime import open, start; "
         "from durable_flow import workflow",
         _DURABLE,
     ),

@@ -56,7 +56,8 @@ def test_twin_a_star_import_leaves_the_names_of_a_program():
 def test_twin_importing_the_package_loads_no_other_module():
     program = "import sys, durable_flow; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert [name for name in loaded if name.startswith("durable")] == ["durable_flow"]
+    own = {name for name in loaded if name.startswith("durable")}
+    assert own == {"durable_flow", "durable_flow._former_paths"}  # which stored pickles need
 
 
 @pytest.mark.parametrize("target", ["durable_flow.runtime.serve", "durable_flow.serve"])

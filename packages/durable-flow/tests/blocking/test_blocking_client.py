@@ -15,11 +15,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-import durable_core
 from durable_core import Catalog, DurableError, Finished
 from durable_core.contract import Queues
 from durable_core.errors import Misconfigured, NotAsked
-from durable_flow import Workflow, schedule, workflow
+from durable_flow import Workflow, runtime, schedule, workflow
 from durable_flow._bridge import store_thread
 from durable_flow.blocking import BlockingClient, BlockingRun
 from durable_flow.runtime import Run, Worker
@@ -277,7 +276,7 @@ def test_every_call_and_keyword_of_the_run_has_a_blocking_counterpart():
 
 
 def test_every_call_and_keyword_of_the_async_client_has_a_blocking_counterpart():
-    calls = async_calls_of(durable_core, durable_core.__all__)
+    calls = async_calls_of(runtime, runtime.__all__)
     del calls["resume"]  # which runs a pass
     assert {"start", "told", "ask"} <= calls.keys()
     check_mirrors(calls, BlockingClient)

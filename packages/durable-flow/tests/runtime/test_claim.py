@@ -9,6 +9,7 @@ import pytest
 from tuning import ENGINE
 
 import durable_core
+import durable_flow.runtime
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
 from durable_flow.runtime._claim import Claim
@@ -143,15 +144,13 @@ async def test_step_budget_asks_one_question_for_all_that_ask_at_once(probe: Pro
 
 def test_clock_of_the_wall_is_read_nowhere_in_the_engine() -> None:
     """ANY-CLOCK: the store's clock is the only clock."""
-    folder = Path(durable_core.__file__).parent
-    parts = [
-        f"{ENGINE.removeprefix('durable_core.')}/**/*.py",
-        "_functions/*.py",
-        "_backoff.py",
-        "_claim.py",
-        "parsing.py",
-        "run/*.py",
-    ]
-    for path in (path for part in parts for path in folder.glob(part)):
+    core = Path(durable_core.__file__).parent
+    runtime = Path(durable_flow.runtime.__file__).parent
+    engine = runtime / ENGINE.rpartition(".")[2]
+    folders = [engine, runtime / "_functions", runtime / "run", core / "_steps", core / "engines"]
+    assert all(folder.is_dir() for folder in folders)
+    files = [runtime / "_claim.py", core / "_backoff.py", core / "parsing.py"]
+    files += [path for folder in folders for path in folder.rglob("*.py")]
+    for path in files:
         name, source = path.name, path.read_text()
         assert not re.search(r"time\.time\(|\.now\(UTC|datetime\.now|utcnow|today\(", source), name

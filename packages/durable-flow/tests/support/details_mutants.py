@@ -24,8 +24,6 @@ async def _(real, records, *arguments):
         await real(records, *arguments)
 
 
-@breaks(
-    "RUN-DETAILS-REFUSED", "durable_flow.runtime._operations.details:_check_fit", "any details fit"
-)
+@breaks("RUN-DETAILS-REFUSED", "durable_core._steps.storing:_check_fit", "any details fit")
 def _(*_):
     pass

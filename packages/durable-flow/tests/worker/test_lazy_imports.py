@@ -86,7 +86,7 @@ from durable_flow import workflow
 lazy from asyncio import run as run_async
 lazy from datetime import timedelta
 lazy from decimal import Decimal
-lazy from durable_core import Run
+lazy from durable_flow import Run
 lazy from uuid import UUID
 
 @dataclass

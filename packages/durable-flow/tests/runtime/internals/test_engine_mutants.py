@@ -11,8 +11,9 @@ from noticing import by_clause, check_noticed
 from replacing import Mutant
 
 INTERNALS = Path(__file__).parent
-CORE = INTERNALS.parent
-KIT = CORE.parents[1] / "durable-flow/tests/testing"
+RUNTIME = INTERNALS.parent
+TESTING = RUNTIME.parent / "testing"
+CORE = RUNTIME.parents[2] / "durable-core/tests"
 
 pytestmark = pytest.mark.skipif(
     not hasattr(os, "fork"),
@@ -23,14 +24,16 @@ pytestmark = pytest.mark.skipif(
 @pytest.fixture(scope="module")
 def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]:
     """The quick tests of each clause."""
-    promises = [path for path in CORE.rglob("test_*.py") if INTERNALS not in path.parents]
+    promises = [path for path in RUNTIME.rglob("test_*.py") if INTERNALS not in path.parents]
+    # Values, codecs and settings are core's. No mutant here reaches its small engine.
+    promises += [path for path in CORE.rglob("test_*.py") if CORE / "engine" not in path.parents]
     return by_clause(
         request,
         *sorted(promises, key=lambda path: path.name),
-        KIT / "test_crashes.py",
-        KIT / "test_check.py",
-        KIT / "test_during_steps.py",
-        KIT / "test_skip_time.py",
+        TESTING / "test_crashes.py",
+        TESTING / "test_check.py",
+        TESTING / "test_during_steps.py",
+        TESTING / "test_skip_time.py",
     )
 
 

@@ -1,19 +1,17 @@
 """A workflow pays only for what it uses.
 
-The tests count the Python frames of core that are entered or resumed, which neither load nor the
-version of Python changes much. Each bound is about one and a half times the count.
+The tests count the Python frames of the runtime that are entered or resumed, which neither load nor
+the version of Python changes much. Each bound is about one and a half times the count.
 """
 
 import inspect
-import os
 import sys
 from collections import Counter
 from functools import partial
 
 import pytest
-from counting import is_in_heartbeat
+from counting import FOLDERS, is_in_heartbeat
 
-import durable_core
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_core import Finished, Retry
@@ -27,8 +25,6 @@ from durable_flow.runtime._engine.records import step_events
 from durable_flow.runtime._engine.steps import cancellable, late, steps
 from durable_flow.runtime._engine.waits import side_waits
 from durable_flow.runtime._steps import transactions
-
-CORE = os.path.dirname(durable_core.__file__) + os.sep
 
 
 async def fetch() -> int:
@@ -48,7 +44,7 @@ async def calls_of(steps, effect=fetch, **options):
 
     def note(frame, event, _):
         path = frame.f_code.co_filename
-        if event == "call" and path.startswith(CORE) and not is_in_heartbeat(frame):
+        if event == "call" and path.startswith(FOLDERS) and not is_in_heartbeat(frame):
             calls[frame.f_globals["__name__"]] += 1
 
     store = MemoryDurable(memory=Memory(ManualClock()))

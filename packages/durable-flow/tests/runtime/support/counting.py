@@ -6,8 +6,12 @@ from collections import Counter
 from contextlib import contextmanager
 
 import durable_core
+import durable_flow.runtime
 
-CORE = os.path.dirname(durable_core.__file__) + os.sep
+# The runtime, with the core on which it is built
+FOLDERS = tuple(
+    os.path.dirname(one.__file__) + os.sep for one in (durable_core, durable_flow.runtime)
+)
 
 
 def is_in_heartbeat(frame):
@@ -19,12 +23,12 @@ def is_in_heartbeat(frame):
 
 @contextmanager
 def counting_calls():
-    """Yields a counter of the frames of core that are entered or resumed, by function."""
+    """Yields a counter of the frames of the runtime that are entered or resumed, by function."""
     calls = Counter()
 
     def note(frame, event, _):
         code = frame.f_code
-        if event == "call" and code.co_filename.startswith(CORE) and not is_in_heartbeat(frame):
+        if event == "call" and code.co_filename.startswith(FOLDERS) and not is_in_heartbeat(frame):
             calls[code.co_qualname] += 1
 
     profile = sys.getprofile()

@@ -74,7 +74,7 @@ async def test_a_module_whose_name_begins_like_a_package_keeps_its_frames() -> N
 @pytest.mark.slow
 def test_a_type_checker_reports_a_misspelled_import(tmp_path) -> None:
     pytest.importorskip("mypy", reason="mypy is in the dependency group `lint`")
-    source = "from durable_core import Worker\nfrom durable_core import Canceled\n"
+    source = "from durable_flow.runtime import Worker\nfrom durable_flow.runtime import Canceled\n"
     (tmp_path / "app.py").write_text(source)
     command = [sys.executable, "-m", "mypy", "--no-incremental", "app.py"]
     report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout

@@ -190,6 +190,7 @@ async def test_work_operators_see_who_works_what_is_awaited_and_what_failed() ->
     assert failure is not None
     assert 'raise ValueError("no price")' in failure.trace
     assert "durable_core" not in failure.trace
+    assert "durable_flow" not in failure.trace
 
 
 async def test_work_unread_a_message_of_the_last_moment_is_read() -> None:

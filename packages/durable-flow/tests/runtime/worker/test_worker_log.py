@@ -126,7 +126,7 @@ async def test_work_log_the_causes_of_an_error_are_shown_without_our_frames(
     text = await logged(body, caplog)
     assert "ExceptionGroup: no card: RuntimeError: read it by hand" in text
     assert "ConnectionError: the card reader is off" in text
-    assert "durable_core/run/" not in text
+    assert "durable_flow/runtime/run/" not in text
 
 
 async def test_work_log_each_line_that_raises_a_group_gets_its_traceback(caplog):

@@ -41,6 +41,7 @@ import worker_mutants
 
 from durable_core import Blocked, Completed, Sleeping
 from durable_core.errors import DuplicateStep, NotEncodable, NotParsed, StepFailed, Suspended
+from durable_flow.runtime._introspection.owners import RUNTIME
 from durable_flow.runtime.worker._decisions import Finish, HandBack
 from durable_flow.runtime.worker._loop import Stage
 from replacing import Mutants
@@ -851,7 +852,7 @@ def _(real, *arguments, **options):
 )
 def _(real, branches):
     roots = (root for root in real(branches) if not isinstance(root, dict))
-    return (root for root in roots if not type(root).__module__.startswith("durable_core"))
+    return (root for root in roots if not type(root).__module__.startswith(RUNTIME))
 
 
 @breaks(

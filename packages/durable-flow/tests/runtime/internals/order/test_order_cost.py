@@ -19,7 +19,7 @@ async def gathered(run, name):
 
 
 async def calls_of(pair, pairs):
-    """Counts the calls of core in the first pass of some pairs of steps, and in their replay."""
+    """Counts the calls of the runtime in the first pass of pairs of steps, and in their replay."""
 
     async def body(run):
         for number in range(pairs):
