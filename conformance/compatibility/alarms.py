@@ -17,7 +17,8 @@ from typing import Never
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import SOON
 from conformance.compatibility.writing import die, run_command
-from durable_core import Durable, Run, Worker, start
+from durable_core import Durable
+from durable_flow.runtime import Run, Worker, start
 
 PASSED = "reminder/passed"  # its time was in the past, so it has never slept
 OVERDUE = "reminder/overdue"

@@ -16,7 +16,8 @@ from typing import Never
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
-from durable_core import Durable, Retry, Run, Worker, send, signal, start
+from durable_core import Durable, Retry
+from durable_flow.runtime import Run, Worker, send, signal, start
 
 # Two failures of each have counted, and its backoff ends in decades.
 MESSAGED = "invoice/messaged"

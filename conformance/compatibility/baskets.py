@@ -19,8 +19,9 @@ from uuid import uuid4
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import SOON
 from conformance.compatibility.writing import Bug, die, run_command
-from durable_core import GiveUp, Run, Store, Worker, cancel
+from durable_core import GiveUp, Store
 from durable_flow import current_request, entity
+from durable_flow.runtime import Run, Worker, cancel
 
 # These keys have nothing left to do.
 IDLE = "idle/ü 100%"  # has added tea and jam, refused gold, and removed the tea

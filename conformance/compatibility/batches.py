@@ -20,9 +20,10 @@ from typing import cast
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY, SOON
 from conformance.compatibility.writing import Bug, die, run_command, until_waiting
-from durable_core import GiveUp, Retry, Store, Worker
-from durable_core.events import Event, PassEnded
+from durable_core import GiveUp, Retry, Store
 from durable_flow import BlockingClient, CurrentRequest, entity
+from durable_flow.runtime import Worker
+from durable_flow.runtime.events import Event, PassEnded
 
 # Each key has got these messages before a worker ran, and then those that its comment names.
 FIRST = ["tea", "jam", "oil"]

@@ -18,7 +18,8 @@ from conformance.compatibility.layouts import Layout
 from conformance.compatibility.recovery import REASON
 from conformance.compatibility.workflows import CENTURY, SOON, Workflows
 from conformance.compatibility.writing import die, run_command
-from durable_core import Cancelled, Retry, Run, Worker, cancel, start
+from durable_core import Cancelled, Retry
+from durable_flow.runtime import Run, Worker, cancel, start
 
 RETRYING = "protected/retrying"  # the worker retries its cleanup step
 PASSED = "protected/passed"  # it has left the cleanup, and has got `Cancelled` behind it

@@ -16,8 +16,8 @@ from datetime import timedelta
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
-from durable_core import Again, Run, Worker, send, start
 from durable_flow.context import carrying, current_step
+from durable_flow.runtime import Again, Run, Worker, send, start
 from durable_flow.schedule import schedule
 
 CONTEXT = {"request": "naïve ☃", "tenant": 7}

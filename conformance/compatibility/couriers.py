@@ -15,7 +15,8 @@ from typing import Never
 from conformance.compatibility.desk import LEASE, OUTAGE, Desk, check_markers
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import Bug, run_command
-from durable_core import Cancelled, Durable, Retry, Run, Worker, cancel, start
+from durable_core import Cancelled, Durable, Retry
+from durable_flow.runtime import Run, Worker, cancel, start
 
 CUT_OFF = "express/cut-off"  # its worker was killed in a shielded step, and then it was cancelled
 

@@ -17,7 +17,7 @@ from datetime import timedelta
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY, SOON, Workflows
 from conformance.compatibility.writing import die, run_command
-from durable_core import Again, Run, Worker, signal, start
+from durable_flow.runtime import Again, Run, Worker, signal, start
 
 LATE = "reminder/late"  # its signal came after the first wait, and the second has not begun
 OPEN = "reminder/open"  # it is at the second wait

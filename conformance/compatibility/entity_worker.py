@@ -19,8 +19,9 @@ from typing import Never
 from conformance.compatibility.layouts import LAYOUTS
 from conformance.compatibility.rolling_worker import LEASE
 from conformance.compatibility.writing import Bug
-from durable_core import Retry, Run, Worker
+from durable_core import Retry
 from durable_flow import BlockingClient, current_request, entity
+from durable_flow.runtime import Run, Worker
 
 
 @dataclass

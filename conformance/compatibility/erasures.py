@@ -19,9 +19,10 @@ from unittest import mock
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import SOON
 from conformance.compatibility.writing import die, run_command
-from durable_core import Retry, Run, Store, Worker
-from durable_core.events import Event, PassEnded
+from durable_core import Retry, Store
 from durable_flow import BlockingClient, CurrentRequest, current_request, entity
+from durable_flow.runtime import Run, Worker
+from durable_flow.runtime.events import Event, PassEnded
 
 # Each key has handled these, and then the timer that "leave" has set. That has enqueued a farewell.
 SECRETS = ["secret name", "secret address", "leave"]

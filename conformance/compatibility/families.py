@@ -19,9 +19,10 @@ from typing import Never
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, force_retry, run_command
-from durable_core import Cancelled, Durable, Entry, Retry, Run, Worker, cancel, revive, start
+from durable_core import Cancelled, Durable, Entry, Retry
 from durable_flow import workflow
 from durable_flow.inbox import Inbox
+from durable_flow.runtime import Run, Worker, cancel, revive, start
 from durable_flow.schedule import pause, schedule
 from durable_flow.waiting import result_of
 

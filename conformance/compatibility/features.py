@@ -20,14 +20,15 @@ from datetime import timedelta
 from functools import partial
 from typing import cast
 
-import durable_core
+import durable_flow.runtime
 from conformance.compatibility.layouts import LAYOUTS, Layout
 from conformance.compatibility.workflows import CENTURY, SOON, Workflows
 from conformance.compatibility.write import observe
 from conformance.compatibility.writing import die, until_waiting
-from durable_core import Again, Catalog, Durable, Run, Worker, ask, start
+from durable_core import Catalog, Durable
 from durable_core.contract import Queues
 from durable_flow.limit import Limit
+from durable_flow.runtime import Again, Run, Worker, ask, start
 
 BANK = Limit("bank", at_once=1)
 WAITERS = ["limited/c", "limited/a", "limited/b"]  # in the order in which they asked
@@ -112,9 +113,9 @@ class Features(Workflows):
         async def pages() -> int:
             if self.old:
                 for page in 1, 2, 3:
-                    await durable_core.checkpoint(page)
+                    await durable_flow.runtime.checkpoint(page)
                 await self._stall()
-            return durable_core.last_checkpoint(int, 0)
+            return durable_flow.runtime.last_checkpoint(int, 0)
 
         return await run.step("pages", pages)
 
@@ -147,7 +148,7 @@ async def _leave_waiting(durable: Durable, features: Features) -> None:
         await start(durable, workflow)
     for workflow in "signals/unread", "signals/read":
         await start(durable, workflow, [])
-        await durable_core.signal(durable, workflow, "paid", "first", once="event 1")
+        await durable_flow.runtime.signal(durable, workflow, "paid", "first", once="event 1")
     await start(durable, "tagged/1", tags={**TAGS, "draft": "yes"})
     await start(durable, "cancelled/distant", deadline=CENTURY)
     await settle()

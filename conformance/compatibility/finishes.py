@@ -16,8 +16,9 @@ from typing import Never
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
-from durable_core import Durable, Retry, Run, Worker, cancel, signal, start
+from durable_core import Durable, Retry
 from durable_flow import Saga, Undone, workflow
+from durable_flow.runtime import Run, Worker, cancel, signal, start
 
 # Before the point of no return, which is the step `ship`
 BEFORE = "checkout/before", "checkout/also-before"  # each waits for its approval

@@ -19,8 +19,9 @@ from datetime import timedelta
 from typing import cast
 
 import durable_core
-from durable_core import Run
-from durable_core.worker import Worker
+import durable_flow.runtime
+from durable_flow.runtime import Run
+from durable_flow.runtime.worker import Worker
 
 
 class Pickle:
@@ -48,7 +49,7 @@ async def work(url: str) -> None:
         return await step("slow", _line, str, "inside")
 
     async with durable_core.open(url, lease=timedelta(seconds=3)) as store:
-        await durable_core.start(store, "slow/1")
+        await durable_flow.runtime.start(store, "slow/1")
         async with Worker(store).running({"slow": body}):
             await asyncio.Event().wait()
 
@@ -57,13 +58,13 @@ async def start(url: str) -> None:
     """Is a client."""
     async with durable_core.open(url) as store:
         await _line("open")
-        await durable_core.start(store, "late/1")
+        await durable_flow.runtime.start(store, "late/1")
 
 
 async def pickled(url: str) -> None:
     """Leaves a workflow that no JSON codec can read."""
     async with durable_core.open(url, codec=Pickle()) as store:
-        await durable_core.start(store, "pickled/1", [1, 2])
+        await durable_flow.runtime.start(store, "pickled/1", [1, 2])
 
 
 if __name__ == "__main__":

@@ -17,8 +17,8 @@ from zoneinfo import ZoneInfo
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
-from durable_core import Worker
 from durable_flow import BlockingClient
+from durable_flow.runtime import Worker
 
 FAILED = "export/failed"
 UNSEEN = "export/unseen"

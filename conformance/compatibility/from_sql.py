@@ -1,6 +1,6 @@
 """A workflow that SQL steers. It runs with every release since 0.4."""
 
-from durable_core import Run
+from durable_flow.runtime import Run
 
 
 async def order(run: Run) -> object:

@@ -13,7 +13,8 @@ from typing import Never
 from conformance.compatibility.desk import LEASE, OUTAGE, Desk, check_markers
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import Bug, run_command
-from durable_core import Durable, Retry, Run, StepFailed, Worker, revive, signal, start
+from durable_core import Durable, Retry, StepFailed
+from durable_flow.runtime import Run, Worker, revive, signal, start
 
 # The step `ship` has failed, and its handler has refunded.
 REFUSED = "order/refused"  # has failed, with the refusal of a retry

@@ -21,9 +21,10 @@ from conformance.compatibility.jobs import client_of
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.repeated_waits import dunning
 from conformance.compatibility.writing import die, run_command, until_waiting
-from durable_core import Durable, Failed, Retry, Run, Worker, signal, start
-from durable_core.events import Event, GaveUp
+from durable_core import Durable, Failed, Retry
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker, signal, start
+from durable_flow.runtime.events import Event, GaveUp
 from durable_flow.schedule import pause
 
 REPEATED = "dunning/repeated"  # its second wait has got the signal

@@ -16,9 +16,10 @@ from typing import cast
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import SOON
 from conformance.compatibility.writing import die, run_command
-from durable_core import Retry, Store, Worker
-from durable_core.events import Event, PassEnded
+from durable_core import Retry, Store
 from durable_flow import BlockingClient, CurrentRequest, current_store, entity
+from durable_flow.runtime import Worker
+from durable_flow.runtime.events import Event, PassEnded
 
 # The key of an invoice has one word from each of these lists. Each has handled "approved".
 KINDS = ["bare", "keyed", "counted", "long" * 55]  # `key=`, `count_lost`, and over 200 bytes

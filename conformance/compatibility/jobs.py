@@ -21,9 +21,10 @@ from typing import Never
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY, SOON
 from conformance.compatibility.writing import die, run_command, until_waiting
-from durable_core import Durable, Retry, Run, Worker
+from durable_core import Durable, Retry
 from durable_flow.blocking import BlockingClient
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker
 from durable_flow.schedule import trigger
 
 WAITERS = ["c", "a", "b"]  # in the order in which they asked

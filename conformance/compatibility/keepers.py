@@ -18,8 +18,9 @@ from typing import TYPE_CHECKING, Never, cast
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
 from durable_console._service.recovery.supplying import find_target, supply
-from durable_core import GiveUp, Retry, Run, Store, Worker, cancel, send, start, status
+from durable_core import GiveUp, Retry, Store
 from durable_flow import Saga, Undone, workflow
+from durable_flow.runtime import Run, Worker, cancel, send, start, status
 
 if TYPE_CHECKING:
     from durable_core.contract import Affinity

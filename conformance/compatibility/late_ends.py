@@ -11,8 +11,10 @@ from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
 import durable_core
-from durable_core import Retry, Run, Store, Worker, status
+import durable_flow.runtime
+from durable_core import Retry, Store
 from durable_core.contract import Turn
+from durable_flow.runtime import Run, Worker, status
 
 STUCK = "deleted", "failed", "finished", "timed"
 _attempted = set[str]()
@@ -66,16 +68,16 @@ async def main(url: str) -> None:
     async with durable_core.open(url) as store:
         for key in keys:
             deadline = timedelta(days=1) if key == "timed" else None
-            await durable_core.start(store, f"order/{key}", key, deadline=deadline)
+            await durable_flow.runtime.start(store, f"order/{key}", key, deadline=deadline)
         await Worker(store).settle(FUNCTIONS)
         _delay(store, "finish")
         _delay(store, "fail")
         async with Worker(store).running(FUNCTIONS):
             for key in keys:
-                await durable_core.revive(store, f"order/{key}")
+                await durable_flow.runtime.revive(store, f"order/{key}")
                 await _until(store, f"order/{key}", "waiting", "sleeping")
                 await _until(store, f"shipment/{key}", "waiting", "finished", "failed")
-        await durable_core.delete(store, "shipment/deleted")
+        await durable_flow.runtime.delete(store, "shipment/deleted")
         await Worker(store).settle(FUNCTIONS)
 
 

@@ -16,7 +16,7 @@ from redis.asyncio import Redis
 
 import durable_core
 from durable_core.contract import Durable
-from durable_core.run import Run
+from durable_flow.runtime.run import Run
 
 IS_FIRST_RELEASE = not hasattr(Run, "child")  # of the code that this process runs
 

@@ -17,7 +17,8 @@ from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
 from durable_console._service.recovery.parted_children import find_parted
 from durable_console._service.recovery.reuniting import reunite
-from durable_core import Run, Store, Worker, keys, start, status
+from durable_core import Store, keys
+from durable_flow.runtime import Run, Worker, start, status
 
 # These are the parents. No worker has seen a child.
 LINKED = "order/linked"

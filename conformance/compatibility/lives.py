@@ -18,8 +18,9 @@ from unittest import mock
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
-from durable_core import Again, Run, StepFailed, Store, Worker, delete, send, start
+from durable_core import StepFailed, Store
 from durable_flow.context import carrying, current_step
+from durable_flow.runtime import Again, Run, Worker, delete, send, start
 
 BY_MESSAGE = "payment/by-message"  # a message with `ONCE` has created it
 LOOP = "tally/loop"  # has read a message with `ONCE`, and has then begun again

@@ -19,26 +19,12 @@ from unittest import mock
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command, until_waiting
-from durable_core import (
-    Cancelled,
-    DetailedError,
-    Durable,
-    Entry,
-    Retry,
-    Run,
-    Store,
-    Worker,
-    cancel,
-    delete,
-    result,
-    revive,
-    send,
-    start,
-)
+from durable_core import Cancelled, DetailedError, Durable, Entry, Retry, Store
 from durable_core.contract import Recorded, Turn
 from durable_flow import workflow
 from durable_flow.inbox import Inbox
 from durable_flow.logs import log_once
+from durable_flow.runtime import Run, Worker, cancel, delete, result, revive, send, start
 
 COLLECTED = "trip/collected"  # its failure waits for a branch that sleeps
 WITH_OPTIONS = "session/options"  # an unread message has named other tags

@@ -10,7 +10,7 @@ import os
 import sys
 
 from conformance.compatibility.layouts import LAYOUTS
-from durable_core import Run, Worker
+from durable_flow.runtime import Run, Worker
 
 ROUNDS = 4
 

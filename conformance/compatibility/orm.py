@@ -31,9 +31,11 @@ from django.db import connection, transaction
 from sqlalchemy.orm import Session, sessionmaker
 
 import durable_core
+import durable_flow.runtime
 from conformance.compatibility.workflows import CENTURY
 from conformance.compatibility.write import observe
-from durable_core import Catalog, Finished, Run, Worker
+from durable_core import Catalog, Finished
+from durable_flow.runtime import Run, Worker
 from durable_flow.sqlalchemy import transactional
 
 ORDERS = ["django/waiting", "django/killed", "alchemy/waiting"]
@@ -145,7 +147,7 @@ class Program:
         for workflow in ORDERS:
             client.signal(workflow, "go", "yes")
         self._settle("orders", self._orders())
-        ends = {workflow: client.call(durable_core.result, workflow) for workflow in ORDERS}
+        ends = {workflow: client.call(durable_flow.runtime.result, workflow) for workflow in ORDERS}
         with connection.cursor() as cursor:
             cursor.execute("SELECT step FROM booking WHERE who = 'new'")
             rows = sorted(step for (step,) in cursor.fetchall())
@@ -176,7 +178,7 @@ class Program:
 
         before = results()
         for workflow in ids:
-            client.call(durable_core.revive, workflow)
+            client.call(durable_flow.runtime.revive, workflow)
         self._settle_tasks()
         return {"before": before, "after": results()}
 

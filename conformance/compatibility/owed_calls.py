@@ -18,10 +18,11 @@ from conformance.compatibility.contexts import CONTEXT
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY
 from conformance.compatibility.writing import Bug, die, run_command
-from durable_core import Retry, Run, SizeLimits, Store, Worker, set_limits
-from durable_core.events import Event, PassEnded
+from durable_core import Retry, SizeLimits, Store, set_limits
 from durable_flow import BlockingClient, current_request, entity, workflow
 from durable_flow.context import carrying, current_step
+from durable_flow.runtime import Run, Worker
+from durable_flow.runtime.events import Event, PassEnded
 
 # Each key has handled "buy", which `CONTEXT` has sent.
 MADE = "made"  # has made its calls, and their work is done

@@ -20,9 +20,8 @@ from unittest import mock
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import SOON
 from conformance.compatibility.writing import Bug, die, run_command
-from durable_core import JsonCodec, Retry, Run, Store, Worker, revive, status
+from durable_core import JsonCodec, Retry, Store
 from durable_core.contract import Start, Starter
-from durable_core.events import Event, PassEnded
 from durable_flow import (
     BlockingClient,
     CurrentRequest,
@@ -32,6 +31,8 @@ from durable_flow import (
     workflow,
 )
 from durable_flow.context import carrying, current_step
+from durable_flow.runtime import Run, Worker, revive, status
+from durable_flow.runtime.events import Event, PassEnded
 
 # The keys of `parcel`. The `once` of a message is its text.
 SENT = "sent"  # the `courier` with this key has recorded its `run.send`

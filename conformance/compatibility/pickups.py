@@ -16,8 +16,9 @@ from typing import Never
 from conformance.compatibility.desk import OUTAGE, Desk, check_markers
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import Bug, die, run_command
-from durable_core import Durable, Retry, Run, Worker, cancel, signal, start
+from durable_core import Durable, Retry
 from durable_flow import Saga, workflow
+from durable_flow.runtime import Run, Worker, cancel, signal, start
 
 # At the point of no return, which is the signal `collected`
 WAITING = "pickup/waiting", "pickup/also-waiting"

@@ -16,8 +16,9 @@ from typing import Never
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
-from durable_core import Durable, Run, Worker, start
+from durable_core import Durable
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, start
 
 # By the name of the workflow that uses each.
 LIMITS = {

@@ -17,7 +17,8 @@ from functools import partial
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY, SOON, Workflows
 from conformance.compatibility.writing import die, run_command
-from durable_core import Cancelled, Retry, Run, Worker, cancel, start
+from durable_core import Cancelled, Retry
+from durable_flow.runtime import Run, Worker, cancel, start
 
 REASON = "the customer left"
 RAISED = ["refund/1", "declined/1", "gathered/1"]

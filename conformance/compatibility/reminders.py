@@ -21,9 +21,10 @@ from conformance.compatibility.contexts import CONTEXT
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY, SOON
 from conformance.compatibility.writing import Bug, die, run_command
-from durable_core import Run, Store, Worker, cancel
+from durable_core import Store
 from durable_flow import current_request, entity
 from durable_flow.context import carrying, current_step
+from durable_flow.runtime import Run, Worker, cancel
 
 DISTANT = "distant"
 OVERDUE = "overdue"  # no worker has run since its time. `CONTEXT` has set it

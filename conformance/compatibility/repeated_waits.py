@@ -10,7 +10,7 @@ import sys
 from datetime import timedelta
 
 import durable_core
-from durable_core import Run, Worker
+from durable_flow.runtime import Run, Worker
 
 begun: list[str] = []
 fatal_steps: list[str] = []

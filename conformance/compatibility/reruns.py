@@ -18,9 +18,10 @@ from conformance.compatibility.jobs import INVOICE, Invoice, client_of
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY, SOON
 from conformance.compatibility.writing import die, run_command
-from durable_core import Failed, GiveUp, Retry, Run, Worker
-from durable_core.events import Event, GaveUp
+from durable_core import Failed, GiveUp, Retry
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime import Run, Worker
+from durable_flow.runtime.events import Event, GaveUp
 
 
 class Reruns:

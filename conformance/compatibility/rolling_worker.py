@@ -14,7 +14,8 @@ from datetime import timedelta
 from pathlib import Path
 
 from conformance.compatibility.layouts import LAYOUTS
-from durable_core import Retry, Run, Worker
+from durable_core import Retry
+from durable_flow.runtime import Run, Worker
 
 LEASE = timedelta(seconds=10)
 ROUNDS = 3

@@ -19,18 +19,9 @@ from unittest import mock
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, force_retry, run_command
-from durable_core import (
-    Cancelled,
-    Durable,
-    GiveUp,
-    Retry,
-    Run,
-    Worker,
-    cancel,
-    signal,
-    start,
-)
+from durable_core import Cancelled, Durable, GiveUp, Retry
 from durable_flow import Saga, Undone, workflow
+from durable_flow.runtime import Run, Worker, cancel, signal, start
 
 OPEN = "checkout/open"  # waits inside the block
 ALSO_OPEN = "checkout/also-open"

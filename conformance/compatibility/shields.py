@@ -18,7 +18,8 @@ from conformance.compatibility.layouts import Layout
 from conformance.compatibility.recovery import REASON
 from conformance.compatibility.workflows import CENTURY, Workflows
 from conformance.compatibility.writing import die, run_command
-from durable_core import Cancelled, Retry, Run, Worker, cancel, signal, start
+from durable_core import Cancelled, Retry
+from durable_flow.runtime import Run, Worker, cancel, signal, start
 
 # No worker of the release has seen the cancellation of a workflow with the key "unnoticed".
 SHIELDING = ["shielding/noticed", "shielding/unnoticed"]

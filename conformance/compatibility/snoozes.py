@@ -18,8 +18,9 @@ from typing import cast
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
 from durable_console._service.actions.operations import retry
-from durable_core import GiveUp, Retry, Store, Worker, status
+from durable_core import GiveUp, Retry, Store
 from durable_flow import BlockingClient, Snooze, current_job
+from durable_flow.runtime import Worker, status
 
 OVERDUE = "poll/overdue"
 DISTANT = "poll/distant"  # snoozes for decades, as do the next three

@@ -16,8 +16,9 @@ from typing import Never, cast
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import SOON
 from conformance.compatibility.writing import die, run_command, until_waiting
-from durable_core import Run, Store, Worker
+from durable_core import Store
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker
 
 # The keys of `convoy`. Each has started its first two trucks, which wait for "go".
 RELEASED = "released"

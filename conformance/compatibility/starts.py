@@ -17,7 +17,7 @@ from datetime import timedelta
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY, SOON
 from conformance.compatibility.writing import die, run_command
-from durable_core import start, start_many
+from durable_flow.runtime import start, start_many
 
 # The input of each is its id.
 BATCH = "parcel/c", "parcel/a", "parcel/b"  # one `start_many` with tags, in this order

@@ -6,14 +6,15 @@ import sys
 import pytest
 
 from conformance.compatibility.cases import each_supported
+from conformance.compatibility.releases import ROOT
 
 pytestmark = [each_supported, pytest.mark.slow]
 
 # Takes its actions in order. Prints each effect, and then the result or why there is none.
 PROGRAM = """
 import asyncio, sys
-from durable_flow.runtime import Worker, result, revive, signal, start, status
-from durable_core import open
+import conformance  # for the imports of the runtime under a release
+from durable_flow.runtime import Worker, open, result, revive, signal, start, status
 
 async def do(effect: str) -> None:
     print(effect)
@@ -51,13 +52,15 @@ asyncio.run(main(*sys.argv[1:]))
 def run(checkout, tmp_path, release):
     """Runs the program under the "old" or the "new" library, with a name for its second step."""
     environments = {
-        "old": checkout(release).environment("durable-core", "durable-sqlite"),
+        "old": checkout(release).environment("durable-core", "durable-flow", "durable-sqlite"),
         "new": None,
     }
 
     def run(library, *arguments):
         command = [sys.executable, "-c", PROGRAM, f"sqlite:///{tmp_path}/test.db", *arguments]
-        return subprocess.check_output(command, env=environments[library], text=True).split()
+        return subprocess.check_output(
+            command, cwd=ROOT, env=environments[library], text=True
+        ).split()
 
     return run
 

@@ -19,7 +19,8 @@ from conformance.compatibility.layouts import Layout
 from conformance.compatibility.snoozes import run_now
 from conformance.compatibility.workflows import CENTURY
 from conformance.compatibility.writing import die, run_command
-from durable_core import Retry, Run, Store, Worker, send, signal, start
+from durable_core import Retry, Store
+from durable_flow.runtime import Run, Worker, send, signal, start
 
 NEARLY = "order/nearly"  # has one early retry left
 SLOWED = "order/slowed"  # has none left, nor have the next three

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY, Workflows
 from conformance.compatibility.writing import die, run_command
-from durable_core import Run, Worker, start
+from durable_flow.runtime import Run, Worker, start
 
 STARTED = ["timeout/1", "inner/1", "outer/1", "wait_for/1", "wait/1", "in_time/1"]
 _NEVER = CENTURY.total_seconds()

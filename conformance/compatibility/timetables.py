@@ -17,8 +17,9 @@ from unittest import mock
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import Bug, die, run_command
-from durable_core import Run, Store, Worker, cancel, revive, signal
+from durable_core import Store
 from durable_flow import workflow
+from durable_flow.runtime import Run, Worker, cancel, revive, signal
 from durable_flow.schedule import Overlap, backfill, pause, schedule, stop_backfill
 
 # The keys of the schedules of `report`. They are paused, so the calendar starts no run.

@@ -18,7 +18,7 @@ from typing import Never
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY
 from conformance.compatibility.writing import die, run_command
-from durable_core import Again, Run, Worker, last_told, start, tell
+from durable_flow.runtime import Again, Run, Worker, last_told, start, tell
 
 WORKFLOW = "transcript/1"
 READER = "reader/1"  # its input is the number of the last entry, as a client would keep it

@@ -19,7 +19,7 @@ from conformance.compatibility.jobs import INVOICE, Jobs, client_of
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import SOON
 from conformance.compatibility.writing import die, run_command
-from durable_core import Worker
+from durable_flow.runtime import Worker
 
 START = "SELECT durable_start(%s, %s, delay => %s, tags => %s)"
 PAY = "SELECT durable_signal('order/1', 'paid', %s, once => 'payment')"

@@ -16,9 +16,9 @@ from itertools import chain
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.workflows import CENTURY, SOON, Workflows
 from conformance.compatibility.writing import die, run_command
-from durable_core import Run, Worker, signal, start
 from durable_flow import workflow
 from durable_flow.limit import Limit
+from durable_flow.runtime import Run, Worker, signal, start
 from durable_flow.waiting import result_of
 
 STOCK = Limit("stock", at_once=1)

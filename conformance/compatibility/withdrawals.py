@@ -17,9 +17,10 @@ from typing import cast
 from conformance.compatibility.jobs import client_of
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
-from durable_core import Retry, Store, Worker, checkpoint, last_checkpoint
+from durable_core import Retry, Store
 from durable_flow import BlockingClient, Snooze
 from durable_flow.limit import Limit
+from durable_flow.runtime import Worker, checkpoint, last_checkpoint
 
 # The keys of the jobs, which are also their arguments.
 WITHDRAWN = "withdrawn"  # has ended

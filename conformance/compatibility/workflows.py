@@ -15,7 +15,8 @@ from typing import cast
 
 import durable_core
 from conformance.compatibility.layouts import IS_FIRST_RELEASE
-from durable_core import GiveUp, OutcomeUnknown, Run, StepFailed
+from durable_core import GiveUp, OutcomeUnknown, StepFailed
+from durable_flow.runtime import Run
 
 SOON = timedelta(seconds=20)  # after the fixture is written, and before it is read
 CENTURY = timedelta(days=36_500)

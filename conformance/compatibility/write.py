@@ -15,9 +15,11 @@ from datetime import datetime
 from typing import cast
 
 import durable_core
+import durable_flow.runtime
 from conformance.compatibility.layouts import IS_FIRST_RELEASE, LAYOUTS, Layout
 from conformance.compatibility.workflows import CENTURY, SOON, Workflows
-from durable_core import Catalog, Durable, start, worker
+from durable_core import Catalog, Durable
+from durable_flow.runtime import start, worker
 
 FINISHED = "finished/ü {a}:b%"
 INPUT = {"text": "naïve 'quoted' \\ \n ☃", "numbers": [1, 2.5, 2**53], "nothing": None}
@@ -59,7 +61,7 @@ async def work(layout: Layout, url: str) -> None:
         await durable.deliver("inbox/1", "three", once="id of three")
         if not IS_FIRST_RELEASE:
             await durable.arrive("plain/ended-child", "go", "yes")
-            await durable_core.cancel(durable, "cancelled/1", "the customer left")
+            await durable_flow.runtime.cancel(durable, "cancelled/1", "the customer left")
         await settle(durable)
 
         for workflow in CRASHED:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from inspect import signature
 from typing import TypeAlias, cast
 
-import durable_core
+import durable_flow.runtime
 from conformance.compatibility.layouts import LAYOUTS, Layout
 from conformance.compatibility.write import observe
 from durable_core import Catalog, Durable
@@ -32,7 +32,7 @@ def die() -> None:
 
 async def force_retry(durable: Durable, workflow: str) -> bool:
     """Retries a workflow, with `force` in a release that would otherwise refuse."""
-    revive = durable_core.revive  # the first releases lack it
+    revive = durable_flow.runtime.revive  # the first releases lack it
     if "force" in signature(revive).parameters:
         return await revive(durable, workflow, force=True)
     return await revive(durable, workflow)

@@ -12,7 +12,7 @@ from datetime import timedelta
 from random import Random
 from typing import Any
 
-import durable_core as client
+import durable_flow.runtime as client
 from conformance.compatibility.histories.corpus import Ending
 from conformance.compatibility.histories.script import Move, Script, call
 from conformance.compatibility.histories.stage import Stage

@@ -13,7 +13,8 @@ from conformance.compatibility.histories.corpus import Ending, History, Stop
 from conformance.compatibility.histories.outside import Services
 from conformance.compatibility.histories.script import TWICE, Script
 from conformance.compatibility.histories.stage import ends_in
-from durable_core import Store, Worker
+from durable_core import Store
+from durable_flow.runtime import Worker
 
 _CLAIM = timedelta(minutes=5)
 

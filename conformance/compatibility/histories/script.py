@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-import durable_core as client
+import durable_flow.runtime as client
 from conformance.compatibility.histories.corpus import Ending
 from conformance.compatibility.histories.outside import DEPLOY, REPAIR, Fault, Outside, Services
 from durable_core import Durable, Retry, errors

@@ -14,13 +14,14 @@ from random import Random
 from types import MethodType
 from unittest import mock
 
-import durable_core as client
+import durable_flow.runtime as client
 from conformance.compatibility.histories import snapshots
 from conformance.compatibility.histories.corpus import Ending, Stop
 from conformance.compatibility.histories.script import TWICE, Move, Script
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import Failed, Finished, NotAsked, Store, Worker
+from durable_core import Failed, Finished, NotAsked, Store
+from durable_flow.runtime import Worker
 
 START = datetime(2024, 1, 1, tzinfo=UTC)  # of a `ManualClock`
 _LEASE = timedelta(seconds=3)

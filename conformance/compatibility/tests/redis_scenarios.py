@@ -17,10 +17,10 @@ from datetime import timedelta
 from redis.asyncio import Redis
 from redis.asyncio.cluster import RedisCluster
 
-from durable_core import start
 from durable_core.contract import Failed, Finished, Torn
 from durable_core.errors import EffectTorn
-from durable_core.worker import Worker
+from durable_flow.runtime import start
+from durable_flow.runtime.worker import Worker
 from durable_redis import (
     LuaEffect,
     RedisCheckpointer,

@@ -79,12 +79,11 @@ FORMAT_2 = [release for release in RELEASES.values() if release.format == 2]
 FIRST_ROUND = """
 import asyncio, sys
 import durable_core
-import durable_flow.runtime
 
 async def main(url, *workflows):
     async with durable_core.open(url) as store:
         for workflow in workflows:
-            await durable_flow.runtime.start(store, workflow)
+            await durable_core.start(store, workflow)
             await store.deliver(workflow, 0)
         for workflow in workflows:
             while f"ended:part/{workflow}/0" not in await store.checkpointer.load(workflow):

@@ -19,11 +19,10 @@ FORMAT_2 = [release for release in RELEASES.values() if release.format == 2]
 START = """
 import asyncio, sys
 import durable_core
-import durable_flow.runtime
 
 async def main(url, schema, workflow):
     async with durable_core.open(url, schema=schema) as store:
-        await durable_flow.runtime.start(store, workflow)
+        await durable_core.start(store, workflow)
 
 asyncio.run(main(*sys.argv[1:]))
 """

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-import durable_core as client
+import durable_flow.runtime as client
 from conformance.compatibility.histories.outside import Declined, do
 from conformance.compatibility.histories.script import OPERATOR, TWICE, Script, call, look, started
 from durable_flow import BlockingClient, CurrentRequest, GiveUp, Run, StepFailed, entity, workflow

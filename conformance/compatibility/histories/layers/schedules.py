@@ -2,7 +2,7 @@
 
 from datetime import datetime, timedelta
 
-import durable_core as client
+import durable_flow.runtime as client
 from conformance.compatibility.histories.outside import do
 from conformance.compatibility.histories.script import TWICE, Move, Script, call
 from conformance.compatibility.histories.stage import START, Stage
