@@ -95,7 +95,7 @@ asyncio.run(main(*sys.argv[1:]))
 
 @pytest.mark.parametrize("release", FORMAT_2, ids=lambda release: release.commit)
 async def test_the_store_of_a_release_is_upgraded_and_moved_at_once(empty, release, tmp_path):
-    old = release.unpack(tmp_path / "release").environment("durable-core", "durable-postgres")
+    old = release.unpack(tmp_path / "release").environment()
     empty.query(f"CREATE SCHEMA {empty.schema}")
     url = f"{empty.cluster.url}?options=-csearch_path%3D{empty.schema}"
     workflows = [f"order/{number}" for number in range(6)]

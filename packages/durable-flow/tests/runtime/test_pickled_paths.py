@@ -1,37 +1,95 @@
 """A codec that pickles has stored these paths, so each has to stay importable."""
 
 import pickle
+import subprocess
+import sys
 
 import pytest
 
 from durable_core import Retry
 from durable_flow.runtime import Again
+from durable_flow.runtime._engine.suspension import Ended
+from durable_flow.runtime.execution import PassResult
+from durable_flow.runtime.execution.limits import Held
+
+IN_CORE = {
+    "_backoff": "Retry Forever",
+    "_engine.again": "Again",
+    "_engine.retry": "Retry Forever",
+    "_values.notes": "NotedDict NotedList NotedStr NotedInt NotedFloat",
+    "history._details": "_Carried _FailedWithDetails _Undecoded",
+    "run": "Again",
+}
+THROUGH_FLOW = {
+    "_engine.passes": "PassResult",
+    "_engine.suspension": "Ended",
+    "_operations.holds": "Held",
+    "client.answer_types": "AnswerField AnswerType",
+    "events": "GaveUp PassEnded StepRecorded",
+    "execution": "Blocked Completed Sleeping",
+    "execution._outcomes": "Blocked Completed Sleeping",
+    "execution.replay_check": "Replayed",
+    "history._cancellation": "CancellationPoint",
+    "history._records": "CrashCount",
+    "history.bad_ends": "BadEnd",
+    "history.messages": "Envelope",
+    "history.reader._call": "Ending RecordedCall",
+    "history.reader._cancellation": "Cancellation",
+    "history.reader._events": "Event",
+    "history.signals": "Signal",
+    "history.starts": "StartNote",
+    "history.waiters": "Awaited",
+    "hooks.wait": "Found Pause",
+}
+
+# Imports a package, and prints the name of each class that it then unpickles.
+UNPICKLE = """
+import importlib, pickle, sys
+importlib.import_module(sys.argv[1])
+for stored in sys.argv[2:]:
+    print(pickle.loads(stored.encode()).__name__)
+"""
+
+
+def in_new_process(*arguments):
+    return subprocess.run([sys.executable, "-c", *arguments], capture_output=True, text=True)
 
 
 @pytest.mark.parametrize(
-    ("module", "name"),
+    ("package", "paths"), [("durable_core", IN_CORE), ("durable_flow", THROUGH_FLOW)]
+)
+def test_each_class_is_found_under_the_path_that_a_pickle_names(package, paths):
+    classes = [(module, name) for module, names in paths.items() for name in names.split()]
+    stored = [f"cdurable_core.{module}\n{name}\n." for module, name in classes]  # in protocol 0
+    done = in_new_process(UNPICKLE, package, *stored)
+    assert done.stdout.split() == [name for _, name in classes], done.stderr
+
+
+@pytest.mark.parametrize(
+    "statement",
     [
-        ("_backoff", "Retry"),
-        ("_engine.retry", "Retry"),
-        ("_engine.retry", "Forever"),
-        ("_engine.again", "Again"),
-        ("_engine.passes", "PassResult"),
-        ("_engine.suspension", "Ended"),
-        ("_operations.holds", "Held"),
-        *(("_values.notes", f"Noted{kind}") for kind in ("Dict", "List", "Str", "Int", "Float")),
-        *(("history._details", name) for name in ("_Carried", "_FailedWithDetails", "_Undecoded")),
+        "import durable_core.events",
+        "from durable_core import events",
+        "from durable_core.history.reader import Event",
     ],
 )
-def test_a_class_is_found_under_the_path_that_a_pickle_names(module, name):
-    stored = f"cdurable_core.{module}\n{name}\n."  # how protocol 0 names a class
-    assert pickle.loads(stored.encode()).__name__ == name
+def test_a_program_cannot_import_a_former_path(statement):
+    done = in_new_process(f"import durable_flow; {statement}")
+    assert done.stderr.splitlines()[-1].startswith(("ModuleNotFoundError", "ImportError"))
 
 
 @pytest.mark.parametrize(
-    ("value", "module"),
-    [(Again(1), "run"), (Retry(), "_backoff"), (Retry.forever(), "_backoff")],
+    ("kind", "module"),
+    [
+        (Again, "run"),
+        (Retry, "_backoff"),
+        (type(Retry.forever()), "_backoff"),
+        (PassResult, "_engine.passes"),
+        (Ended, "_engine.suspension"),
+        (Held, "_operations.holds"),
+    ],
 )
-def test_a_value_is_pickled_under_the_path_that_stored_pickles_have(value, module):
-    stored = pickle.dumps(value, protocol=0)
-    assert f"cdurable_core.{module}\n{type(value).__name__}\n".encode() in stored
-    assert pickle.loads(stored) == value
+def test_a_class_is_pickled_under_the_path_that_earlier_workers_have(kind, module):
+    stored = pickle.dumps(kind, protocol=0)
+    assert stored.startswith(f"cdurable_core.{module}\n{kind.__name__}\n".encode())
+    assert pickle.loads(stored) is kind

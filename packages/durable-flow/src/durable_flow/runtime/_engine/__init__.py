@@ -6,7 +6,6 @@ package imports only the packages listed earlier:
 
 | module | job |
 | --- | --- |
-| `again`, `retry` | nothing: stored pickles name these paths |
 | `pass_warnings` | what the log says once about a workflow function |
 | `branches` | the tasks of a workflow function |
 | `lane/` | the callbacks and timers of a pass, on the application's event loop |
