@@ -1,13 +1,13 @@
 """Describes a failure for the log and the store: its reason, steps and traceback."""
 
 import traceback
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import TypeGuard
 
 from durable_core._introspection.tracebacks import without_library_frames
 from durable_core._marks import is_final, step_of
-from durable_core.errors import Cancelled, DurableError, GiveUp, StepFailed
+from durable_core.errors import DurableError, GiveUp
 from durable_core.history._formats import step_line
 from durable_core.keys import storable
 
@@ -83,13 +83,6 @@ def trace_of(error: BaseException) -> str:
         return ""
 
 
-def failed_steps_in(error: BaseException) -> list[str]:
-    """Returns the calls whose failures an error is, holds, or was raised because of."""
-    origins = (one for one in origins_of(error, set()) if not isinstance(one, Cancelled))
-    steps = (one.key if isinstance(one, StepFailed) else step_of(one) for one in origins)
-    return list(dict.fromkeys(filter(None, steps)))
-
-
 def origins_of(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
     """Returns an error and the causes, back to the first error that a call has raised.
 
@@ -111,13 +104,6 @@ def origins_of(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
         for earlier in (error.__cause__, error.__context__):
             if earlier is not None:
                 yield from origins_of(earlier, seen)
-
-
-def may_be_bug(error: BaseException | None) -> bool:
-    """Returns whether an exception follows from the workflow's code, and not from a record."""
-    return (
-        error is not None and not isinstance(error, TimeoutError) and is_raised_by_workflow(error)
-    )
 
 
 def is_raised_by_workflow(error: BaseException) -> bool:
@@ -149,11 +135,6 @@ def is_marked_final(error: BaseException) -> bool:
     return all(map(is_final, leaves(error)))
 
 
-def name_step(key: str, label: str) -> str:
-    """Returns what the log calls a step, given the `label` of its policy."""
-    return label or f"step {key!r}"
-
-
 def steps_behind(error: BaseException, among: Mapping[str, Exception]) -> list[str]:
     """Returns the steps that caused `error`, looking through groups and chained exceptions."""
     origins = {id(origin) for origin in origins_of(error, set())}
@@ -162,9 +143,3 @@ def steps_behind(error: BaseException, among: Mapping[str, Exception]) -> list[s
         for step, raised in among.items()
         if any(id(leaf) in origins for leaf in leaves(raised))
     ]
-
-
-def list_names(names: Sequence[str], most: int = 5) -> str:
-    """Returns the first of some names for a message, and how many others there are."""
-    more = f" and {len(names) - most} more" if len(names) > most else ""
-    return ", ".join(map(repr, names[:most])) + more

@@ -14,8 +14,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import cast
 
-from durable_core.engines.failures import failed_steps_in
 from durable_flow._history.markers import LOGGED
+from durable_flow.runtime._failure_report import failed_steps_in
 from durable_flow.runtime.history.reader._inspection import Inspection
 from durable_flow.runtime.hooks.note import Notes
 

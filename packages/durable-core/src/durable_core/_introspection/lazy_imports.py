@@ -1,28 +1,8 @@
-"""Sees through lazy imports, ours and Python's, for code that reads a namespace."""
+"""Performs a `lazy import` of the application's before the application has used it."""
 
 import sys
-import types
 from contextlib import suppress
 from importlib import import_module
-
-from durable_core._log import LIBRARY_PACKAGES
-
-
-def resolved(found: object) -> object:
-    """Returns what a value of a namespace stands for, or `None` if its import fails."""
-    if type(found) is not types.LazyImportType:
-        return found
-    with suppress(Exception):  # the code that uses the name gets that error
-        return found.resolve()
-    return None
-
-
-def member_of(owner: types.ModuleType | type, name: str) -> object:
-    """Returns an attribute, or `None`. It runs the `__getattr__` of our own modules only."""
-    package = str(vars(owner).get("__name__")).partition(".")[0]
-    if package in LIBRARY_PACKAGES and name in dir(owner):
-        return getattr(owner, name)
-    return resolved(vars(owner).get(name))
 
 
 def import_if_postponed(module: str) -> None:

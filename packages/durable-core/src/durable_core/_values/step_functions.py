@@ -17,7 +17,6 @@ from weakref import ref
 
 from durable_core._exceptions import Misconfigured
 from durable_core._introspection.compiled import is_compiled
-from durable_core._introspection.decorators import starts_event_loop
 from durable_core._values import hints
 from durable_core._values.mocks import is_mock
 from durable_core._values.readers import form_of
@@ -51,11 +50,12 @@ def is_plain_def(function: object) -> bool:
     return not function.__code__.co_flags & _SUSPENDS and function.__name__ != "<lambda>"
 
 
-def is_async(step_function: object) -> bool:
+def is_async(step_function: object, starts_loop: Callable[[object], bool] | None = None) -> bool:
     """Returns whether a step function returns an awaitable, and so is called in the event loop.
 
     A decorator may wrap a plain function in an async function, or the other way round. A plain
-    decorator that starts an event loop makes the function plain. [RUN-STEP-WRAPPED]
+    decorator that starts an event loop makes the function plain, if the caller can recognize such
+    a decorator with `starts_loop`. [RUN-STEP-WRAPPED]
     """
     function = function_of(step_function)
     if is_async_def(function):
@@ -67,12 +67,14 @@ def is_async(step_function: object) -> bool:
     if iscoroutinefunction(function):
         return True
     if iscoroutinefunction(unwrap(function)):
-        return not starts_event_loop(function)
+        return starts_loop is None or not starts_loop(function)
     call = type(function).__call__
     is_function = bool(isroutine(function))
     if is_function:
         return False
-    return is_async(call) if isroutine(call) and not _promises_awaitable(call) else True
+    if not isroutine(call) or _promises_awaitable(call):
+        return True
+    return is_async(call, starts_loop)
 
 
 def _promises_awaitable(function: object) -> bool:

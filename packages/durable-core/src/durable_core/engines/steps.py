@@ -37,6 +37,7 @@ lazy from durable_core._steps.unawaited import (
     check_all_awaited,
     must_be_awaited,
 )
+lazy from durable_core._steps.wrapped import is_nested_loop
 
 __all__ = [
     "MOST_BYTES",
@@ -57,6 +58,7 @@ __all__ = [
     "final_member",
     "folded",
     "has_json_codec",
+    "is_nested_loop",
     "is_retryable",
     "must_be_awaited",
     "parser_of",

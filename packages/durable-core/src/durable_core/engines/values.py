@@ -1,8 +1,6 @@
 """How an engine reads declared types, and checks a value against them."""
 
-lazy from durable_core._introspection.compiled import compiled_function_in
-lazy from durable_core._introspection.decorators import starts_event_loop
-lazy from durable_core._introspection.lazy_imports import member_of, resolved
+lazy from durable_core._introspection.compiled import is_compiled
 lazy from durable_core._values import classes, hints
 lazy from durable_core._values.aliases import computed_keys, config_of, input_paths
 lazy from durable_core._values.ambiguity import comparing_with
@@ -104,7 +102,6 @@ __all__ = [
     "classes",
     "comes_back",
     "comparing_with",
-    "compiled_function_in",
     "computed_keys",
     "config_of",
     "copy_of",
@@ -120,6 +117,7 @@ __all__ = [
     "input_paths",
     "is_async",
     "is_async_def",
+    "is_compiled",
     "is_dict",
     "is_json",
     "is_list",
@@ -132,7 +130,6 @@ __all__ = [
     "is_sequence",
     "is_set",
     "is_union",
-    "member_of",
     "members_of",
     "metadata_of",
     "moment",
@@ -149,12 +146,10 @@ __all__ = [
     "read_key",
     "real_class",
     "redacted",
-    "resolved",
     "return_annotation",
     "runs_own_code",
     "safe_cause",
     "signature_of",
-    "starts_event_loop",
     "stored_keys",
     "unread",
     "unwrap",

@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from durable_core import keys
-from durable_core.engines.failures import list_names
 from durable_core.errors import Nondeterministic
 from durable_flow._history.sagas import COMPLETED, Decision, decision_key, decisions_in
 from durable_flow._saga.block import Block
 from durable_flow.runtime import history
+from durable_flow.runtime._failure_report import list_names
 from durable_flow.runtime.events import log
 from durable_flow.runtime.execution._saga_pass import SagaPass
 from durable_flow.runtime.history._results import WAITING_PREFIXES

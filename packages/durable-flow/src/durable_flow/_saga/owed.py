@@ -4,7 +4,6 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from durable_core import keys
-from durable_core.engines.failures import mark_caution
 from durable_core.engines.records import command_line
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
@@ -15,6 +14,7 @@ from durable_flow._history.sagas import (
     noted_open,
     open_changes,
 )
+from durable_flow.runtime._marks import mark_caution
 from durable_flow.runtime.execution._saga_pass import SagaPass
 
 

@@ -8,6 +8,7 @@ The modules, each of which imports only those above it:
 | module | job |
 | --- | --- |
 | `events` | the events that an observer receives |
+| `_marks`, `_failure_report` | what an exception tells the log, and the calls behind it |
 | `_introspection/` | reads frames, bytecode, the heap and the private parts of asyncio |
 | `_values/` | checks answers and arguments by their declared types |
 | `history/` | how starts, signals, children, cancellations and the rest are stored |

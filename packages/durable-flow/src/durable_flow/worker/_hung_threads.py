@@ -4,8 +4,8 @@ import math
 import time
 from typing import Never
 
-from durable_core.engines.failures import name_step
 from durable_flow.runtime import Worker
+from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime.events import log
 from durable_flow.runtime.worker._controls import left_threads_of
 from durable_flow.runtime.worker._running import label_of

@@ -30,7 +30,7 @@ from typing import Generic, NoReturn, TypeAlias, TypeVarTuple, cast
 
 from durable_core import keys
 from durable_core.contract import Durable, E_contra, Recorded, T, Torn, Wait
-from durable_core.engines.failures import failed_steps_in, mark_step
+from durable_core.engines.failures import mark_step
 from durable_core.engines.records import step_failed as step_failed
 from durable_core.engines.steps import NotAwaited, Planned
 from durable_core.engines.values import ANY, metadata_of
@@ -79,6 +79,7 @@ from durable_flow.runtime._engine.records.revival import (
 )
 from durable_flow.runtime._engine.reuse import Reuse
 from durable_flow.runtime._engine.suspension import Call, Calls, Stopped
+from durable_flow.runtime._failure_report import failed_steps_in
 from durable_flow.runtime._functions.step_transaction import attempted
 from durable_flow.runtime._introspection.cleanup_blocks import line_at
 from durable_flow.runtime.history._children import why_not_stored

@@ -20,9 +20,10 @@ for it.
     if the workflow fails only in a later replay, as after a cleanup that sleeps.
 """
 
-from durable_core.engines.failures import origins_of, take_step_of_group
+from durable_core.engines.failures import origins_of
 from durable_core.engines.steps import final_member as final_member
 from durable_core.errors import GiveUp
+from durable_flow.runtime._marks import take_step_of_group
 
 
 def explain_give_up(error: BaseException) -> str:

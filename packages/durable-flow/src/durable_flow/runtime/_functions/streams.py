@@ -21,11 +21,12 @@ from itertools import groupby
 from operator import itemgetter
 
 from durable_core.contract import Checkpointer, Pass
-from durable_core.engines.failures import log, name_step
+from durable_core.engines.failures import log
 from durable_core.engines.steps import refuse_in_small_engine
 from durable_core.engines.values import without_metadata
 from durable_core.errors import Fenced, Misconfigured, NotEncodable
 from durable_core.frozen import contextmanager
+from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._operations.store_calls import plain_form_in, streams_of
 

@@ -26,6 +26,7 @@ from durable_flow.runtime._functions.pacing import pacer
 from durable_flow.runtime._functions.step_contexts import await_in_contexts, call_in_contexts
 from durable_flow.runtime._functions.step_threads import StepThreads
 from durable_flow.runtime._functions.wrapped import P, R, call_in_loop
+from durable_flow.runtime._introspection.decorators import starts_event_loop
 from durable_flow.runtime._introspection.uncancellable import until_done
 
 USES_THREAD = "_durable_uses_thread"  # an attribute of the engine's own step functions
@@ -89,7 +90,7 @@ def step_executor(supplied: Executor, /) -> Generator[None]:
 
 def as_async(function: Callable[P, object]) -> Callable[P, Awaitable[object]]:
     """Returns an async step function unchanged, and wraps a plain function by `in_thread`."""
-    if not is_async(function):
+    if not is_async(function, starts_event_loop):
         return _threaded(function)
     inner = function_of(function)
     has_plain_decorator = hasattr(inner, "__wrapped__") and not inspect.iscoroutinefunction(inner)

@@ -15,16 +15,10 @@ Tests: `test_step_wrapped.py`.
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar
 
+from durable_core.engines.steps import is_nested_loop
+
 P = ParamSpec("P")
 R = TypeVar("R")
-
-# asyncio and asgiref have no class for these errors. The texts decide only about the advice.
-_NESTED_LOOP = (
-    "cannot be called from a running event loop",
-    "while another loop is running",
-    "event loop is already running",
-    "AsyncToSync in the same thread as an async event loop",
-)
 
 
 def call_in_loop(function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -36,7 +30,7 @@ def call_in_loop(function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs)
     try:
         return function(*args, **kwargs)
     except RuntimeError as error:
-        if not any(text in str(error) for text in _NESTED_LOOP):
+        if not is_nested_loop(error):
             raise
         raise RuntimeError(
             f"{error}. An async function under a plain decorator is called in the event loop: "

@@ -1,4 +1,4 @@
-"""Everything that core reads from the inside of CPython and asyncio.
+"""Everything that the full engine reads from the inside of CPython and asyncio.
 
 asyncio does not report what a task waits for, or who else may wake the task. A sandbox would know,
 but workflows run on the application's own event loop. So the engine looks, and only here. Each
@@ -7,8 +7,7 @@ fallbacks are safe. So on a Python that is newer than the tested one, the engine
 fails if asyncio lacks a detail that suspension or the order of a replay depends on. No block is
 found in compiled code, so a compiled workflow function is refused.
 
-Import each function from its module. The codecs use `decorators` and `tracebacks`, and must not
-load asyncio through this file.
+Import each function from its module, so that a client loads only what it uses.
 
 | module | what it reads |
 | --- | --- |
@@ -27,7 +26,6 @@ load asyncio through this file.
 | `variables` | in bytecode: how a function uses its outer variables, or the target of a `with` |
 | `compiled`, `lazy_imports` | whether a function has bytecode; what a lazy import stands for |
 | `stacks` | where a step function hangs |
-| `subprocesses` | whether a fork hook is called for a plain subprocess |
 | `threads` | what other threads run, and their variables |
 | `receivers` | who has got the exception of a task |
 | `references`, `sharing`, `heap` | whether other workflows can reach a lock or a queue |

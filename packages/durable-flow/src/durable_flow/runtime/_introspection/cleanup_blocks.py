@@ -33,10 +33,11 @@ from itertools import pairwise
 from types import CodeType, FrameType, TracebackType
 from typing import TypeAlias
 
-from durable_core.engines.failures import entries_of, fallbacks_of
+from durable_core.engines.failures import entries_of
 from durable_flow.runtime._introspection.blocks import BlockKind, blocks_at, exits_at
 from durable_flow.runtime._introspection.owners import ENGINE, Owner, is_of_framework, owner_of
 from durable_flow.runtime._introspection.tasks import Task, format_line, frames_of, tasks_awaited_by
+from durable_flow.runtime._marks import fallbacks_of
 
 _EXIT_METHODS = ("__exit__", "__aexit__")
 _RESUMERS = ("_GeneratorContextManager.__exit__", "_AsyncGeneratorContextManager.__aexit__")

@@ -21,9 +21,9 @@ from itertools import takewhile
 from types import CodeType, FrameType, ModuleType
 from typing import cast
 
-from durable_core.engines.values import member_of, resolved
 from durable_core.errors import Suspended
 from durable_flow.runtime._introspection.exception_table import ExceptionTable
+from durable_flow.runtime._introspection.lazy_imports import member_of, resolved
 from durable_flow.runtime._introspection.tasks import Task, format_line, suspended_frames
 
 # what a branch gets when a pass suspends: a `TaskGroup` cancels its tasks and wraps their errors

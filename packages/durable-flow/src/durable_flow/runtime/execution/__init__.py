@@ -14,7 +14,6 @@
 
 from durable_core import Blocked, Completed, Outcome, Sleeping
 from durable_core.engines.steps import folded
-from durable_core.engines.values import starts_event_loop
 from durable_flow.runtime._engine.interception import StepInterceptor
 from durable_flow.runtime._engine.passes import BUDGET, ActivePass, PassResult
 from durable_flow.runtime._engine.passes.read_ahead import ReadAhead
@@ -22,6 +21,7 @@ from durable_flow.runtime._functions.step_contexts import step_context
 from durable_flow.runtime._functions.streams import redirect_tell
 from durable_flow.runtime._functions.threads import step_executor
 from durable_flow.runtime._functions.wrapped import call_in_loop
+from durable_flow.runtime._introspection.decorators import starts_event_loop
 from durable_flow.runtime.execution._passes import (
     ALIVE,
     check_storable,

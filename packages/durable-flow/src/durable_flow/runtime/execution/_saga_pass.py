@@ -14,7 +14,6 @@ from typing import Never, NoReturn, TypeVar, cast
 
 from durable_core import keys
 from durable_core.contract import Recorded, T, Wait
-from durable_core.engines.failures import mark_out_of_group, take_step_of_group
 from durable_core.errors import Cancelled, Nondeterministic
 from durable_core.parsing import Parser
 from durable_flow.runtime import history
@@ -36,6 +35,7 @@ from durable_flow.runtime._introspection.tasks import (
     errors_of_group_body,
     tasks_below,
 )
+from durable_flow.runtime._marks import mark_out_of_group, take_step_of_group
 from durable_flow.runtime._operations.carrying import context_within
 from durable_flow.runtime.history._context import Carried
 from durable_flow.runtime.hooks._policies import StepPolicies

@@ -20,7 +20,7 @@ from durable_core.contract import (
     Written,
     offers,
 )
-from durable_core.engines.failures import leaves, list_names, reason_of
+from durable_core.engines.failures import leaves, reason_of
 from durable_core.errors import (
     Cancelled,
     GiveUp,
@@ -35,6 +35,7 @@ from durable_flow.runtime._engine.added.ahead import calls_in
 from durable_flow.runtime._engine.dry_run import DryRun
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.versions import unreached_calls
+from durable_flow.runtime._failure_report import list_names
 from durable_flow.runtime.client import status
 from durable_flow.runtime.execution import BUDGET, ActivePass, StepInterceptor, execute_pass
 from durable_flow.runtime.history import History, is_outcome_unknown

@@ -2,8 +2,8 @@
 
 from durable_core import Retry
 from durable_core.contract import Wait
-from durable_core.engines.failures import name_step
 from durable_core.engines.steps import report_if_stuck
+from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime.history import Attempt
 from durable_flow.runtime.hooks.attempt import StepPolicy
 from durable_flow.runtime.hooks.note import Notes

@@ -6,21 +6,13 @@ from datetime import timedelta
 from functools import partial
 
 from durable_core.contract import Delivery
-from durable_core.engines.failures import (
-    enable_loggers,
-    is_first,
-    leaves,
-    location_of,
-    log,
-    origins_of,
-    step_of,
-    take_caution,
-    why_retry_is_futile,
-)
+from durable_core.engines.failures import enable_loggers, is_first, leaves, log, origins_of, step_of
 from durable_core.engines.records import command_line
 from durable_core.errors import GiveUp, StepFailed
 from durable_flow.runtime._functions.groups import explain_give_up
 from durable_flow.runtime._introspection.stacks import keep_bare
+from durable_flow.runtime._introspection.tracebacks import location_of
+from durable_flow.runtime._marks import take_caution, why_retry_is_futile
 from durable_flow.runtime.history._traces import in_words_of_jobs
 from durable_flow.runtime.history.reasons import split_reason
 from durable_flow.runtime.hooks._policies import StepPolicies

@@ -17,10 +17,11 @@ from datetime import timedelta
 from functools import partial
 
 from durable_core.contract import Delivery
-from durable_core.engines.failures import failed_steps_in, is_exception_group, log, reason_of
+from durable_core.engines.failures import is_exception_group, log, reason_of
 from durable_core.engines.steps import requested_delay
 from durable_core.errors import EffectTorn, OutcomeUnknown, StepFailed
 from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._failure_report import failed_steps_in
 from durable_flow.runtime._operations.cautions import may_have_been_acted_on
 from durable_flow.runtime.hooks._policies import StepPolicies
 from durable_flow.runtime.worker._failure_line import log_failure

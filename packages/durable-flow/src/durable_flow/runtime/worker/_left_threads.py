@@ -27,9 +27,9 @@ from dataclasses import dataclass
 from functools import partial
 
 from durable_core.backend.threads import call_in_background
-from durable_core.engines.failures import name_step
 from durable_flow.runtime._engine.steps.attempt import StepAttempt
 from durable_flow.runtime._engine.steps.step_of_pass import StepOfPass
+from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._functions.sentry import scope_of_turn
 from durable_flow.runtime._functions.threads import executor as step_threads

@@ -14,7 +14,6 @@ from datetime import timedelta
 from durable_core import keys
 from durable_core.engines.failures import (
     MAX_REASON,
-    failed_steps_in,
     innermost_file,
     is_exception_group,
     is_marked_final,
@@ -23,6 +22,7 @@ from durable_core.engines.failures import (
 from durable_core.engines.steps import report_if_stuck
 from durable_core.errors import SAME_EVERY_PASS, Held, NotParsed
 from durable_flow.runtime._engine.passes import WorkerPass
+from durable_flow.runtime._failure_report import failed_steps_in
 from durable_flow.runtime._operations.cautions import LOST_CAUTION, fails_with_lost_attempt
 from durable_flow.runtime.history._refusals import FIRST_REFUSAL, Refusal
 from durable_flow.runtime.history._revivals import has_failed_before

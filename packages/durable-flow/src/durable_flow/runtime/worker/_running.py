@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import field
 
 from durable_core.contract import Value
-from durable_core.engines.failures import name_step
+from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime.events import Observer, Stalled, Unstalled, log, notify
 
 _STOPPING = 2.0  # seconds that a step gets to end by itself, as at `raise_if_cancelled`

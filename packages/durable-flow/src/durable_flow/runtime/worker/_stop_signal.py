@@ -18,10 +18,11 @@ from contextlib import suppress
 from signal import SIGINT, SIGTERM
 
 from durable_core import keys
-from durable_core.engines.failures import is_marked_final, leaves, name_step
+from durable_core.engines.failures import is_marked_final, leaves
 from durable_core.engines.steps import is_retryable
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime.events import log
 from durable_flow.runtime.hooks._policies import StepPolicies
 from durable_flow.runtime.worker._settings import WorkerSettings

@@ -16,12 +16,13 @@ from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from typing import Never
 
-from durable_core.engines.failures import mark_killed, name_step
 from durable_core.keys import call_of
 from durable_flow.runtime import Worker
+from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime._functions.sentry import scope_of_turn
 from durable_flow.runtime._functions.step_contexts import step_factories
 from durable_flow.runtime._introspection.stacks import bare_traceback
+from durable_flow.runtime._marks import mark_killed
 from durable_flow.runtime.events import PassBegan, StepBegan, StepRecorded, log
 from durable_flow.runtime.worker._controls import left_threads_of
 from durable_flow.runtime.worker._running import label_of

@@ -12,10 +12,11 @@ from types import SimpleNamespace
 import pytest
 from asgiref.sync import async_to_sync
 
-from durable_core._introspection import lazy_imports
-from durable_core._introspection.decorators import starts_event_loop
-from durable_flow.runtime._introspection import exception_table, sharing, unwinding
+from durable_core import Cancelled
+from durable_flow import runtime
+from durable_flow.runtime._introspection import exception_table, lazy_imports, sharing, unwinding
 from durable_flow.runtime._introspection.callers import owner_of_caller
+from durable_flow.runtime._introspection.decorators import starts_event_loop
 from durable_flow.runtime._introspection.futures import (
     PASS_OUTWARDS,
     futures_around,
@@ -73,6 +74,17 @@ def test_a_lazy_import_that_fails_stands_for_nothing():
     exec("lazy import a_module_that_is_missing as gone", namespace)
     assert type(namespace["gone"]) is types.LazyImportType
     assert lazy_imports.resolved(namespace["gone"]) is None
+
+
+def test_a_name_that_the_runtime_has_yet_to_load_is_found(monkeypatch):
+    monkeypatch.delitem(vars(runtime), "Cancelled", raising=False)
+    assert lazy_imports.member_of(runtime, "Cancelled") is Cancelled
+
+
+def test_the_getattr_of_another_package_is_not_run():
+    module = types.ModuleType("shop")
+    vars(module).update(__getattr__=pytest.fail, __dir__=lambda: ["Declined"])
+    assert lazy_imports.member_of(module, "Declined") is None
 
 
 def test_a_call_from_c_counts_as_the_applications():

@@ -170,7 +170,7 @@ def _(_real: object, _error: object) -> str:
 
 @breaks(
     "RUN-STEP-GROUP-LOG",
-    "durable_core._marks:take_step_of_group",
+    "durable_flow.runtime._marks:take_step_of_group",
     "each GiveUp is said to come out of a group",
 )
 def _(_real: object, _error: object) -> str:

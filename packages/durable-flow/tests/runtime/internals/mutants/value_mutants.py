@@ -200,7 +200,7 @@ def _(_real, _kind):
 
 @breaks(
     "RUN-STEP-WRAPPED",
-    "durable_core._introspection.decorators:_runs_loop",
+    "durable_flow.runtime._introspection.decorators:_runs_loop",
     "a decorator that calls asyncio.run is called in the event loop",
 )
 def _(_real, _wrapper):
@@ -209,7 +209,7 @@ def _(_real, _wrapper):
 
 @breaks(
     "RUN-STEP-WRAPPED",
-    "durable_core._introspection.decorators:_runs_loop",
+    "durable_flow.runtime._introspection.decorators:_runs_loop",
     "a decorator that needs the event loop is called in a thread",
 )
 def _(_real, _wrapper):

@@ -31,7 +31,7 @@ from itertools import takewhile
 from durable_core import keys
 from durable_core.codec import is_same_value
 from durable_core.contract import Wait
-from durable_core.engines.failures import list_names, log
+from durable_core.engines.failures import log
 from durable_core.errors import Misconfigured
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.added.ahead import HistoryAhead, Reach, calls_in
@@ -40,6 +40,7 @@ from durable_flow.runtime._engine.cancellation.cancellation import Cancellation
 from durable_flow.runtime._engine.failures.followers import Followers
 from durable_flow.runtime._engine.order.order import Order
 from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._failure_report import list_names
 from durable_flow.runtime.history._cancellation import (
     BEGUN,
     dismiss_command,

@@ -12,7 +12,7 @@ from functools import cached_property, partial
 from durable_core import keys
 from durable_core.backend import thresholds
 from durable_core.contract import Durable, Finished, Wait
-from durable_core.engines.failures import failed_steps_in, leaves, log, step_of
+from durable_core.engines.failures import leaves, log, step_of
 from durable_core.errors import Cancelled, NotParsed, StepFailed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.cancellation import arrival
@@ -38,6 +38,7 @@ from durable_flow.runtime._engine.cancellation.unreached import UnreachedHandler
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls, Outside
 from durable_flow.runtime._engine.suspension.call import gate_wait, is_gate
+from durable_flow.runtime._failure_report import failed_steps_in
 from durable_flow.runtime._introspection.cleanup_blocks import Cleanup, line_after_yield
 from durable_flow.runtime._introspection.futures import error_in, is_shared_with_thread
 from durable_flow.runtime._introspection.tasks import (

@@ -24,11 +24,12 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from durable_core import keys
-from durable_core.engines.failures import failed_steps_in, log, reason_of
+from durable_core.engines.failures import log, reason_of
 from durable_core.engines.records import NEW_ROUND, command_line, read_caught
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.cancellation.cancellation import Cancellation
 from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._failure_report import failed_steps_in
 from durable_flow.runtime._operations.cautions import (
     CHECK_LOST,
     SUPPLY_LOST,

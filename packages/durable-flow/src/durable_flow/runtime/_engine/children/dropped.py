@@ -22,10 +22,11 @@ from functools import partial
 
 from durable_core import keys
 from durable_core.contract import Durable
-from durable_core.engines.failures import failed_steps_in, steps_behind
+from durable_core.engines.failures import steps_behind
 from durable_core.errors import Cancelled, Fenced, shortened
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.replay import Replay
+from durable_flow.runtime._failure_report import failed_steps_in
 from durable_flow.runtime._introspection.blocks import errors_passing_through
 from durable_flow.runtime._introspection.tasks import errors_in_task_groups
 from durable_flow.runtime._operations.family import cancel_child, cancel_if_started

@@ -30,11 +30,12 @@ import sys
 from collections.abc import Mapping
 
 from durable_core.contract import Wait
-from durable_core.engines.failures import leaves, list_names, log
+from durable_core.engines.failures import leaves, log
 from durable_core.errors import Cancelled, StepFailed, Suspended
 from durable_flow.runtime._engine.branches import Branch, branch
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
+from durable_flow.runtime._failure_report import list_names
 from durable_flow.runtime._introspection.tasks import tasks_awaited_by
 from durable_flow.runtime.history._revivals import HAS_WAITED
 

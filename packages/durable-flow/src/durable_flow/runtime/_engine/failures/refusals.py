@@ -3,16 +3,12 @@
 from functools import partial
 
 from durable_core import keys
-from durable_core.engines.failures import (
-    failed_steps_in,
-    leaves,
-    origins_of,
-    step_of,
-    why_retry_is_futile,
-)
+from durable_core.engines.failures import leaves, origins_of, step_of
 from durable_core.errors import GiveUp, StepFailed
 from durable_flow.runtime._engine.failures.followers import Followers, is_repeatable
 from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._failure_report import failed_steps_in
+from durable_flow.runtime._marks import why_retry_is_futile
 from durable_flow.runtime.history._refusals import Refusal
 
 

@@ -11,14 +11,7 @@ from typing import cast
 
 from durable_core import Retry, keys
 from durable_core.contract import Recorded
-from durable_core.engines.failures import (
-    is_of_killed_attempt,
-    log,
-    mark_out_of_group,
-    message_of,
-    name_step,
-    without_library_frames,
-)
+from durable_core.engines.failures import log, message_of, without_library_frames
 from durable_core.engines.records import as_field
 from durable_core.engines.steps import is_retryable, record_result
 from durable_core.engines.values import function_of
@@ -30,6 +23,7 @@ from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.replay import step_failed
 from durable_flow.runtime._engine.steps.retries import record_failed_attempt
 from durable_flow.runtime._engine.suspension import Call, Calls
+from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime._functions.groups import final_member
 from durable_flow.runtime._functions.idle_threads import is_waiting_for_thread
 from durable_flow.runtime._functions.pacing import pacer
@@ -45,6 +39,7 @@ from durable_flow.runtime._introspection.stacks import (
 )
 from durable_flow.runtime._introspection.tasks import frames_of
 from durable_flow.runtime._introspection.uncancellable import until_done
+from durable_flow.runtime._marks import is_of_killed_attempt, mark_out_of_group
 from durable_flow.runtime._operations.carrying import Attempting, attempting
 from durable_flow.runtime._operations.details import store_details
 from durable_flow.runtime._step_options import (

@@ -10,8 +10,8 @@ Test: `test_a_step_that_fails_after_the_return_is_logged`.
 """
 
 from durable_core.backend import sizes
-from durable_core.engines.failures import failed_steps_in
 from durable_flow.runtime._engine.replay import Replay
+from durable_flow.runtime._failure_report import failed_steps_in
 
 
 class LateSteps:

@@ -12,8 +12,8 @@ Test: `test_a_failure_that_interrupts_another_step_is_logged`.
 from dataclasses import dataclass
 
 from durable_core.backend import sizes
-from durable_core.engines.failures import failed_steps_in
 from durable_flow.runtime._engine.replay import Replay
+from durable_flow.runtime._failure_report import failed_steps_in
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,8 +20,8 @@ from collections.abc import Callable, Coroutine, Mapping
 from datetime import timedelta
 
 from durable_core.contract import Durable, E
-from durable_core.engines.failures import is_of_closed_limit as is_waived
 from durable_core.keys import CANCEL, PARENT, SCHEDULE, STARTED
+from durable_flow.runtime._marks import is_of_closed_limit as is_waived
 from durable_flow.runtime.history._entities import ignores_cancel, role_of, with_cancel_ignored
 from durable_flow.runtime.history._handlers import HANDLER_SUFFIX as DERIVED_SUFFIX
 from durable_flow.runtime.history._schedules import schedule_name_of

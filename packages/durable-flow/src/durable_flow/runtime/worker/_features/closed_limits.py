@@ -8,7 +8,7 @@
 from datetime import timedelta
 
 from durable_core import Retry
-from durable_core.engines.failures import is_of_closed_limit
+from durable_flow.runtime._marks import is_of_closed_limit
 
 _RETRY = Retry(first=timedelta(seconds=40))
 

@@ -6,9 +6,9 @@ An undisturbed job gets no such note. `durable_flow.jobs._withdrawing` and `_rer
 from contextlib import suppress
 from datetime import timedelta
 
-from durable_core.engines.failures import is_of_closed_limit
 from durable_core.errors import Fenced
 from durable_core.keys import CANCEL
+from durable_flow.runtime._marks import is_of_closed_limit
 from durable_flow.runtime.history._jobs import AT_CLOSED_LIMIT, CANCELLED_JOB, TRIED
 from durable_flow.runtime.worker._decisions import Decision, Fail, Finish, HandBack
 from durable_flow.runtime.worker._features.feature import Feature

@@ -23,7 +23,7 @@ from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
-from durable_core._introspection.lazy_imports import resolved
+from durable_flow.runtime._introspection.lazy_imports import resolved
 
 _DEEPEST_HELPER = 2
 _MOST_LAYERS = 50  # `__wrapped__` may form a cycle

@@ -1,0 +1,31 @@
+"""Finds the calls behind a failure, and names calls in a message."""
+
+from collections.abc import Sequence
+
+from durable_core.engines.failures import is_raised_by_workflow, origins_of, step_of
+from durable_core.errors import Cancelled, StepFailed
+
+
+def failed_steps_in(error: BaseException) -> list[str]:
+    """Returns the calls whose failures an error is, holds, or was raised because of."""
+    origins = (one for one in origins_of(error, set()) if not isinstance(one, Cancelled))
+    steps = (one.key if isinstance(one, StepFailed) else step_of(one) for one in origins)
+    return list(dict.fromkeys(filter(None, steps)))
+
+
+def may_be_bug(error: BaseException | None) -> bool:
+    """Returns whether an exception follows from the workflow's code, and not from a record."""
+    return (
+        error is not None and not isinstance(error, TimeoutError) and is_raised_by_workflow(error)
+    )
+
+
+def name_step(key: str, label: str) -> str:
+    """Returns what the log calls a step, given the `label` of its policy."""
+    return label or f"step {key!r}"
+
+
+def list_names(names: Sequence[str], most: int = 5) -> str:
+    """Returns the first of some names for a message, and how many others there are."""
+    more = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(map(repr, names[:most])) + more
