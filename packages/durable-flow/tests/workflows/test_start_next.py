@@ -16,12 +16,12 @@ from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
 from durable_core import Failed, Finished, GiveUp
 from durable_core.backend.sizes import SizeLimits
+from durable_core.codec import set_limits
 from durable_core.errors import Misconfigured, TooLarge
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import eager
 from durable_flow.runtime import Again, Run, Worker, workflows
-from durable_flow.runtime._operations.size_limits import set_limits
 from durable_flow.store import current_store
 from durable_flow.workflows import Started, _numbered
 from durable_sqlite import _transaction

@@ -11,8 +11,13 @@ from durable_core._failure_report import is_exception_group, leaves
 from durable_core._steps.storing import has_json_codec
 from durable_core._values.classes import SCALARS, is_sequence, is_set
 from durable_core._values.hints import members_of, return_annotation
-from durable_core._values.mocks import is_mock, parser_of_mock
-from durable_core._values.step_functions import function_of, is_async, is_async_def, is_plain_def
+from durable_core._values.step_functions import (
+    function_of,
+    is_async,
+    is_async_def,
+    is_mock,
+    is_plain_def,
+)
 from durable_core._values.storable import check_storable
 from durable_core.contract import T
 from durable_core.errors import GiveUp, Misconfigured, shortened
@@ -58,7 +63,7 @@ def parser_of(workflow: str, key: str, step_function: object, returns: Returns) 
     try:
         if returns is not None:
             return check_parser(returns)
-        return parser_of_mock(step_function) or returned_by(step_function)
+        return returned_by(step_function)
     except Misconfigured as refused:
         raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
 

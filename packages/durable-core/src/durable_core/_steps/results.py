@@ -17,14 +17,12 @@ from durable_core._steps.storing import has_json_codec, plain_form_in
 from durable_core._values.classes import fields_of
 from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
 from durable_core._values.hints import name_of
-from durable_core._values.mocks import MockParser, is_placeholder
 from durable_core._values.notes import Refusal, metadata_of, with_metadata
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import planned_form
 from durable_core._values.readers import declared_type, form_of
 from durable_core._values.verification import warn_of_losses
 from durable_core.backend import thresholds
-from durable_core.codec import as_sent
 from durable_core.contract import Checkpointer, Recorded
 from durable_core.engines.claim import Claim
 from durable_core.errors import NotEncodable, NotParsed, shortened
@@ -57,35 +55,13 @@ def record_result(
 
     Raises: `NotEncodable`; `NotParsed` where the record cannot hold the refusal.
     """
-    if type(parse) is MockParser:
-        return _record_mocked(records, key, value, parse, took)
     converted = as_declared(parse, value)
     if converted is value and is_plain(value):
         return records.record(key, value, took)
-    return _record_typed(records, key, value, converted, parse, took)
+    return record_typed(records, key, value, converted, parse, took)
 
 
-async def _record_mocked(
-    records: Destination, key: str, value: object, parse: MockParser, took: timedelta
-) -> Recorded:
-    """Records the result of a step function that is a mock.
-
-        with mock.patch("shop.charge"):  # with no `return_value`
-            await run.step("charge", shop.charge, order)
-
-    The mock returns another mock, which cannot be stored, so the result is `None`.
-    Test: `test_a_mock_without_a_return_value_returns_none`.
-    """
-    if is_placeholder(value):
-        return await records.record(key, None, took)
-    workflow = records.claim.holder.workflow
-    is_untyped = parse.parse is object
-    converted = as_sent(records.checkpointer, value) if is_untyped else as_declared(parse, value)
-    parse.remember(value, plain_form_in(records.checkpointer, workflow, key, converted))
-    return await _record_typed(records, key, value, converted, parse, took)
-
-
-async def _record_typed(
+async def record_typed(
     records: Destination,
     key: str,
     given: object,

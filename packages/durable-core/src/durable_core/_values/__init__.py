@@ -25,6 +25,5 @@
 | `conversions`, `ambiguity` | warn at the read of what the writer could not check |
 | `constructors` | warns at the read of a field that a constructor has changed |
 | `step_functions` | finds the type that a step function returns |
-| `mocks` | stands in for that type where the step function is a mock |
 | `redaction` | keeps values out of error messages |
 """

@@ -163,16 +163,6 @@ def fields_of(kind: type[object]) -> tuple[Field, ...] | None:
     return None
 
 
-@cached_by_class
-def stored_keys(kind: type[object]) -> Mapping[str, str | int]:
-    """Returns the key of each field that a record holds. Another field may lead in a circle."""
-    fields = fields_of(kind) or ()
-    if dataclasses.is_dataclass(kind):
-        names = {field.name for field in dataclasses.fields(kind) if field.init}
-        return {field.name: field.key for field in fields if field.name in names}
-    return {field.name: field.key for field in fields if field.is_kept}
-
-
 def annotation_of(kind: type[object], name: str) -> object:
     """Returns the annotation of a field. Raises: `NameError`."""
     return (

@@ -18,9 +18,9 @@ from weakref import ref
 from durable_core._exceptions import Misconfigured
 from durable_core._introspection.compiled import is_compiled
 from durable_core._values import hints
-from durable_core._values.mocks import is_mock
 from durable_core._values.readers import form_of
 
+MOCK_MARK = "assert_called_once_with"  # of `unittest.mock`, and of its backport
 _SUSPENDS = CO_COROUTINE | CO_GENERATOR | CO_ASYNC_GENERATOR
 
 # By weak reference: an inner function holds everything that it closes over.
@@ -32,6 +32,11 @@ def function_of(effect: object) -> object:
     while isinstance(effect, partial):
         effect = effect.func
     return effect
+
+
+def is_mock(value: object) -> bool:
+    """Returns whether it is an instance of a mock class, whatever its spec pretends."""
+    return hasattr(type(value), MOCK_MARK)
 
 
 def is_async_def(function: object) -> bool:
@@ -147,6 +152,8 @@ def _how_to_annotate(function: object, name: str) -> str:
     """Returns the first part of the advice for a function without a return annotation."""
     if isinstance(function, BuiltinFunctionType):
         return ""
+    if hasattr(function, MOCK_MARK):
+        return "it is a mock, so run the test with durable-flow, or "
     keyword = "async def" if is_async(function) else "def"
     return (
         f"write `{keyword} {name.rpartition('.')[2]}(...) -> str:`, or whatever it returns, "

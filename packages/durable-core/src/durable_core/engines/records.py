@@ -2,14 +2,7 @@
 
 lazy from durable_core.history._caught import CaughtRecords, shorten
 lazy from durable_core.history._commands import command_line, shell_option, shell_word
-lazy from durable_core.history._details import (
-    as_field,
-    as_noted,
-    details_in,
-    details_key,
-    readable_details,
-    without_details,
-)
+lazy from durable_core.history._details import as_field, as_noted, details_in, details_key
 lazy from durable_core.history._exception_form import bare_form, form_of_exception, rebuild
 lazy from durable_core.history._failures import (
     advice_on_caught,
@@ -32,20 +25,14 @@ lazy from durable_core.history._formats import (
     step_line,
 )
 lazy from durable_core.history._retries import (
-    LOST,
-    NEW_ROUND,
     Attempt,
     Caught,
     RecordedFailure,
     attempt_count,
     attempt_key,
     attempt_keys,
-    ends_with_reset,
     exhausted_key,
     failure_key,
-    is_lost,
-    is_outcome_unknown,
-    is_reset,
     last_attempt,
     next_attempt_due,
     next_attempt_key,
@@ -56,9 +43,7 @@ lazy from durable_core.history._retries import (
 
 __all__ = [
     "CARRIER",
-    "LOST",
     "MESSAGE",
-    "NEW_ROUND",
     "SIGNAL",
     "Attempt",
     "Caught",
@@ -77,14 +62,10 @@ __all__ = [
     "count_numbered",
     "details_in",
     "details_key",
-    "ends_with_reset",
     "exhausted_key",
     "failure_key",
     "form_of_exception",
     "idempotency_key",
-    "is_lost",
-    "is_outcome_unknown",
-    "is_reset",
     "last_attempt",
     "next_attempt",
     "next_attempt_due",
@@ -93,7 +74,6 @@ __all__ = [
     "read_caught",
     "read_failure",
     "read_outcome",
-    "readable_details",
     "rebuild",
     "replayed",
     "shell_option",
@@ -104,5 +84,4 @@ __all__ = [
     "step_failed",
     "step_line",
     "too_large",
-    "without_details",
 ]

@@ -23,14 +23,8 @@ lazy from durable_core._steps.checks import (
     result_as_declared,
 )
 lazy from durable_core._steps.declared_effects import returning_declared
-lazy from durable_core._steps.results import Planned, record_result
-lazy from durable_core._steps.storing import (
-    MOST_BYTES,
-    as_stored,
-    has_json_codec,
-    plain_form_in,
-    store_details,
-)
+lazy from durable_core._steps.results import Destination, Planned, record_result, record_typed
+lazy from durable_core._steps.storing import as_stored, plain_form_in, store_details
 lazy from durable_core._steps.unawaited import (
     NotAwaited,
     Unawaited,
@@ -40,11 +34,11 @@ lazy from durable_core._steps.unawaited import (
 lazy from durable_core._steps.wrapped import is_nested_loop
 
 __all__ = [
-    "MOST_BYTES",
     "SOON",
     "STUCK_AT",
     "Again",
     "AgainWithCopy",
+    "Destination",
     "Forever",
     "NotAwaited",
     "Planned",
@@ -57,13 +51,13 @@ __all__ = [
     "exception_types",
     "final_member",
     "folded",
-    "has_json_codec",
     "is_nested_loop",
     "is_retryable",
     "must_be_awaited",
     "parser_of",
     "plain_form_in",
     "record_result",
+    "record_typed",
     "refuse_in_small_engine",
     "report_if_stuck",
     "requested_delay",

@@ -2,10 +2,8 @@
 
 lazy from durable_core.backend._callers import (
     DjangoConnection,
-    OpenTransactions,
     django_transaction,
     listen_to_statements,
-    sqlite_connections,
 )
 lazy from durable_core.backend._excerpts import excerpts_of, load_at_least
 lazy from durable_core.backend._joined import can_read, can_schedule, is_joined
@@ -25,7 +23,6 @@ __all__ = [
     "ENTRY_POINTS",
     "STORES",
     "DjangoConnection",
-    "OpenTransactions",
     "agrees_with_load",
     "can_read",
     "can_schedule",
@@ -40,7 +37,6 @@ __all__ = [
     "on_behalf_of_step",
     "only_reading",
     "prefers",
-    "sqlite_connections",
     "starts_only_once",
     "waived_refusals",
 ]

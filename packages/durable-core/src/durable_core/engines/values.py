@@ -1,20 +1,25 @@
 """How an engine reads declared types, and checks a value against them."""
 
 lazy from durable_core._introspection.compiled import is_compiled
-lazy from durable_core._values import classes, hints
 lazy from durable_core._values.aliases import computed_keys, config_of, input_paths
 lazy from durable_core._values.ambiguity import comparing_with
 lazy from durable_core._values.classes import (
     SCALARS,
+    TIMES,
+    Field,
     annotation_of,
     cached_by_annotation,
     cached_by_class,
     fields_of,
     is_mapping,
+    is_named_tuple,
+    is_root_model,
     is_sequence,
-    is_set,
+    is_stored_as_text,
+    is_struct,
+    is_typed_dict,
+    pydantic_fields,
     real_class,
-    stored_keys,
 )
 lazy from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
 lazy from durable_core._values.constructors import nodes_of, runs_own_code
@@ -32,74 +37,62 @@ lazy from durable_core._values.declared_forms import (
 lazy from durable_core._values.hints import (
     ANY,
     class_of,
+    is_alias,
     is_union,
     members_of,
     name_of,
+    origin_of,
     parameter_annotation,
-    return_annotation,
-    signature_of,
     unwrap,
     written_annotations,
 )
-lazy from durable_core._values.mocks import is_mock, parser_of_mock
 lazy from durable_core._values.notes import Refusal, metadata_of, with_metadata, without_metadata
-lazy from durable_core._values.plain_form import (
-    is_dict,
-    is_list,
-    is_plain,
-    is_same_value,
-    parts_by_place,
-    plain,
-)
-lazy from durable_core._values.plans import comes_back, planned_instance, planned_list
+lazy from durable_core._values.plain_form import is_dict, is_list, is_plain, parts_by_place
+lazy from durable_core._values.plans import comes_back
 lazy from durable_core._values.readers import (
     LISTS,
     OrNone,
     declared_type,
     field_types,
     form_of,
+    is_type,
     moment,
 )
 lazy from durable_core._values.redaction import redacted, safe_cause
 lazy from durable_core._values.rounding import would_round
 lazy from durable_core._values.sent_types import TYPED_KEYS, has_typed_keys
 lazy from durable_core._values.step_functions import (
+    MOCK_MARK,
     function_of,
     is_async,
     is_async_def,
-    is_plain_def,
+    is_mock,
 )
-lazy from durable_core._values.storable import check_storable
-lazy from durable_core._values.subclasses import as_base, as_name, as_queue
-lazy from durable_core._values.verification import (
-    read_instance,
-    verified,
-    verify,
-    verify_planned_list,
-)
+lazy from durable_core._values.subclasses import as_base, as_queue
+lazy from durable_core._values.verification import read_instance, verified
 
 __all__ = [
     "ANY",
     "BASE64",
     "DICTS",
     "LISTS",
+    "MOCK_MARK",
     "SCALARS",
     "SETS",
+    "TIMES",
     "TYPED_KEYS",
     "Changed",
     "Comparison",
+    "Field",
     "OrNone",
     "Path",
     "Refusal",
     "annotation_of",
     "as_base",
-    "as_name",
     "as_queue",
     "cached_by_annotation",
     "cached_by_class",
-    "check_storable",
     "class_of",
-    "classes",
     "comes_back",
     "comparing_with",
     "computed_keys",
@@ -113,8 +106,8 @@ __all__ = [
     "form_of",
     "function_of",
     "has_typed_keys",
-    "hints",
     "input_paths",
+    "is_alias",
     "is_async",
     "is_async_def",
     "is_compiled",
@@ -123,39 +116,35 @@ __all__ = [
     "is_list",
     "is_mapping",
     "is_mock",
+    "is_named_tuple",
     "is_path_class",
     "is_plain",
-    "is_plain_def",
-    "is_same_value",
+    "is_root_model",
     "is_sequence",
-    "is_set",
+    "is_stored_as_text",
+    "is_struct",
+    "is_type",
+    "is_typed_dict",
     "is_union",
     "members_of",
     "metadata_of",
     "moment",
     "name_of",
     "nodes_of",
+    "origin_of",
     "parameter_annotation",
-    "parser_of_mock",
     "parts_by_place",
-    "plain",
-    "planned_instance",
-    "planned_list",
+    "pydantic_fields",
     "read_base64",
     "read_instance",
     "read_key",
     "real_class",
     "redacted",
-    "return_annotation",
     "runs_own_code",
     "safe_cause",
-    "signature_of",
-    "stored_keys",
     "unread",
     "unwrap",
     "verified",
-    "verify",
-    "verify_planned_list",
     "with_metadata",
     "without_metadata",
     "would_round",

@@ -11,10 +11,10 @@ import re
 from typing import NotRequired, TypedDict, cast
 
 from durable_core import keys
+from durable_core.engines.records import count_numbered
 from durable_flow._history.jobs import ENQUEUED_BY
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history._calls import calls_in, has_waiting_key
-from durable_flow.runtime.history._records import count_numbered
 from durable_flow.runtime.history.messages import message_in
 
 _AWAITED = "life:awaited:"  # followed by a number

@@ -11,10 +11,10 @@ import asyncio
 from collections.abc import Collection
 from typing import cast
 
+from durable_core.engines.records import count_numbered
 from durable_flow._history.sagas import COMPLETED, ENTERED, OpenBlock, noted_open
 from durable_flow._saga.block import Block
 from durable_flow.runtime.execution._saga_pass import SagaPass
-from durable_flow.runtime.history._records import count_numbered
 
 
 class Entries:

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 
 from durable_core.contract import Failed, Listed, Written
 from durable_core.engines.failures import details_of
-from durable_core.engines.records import as_noted, details_in, readable_details
+from durable_core.engines.records import as_noted, details_in
+from durable_flow.runtime.history._details import readable_details
 from durable_flow.runtime.history.reader._inspection import Inspection
 
 

@@ -5,8 +5,9 @@ from dataclasses import Field
 from datetime import datetime, timezone
 from typing import TypeAlias, cast
 
-from durable_core.engines.values import Path, fields_of, stored_keys
+from durable_core.engines.values import Path, fields_of
 from durable_flow._values.parts import SEQUENCES, is_instance, parts_of
+from durable_flow.runtime._values.known_keys import stored_keys
 
 Read: TypeAlias = Callable[[], Mapping[str, object]]
 """Parses a stored input anew, and returns its values by name."""

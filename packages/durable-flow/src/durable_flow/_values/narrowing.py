@@ -33,11 +33,10 @@ from durable_core.engines.values import (
     form_of,
     is_plain,
     members_of,
-    stored_keys,
 )
 from durable_core.errors import NotEncodable
 from durable_flow._values.parts import parts_of
-from durable_flow.runtime._values.known_keys import dropped_keys
+from durable_flow.runtime._values.known_keys import dropped_keys, stored_keys
 from durable_flow.runtime._values.narrowing import describe_narrowing, refuse_or_defer, with_refusal
 
 _ROOT = Path(None, "the value")

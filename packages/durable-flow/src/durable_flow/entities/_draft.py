@@ -5,9 +5,9 @@ from typing import Never, Protocol
 
 from durable_core import keys
 from durable_core.contract import Checkpointer
+from durable_core.engines.steps import as_stored
 from durable_core.engines.values import copy_of
 from durable_flow._history.entities import Report
-from durable_flow.runtime._operations.store_calls import as_stored
 from durable_flow.runtime.execution.limits import Claim
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history._context import context_at

@@ -13,14 +13,14 @@ from collections.abc import Collection, Sequence
 from functools import partial
 
 from durable_core import keys
-from durable_core.engines.records import command_line
+from durable_core.engines.records import command_line, count_numbered
 from durable_core.errors import Misconfigured
 from durable_flow._history.entities import HAS_STEPS, WHOLE_REQUEST, has_code_with_steps
 from durable_flow.entities._declaration import Declaration
 from durable_flow.runtime._failure_report import list_names
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history._entities import CALLED
-from durable_flow.runtime.history._records import count_numbered, noted_losses, unnoted_losses
+from durable_flow.runtime.history._records import noted_losses, unnoted_losses
 from durable_flow.runtime.history.reader._inspection import Inspection
 from durable_flow.runtime.hooks._entities import RequestTurn
 from durable_flow.runtime.hooks.note import Notes

@@ -12,8 +12,8 @@ from durable_core.engines.values import (
     class_of,
     fields_of,
     members_of,
-    stored_keys,
 )
+from durable_flow.runtime._values.known_keys import stored_keys
 
 _CONTAINERS = (dict, list, tuple, set, frozenset)
 _MOST_TYPES = 200  # a generic alias can expand without end

@@ -5,13 +5,11 @@ from datetime import timedelta
 from typing import TypeAlias, TypedDict, cast
 
 from durable_core import Retry
-from durable_core.engines.steps import check_result_type as check_result_type
-from durable_core.engines.steps import checked_policy
-from durable_core.engines.steps import exception_types as exception_types
-from durable_core.engines.steps import parser_of as parser_of
+from durable_core.engines.steps import checked_policy, exception_types, parser_of
 from durable_core.errors import Misconfigured, shortened
 from durable_core.keys import check_duration
 from durable_core.parsing import Parser
+from durable_flow.runtime._values.mocks import parser_of_mock
 from durable_flow.runtime._values.wait_types import split_type, type_stored
 from durable_flow.runtime.hooks.gate import Limiting
 
@@ -110,3 +108,9 @@ def describe_result_type(parse: object) -> str:
     if len(described) > _LONGEST_TYPE:
         described, _ = split_type(described)  # without the fields
     return described if len(described) <= _LONGEST_TYPE else ""
+
+
+def parser_of_step(workflow: str, key: str, function: object, returns: Returns) -> Parser[object]:
+    """Is `parser_of`, and also takes a mock, which declares no type. [RUN-VALUE-MOCK]"""
+    parse = parser_of_mock(function) if returns is None else returns
+    return parser_of(workflow, key, function, parse)

@@ -7,10 +7,10 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, SizeLimits, keys
+from durable_core.codec import set_limits
 from durable_core.errors import Misconfigured, NotParsed
 from durable_flow.runtime import history, start
 from durable_flow.runtime._operations import family, held_children, holds, waiters
-from durable_flow.runtime._operations.size_limits import set_limits
 from durable_flow.runtime.execution.limits import free_abandoned
 from durable_flow.runtime.history.signals import Signal
 

@@ -31,7 +31,7 @@ from typing import Generic, NoReturn, TypeAlias, TypeVarTuple, cast
 from durable_core import keys
 from durable_core.contract import Durable, E_contra, Recorded, T, Torn, Wait
 from durable_core.engines.failures import mark_step
-from durable_core.engines.records import step_failed as step_failed
+from durable_core.engines.records import step_failed
 from durable_core.engines.steps import NotAwaited, Planned
 from durable_core.engines.values import ANY, metadata_of
 from durable_core.errors import (

@@ -21,7 +21,6 @@ for it.
 """
 
 from durable_core.engines.failures import origins_of
-from durable_core.engines.steps import final_member as final_member
 from durable_core.errors import GiveUp
 from durable_flow.runtime._marks import take_step_of_group
 

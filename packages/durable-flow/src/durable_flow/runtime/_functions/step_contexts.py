@@ -16,9 +16,9 @@ from contextlib import AbstractContextManager, ExitStack
 from contextvars import Context, ContextVar, copy_context
 from typing import TypeAlias, TypeVar, cast
 
-from durable_core.engines.values import signature_of
 from durable_core.errors import Misconfigured, shortened
 from durable_core.frozen import Transparent, contextmanager
+from durable_core.parsing import signature_of
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._functions.sentry import sentry_scope
 from durable_flow.runtime._operations.carrying import attempting

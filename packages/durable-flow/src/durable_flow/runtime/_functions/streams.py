@@ -22,13 +22,13 @@ from operator import itemgetter
 
 from durable_core.contract import Checkpointer, Pass
 from durable_core.engines.failures import log
-from durable_core.engines.steps import refuse_in_small_engine
+from durable_core.engines.steps import plain_form_in, refuse_in_small_engine
 from durable_core.engines.values import without_metadata
 from durable_core.errors import Fenced, Misconfigured, NotEncodable
 from durable_core.frozen import contextmanager
 from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime._functions.scope import scope
-from durable_flow.runtime._operations.store_calls import plain_form_in, streams_of
+from durable_flow.runtime._operations.store_calls import streams_of
 
 _EVERY = 0.1  # seconds for which entries are gathered
 # a store has to keep only this many entries, so buffering more is useless [STR-PUBLISH-KEEP]

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
 from durable_core.contract import T, T_co
 from durable_core.engines.steps import NotAwaited
-from durable_core.engines.steps import result_as_declared as result_as_declared
 from durable_core.engines.values import is_async_def, written_annotations
 from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser

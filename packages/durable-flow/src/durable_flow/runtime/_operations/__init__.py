@@ -2,7 +2,7 @@
 
 | module | job |
 | --- | --- |
-| `store_calls` | revives a workflow, sends a record to its engine, checks a value as a write does |
+| `store_calls` | revives a workflow, sends a record to its engine |
 | `revivals` | tells `revive` from `cancel`, which also makes a failed workflow due |
 | `cautions` | words what to check before a retry, and quotes a command for the shell |
 | `details` | takes the details of a failure to a store, and back |
@@ -13,5 +13,5 @@
 | `holds` | frees the slots of `run.hold` |
 | `held_children` | finds the children for which a failed or deleted holder keeps its slot |
 | `ended_holders` | frees the slots that holders have left behind |
-| `size_limits` | finds and sets the limits of a store, and counts what an inbox holds |
+| `size_limits` | finds the limits of a store, and counts what an inbox holds |
 """

@@ -6,10 +6,10 @@ from itertools import dropwhile
 
 from durable_core import keys
 from durable_core.engines.records import (
+    History,
     attempt_key,
     attempt_keys,
     exhausted_key,
-    is_lost,
     read_failure,
 )
 from durable_core.errors import NotParsed
@@ -17,8 +17,7 @@ from durable_core.errors import NotParsed
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import history as history
 from durable_flow.runtime.history._children import child_end_key
-from durable_flow.runtime.history._lost_attempts import begun_key, counted_steps
-from durable_flow.runtime.history._records import History
+from durable_flow.runtime.history._lost_attempts import begun_key, counted_steps, is_lost
 
 LOST_CAUTION = "a lost attempt may have done its work, so check its effect before a retry"
 CHECK_LOST = f"{LOST_CAUTION.capitalize()}. "

@@ -10,11 +10,11 @@ from itertools import takewhile
 
 from durable_core import keys
 from durable_core.contract import Durable, Written
+from durable_core.engines.records import History
 from durable_core.engines.stores import load_at_least
 from durable_flow.runtime._operations.cancelled_above import cancelled_above
 from durable_flow.runtime.history._cancellation import BEGUN
 from durable_flow.runtime.history._deadlines import current_deadline
-from durable_flow.runtime.history._records import History
 from durable_flow.runtime.history._sagas import AWAITS, is_undone_at
 from durable_flow.runtime.history.signals import _signals_for_wait  # pyright: ignore[reportPrivateUsage]
 

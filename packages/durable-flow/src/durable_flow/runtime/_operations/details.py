@@ -8,8 +8,6 @@ from durable_core.engines.failures import (
     with_undecoded_details,
 )
 from durable_core.engines.records import as_noted, details_key
-from durable_core.engines.steps import MOST_BYTES as MOST_BYTES
-from durable_core.engines.steps import store_details as store_details
 from durable_core.engines.stores import load_at_least
 from durable_core.errors import NotParsed
 from durable_flow.runtime import history as history

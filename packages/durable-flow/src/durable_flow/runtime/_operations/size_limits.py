@@ -1,9 +1,8 @@
-"""Finds and sets the size limits of a store, and counts what an inbox holds. [RUN-SIZE]"""
+"""Finds the size limits of a store, and counts what an inbox holds. [RUN-SIZE]"""
 
 from durable_core import keys
 from durable_core.backend.sizes import SizeLimits
 from durable_core.codec import coding_of
-from durable_core.codec import set_limits as set_limits
 from durable_flow.runtime.history.signals import History, holds_signals, unread_signals
 
 _DEFAULT = SizeLimits()

@@ -12,9 +12,6 @@ from durable_core.contract import (
     Streams,
     offers,
 )
-from durable_core.engines.steps import as_stored as as_stored
-from durable_core.engines.steps import has_json_codec as has_json_codec
-from durable_core.engines.steps import plain_form_in as plain_form_in
 from durable_core.engines.stores import looks_up, prefers
 from durable_core.errors import Misconfigured, NotAsked
 

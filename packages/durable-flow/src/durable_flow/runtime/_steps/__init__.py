@@ -5,6 +5,6 @@
 | `calling` | finds the step that the caller runs in |
 | `wrapping` | puts the step contexts and a `Simulator` around a function |
 | `checkpoints` | writes the progress of an attempt |
-| `results` | checks a result against its declared type, and records it |
+| `results` | records a result, also that of a mock |
 | `transactional`, `transactions` | steps whose writes commit with their record, and that commit |
 """

@@ -7,8 +7,8 @@ from types import MethodType
 from typing import Protocol, cast
 
 from durable_core.contract import Host, StandIn, offers
-from durable_core.engines.values import signature_of
 from durable_core.errors import Misconfigured
+from durable_core.parsing import signature_of
 from durable_flow.runtime._functions.scope import scope
 
 

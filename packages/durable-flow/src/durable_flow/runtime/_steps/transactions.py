@@ -21,7 +21,6 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.engines.failures import log
-from durable_core.engines.steps import record_result
 from durable_core.engines.stores import DjangoConnection
 from durable_core.errors import Fenced, TooLarge
 from durable_core.frozen import AsyncTransparent
@@ -32,6 +31,7 @@ from durable_flow.runtime._functions.threads import USES_THREAD, ReturnedLate
 from durable_flow.runtime._introspection.uncancellable import until_done
 from durable_flow.runtime._operations.footings import footing_of
 from durable_flow.runtime._steps.calling import CallingStep
+from durable_flow.runtime._steps.results import record_step_result
 from durable_flow.runtime._steps.transactional import TransactionalCall, is_test_double
 from durable_flow.runtime.hooks.note import Notes
 
@@ -212,7 +212,7 @@ class _Attempt:
         self._has_worked = True
         dry_run = _DryRun(self._notes)
         result = None if self._step.policy.is_undo else self._result
-        await record_result(dry_run, self._key, result, self._parse, timedelta(0))
+        await record_step_result(dry_run, self._key, result, self._parse, timedelta(0))
         return dry_run.value
 
     def _explain_commit(self, error: BaseException) -> None:
@@ -250,7 +250,7 @@ class _Attempt:
 
 
 class _DryRun:
-    """Stands in for the records in `record_result`, and keeps what would be written."""
+    """Stands in for the records in `record_step_result`, and keeps what would be written."""
 
     def __init__(self, notes: Notes) -> None:
         self.claim = notes.claim

@@ -2,6 +2,7 @@
 
 | module | job |
 | --- | --- |
+| `mocks` | stands in for the result type where a step function is a mock |
 | `given` | keeps type checkers from widening a literal argument |
 | `known_keys` | tells which keys of a dict a class drops |
 | `typos` | finds those keys in a whole value, and the fields that they may stand for |

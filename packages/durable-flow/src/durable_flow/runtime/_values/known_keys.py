@@ -3,12 +3,25 @@
 To try other values for a key would show more, but a validator must get only what was sent.
 """
 
+import dataclasses
 import inspect
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from types import CodeType
 from typing import cast
 
-from durable_core.engines.values import classes, computed_keys, config_of, input_paths, nodes_of
+from durable_core.engines.values import (
+    Field,
+    cached_by_class,
+    computed_keys,
+    config_of,
+    fields_of,
+    input_paths,
+    is_mapping,
+    is_root_model,
+    is_struct,
+    nodes_of,
+    pydantic_fields,
+)
 
 # The parts of pydantic's schema whose function sees the dict, and not the fields
 _WITH_DICT = ("function-before", "function-wrap", "function-plain")
@@ -24,7 +37,7 @@ def dropped_keys(
     key may have been its source.
     """
     kind = type(read)
-    if config_of(kind).get("extra") == "allow" or classes.is_root_model(kind):
+    if config_of(kind).get("extra") == "allow" or is_root_model(kind):
         return []
     known = _known_keys(kind)
     unknown = [key for key in stored if key not in known]
@@ -35,18 +48,18 @@ def dropped_keys(
     return unnamed
 
 
-@classes.cached_by_class
+@cached_by_class
 def _known_keys(kind: type[object]) -> Collection[object]:
     known = set[object](computed_keys(kind))
-    for field in classes.fields_of(kind) or ():
+    for field in fields_of(kind) or ():
         known |= _keys_of(kind, field)
-    if classes.is_struct(kind):
+    if is_struct(kind):
         known.add(getattr(kind, "__struct_config__").tag_field)  # noqa: B009 - any class
     return known
 
 
-def _keys_of(kind: type[object], field: classes.Field) -> set[object]:
-    paths = input_paths(kind, field.name) if classes.pydantic_fields(kind) else []
+def _keys_of(kind: type[object], field: Field) -> set[object]:
+    paths = input_paths(kind, field.name) if pydantic_fields(kind) else []
     return {field.key, *(path[0] for path in paths)}
 
 
@@ -56,12 +69,12 @@ def _has_filled_field(read: object, stored: Mapping[str, object]) -> bool:
     given: Collection[str] | None = getattr(read, "model_fields_set", None)  # only a model tells
     return any(
         _keys_of(kind, field).isdisjoint(stored)
-        for field in classes.fields_of(kind) or ()
+        for field in fields_of(kind) or ()
         if given is None or field.name in given
     )
 
 
-@classes.cached_by_class
+@cached_by_class
 def _texts_in_code(kind: type[object]) -> Collection[str] | None:
     """Returns the texts in the application's functions that see a dict, or `None` without any."""
     functions = [
@@ -82,7 +95,7 @@ def _functions_with_dict(kind: type[object]) -> Iterator[object]:
             function = node["function"]
         elif node.get("type") == "tagged-union":
             function = node["discriminator"]
-        if classes.is_mapping(function):  # a validator is described, and a serializer is not
+        if is_mapping(function):  # a validator is described, and a serializer is not
             function = function["function"]
         if callable(function):
             yield inspect.unwrap(function)
@@ -96,3 +109,13 @@ def _texts_in(constant: object) -> Iterator[str]:
     elif isinstance(constant, (tuple, frozenset)):
         for part in cast("Iterable[object]", constant):
             yield from _texts_in(part)
+
+
+@cached_by_class
+def stored_keys(kind: type[object]) -> Mapping[str, str | int]:
+    """Returns the key of each field that a record holds. Another field may lead in a circle."""
+    fields = fields_of(kind) or ()
+    if dataclasses.is_dataclass(kind):
+        names = {field.name for field in dataclasses.fields(kind) if field.init}
+        return {field.name: field.key for field in fields if field.name in names}
+    return {field.name: field.key for field in fields if field.is_kept}

@@ -21,11 +21,11 @@ from durable_core.engines.values import (
     is_mapping,
     is_sequence,
     name_of,
-    stored_keys,
     with_metadata,
 )
 from durable_core.errors import NotEncodable
 from durable_core.frozen import contextmanager
+from durable_flow.runtime._values.known_keys import stored_keys
 from durable_flow.runtime._values.shape_checks import Problem
 from durable_flow.runtime._values.shapes import Shape
 

@@ -25,20 +25,33 @@ from typing import (
     get_origin,
 )
 
+from durable_core.codec import plain
 from durable_core.engines.values import (
     BASE64,
     DICTS,
     LISTS,
     SETS,
-    classes,
+    TIMES,
+    class_of,
     computed_keys,
     config_of,
     declared_keys,
     field_types,
-    hints,
+    fields_of,
     input_paths,
+    is_alias,
+    is_named_tuple,
     is_path_class,
-    plain,
+    is_root_model,
+    is_stored_as_text,
+    is_struct,
+    is_typed_dict,
+    is_union,
+    origin_of,
+    pydantic_fields,
+    real_class,
+    unwrap,
+    written_annotations,
 )
 from durable_core.errors import Misconfigured, NotEncodable
 
@@ -110,11 +123,11 @@ def _shape(declared: object, reader: _Reader, given_metadata: Iterable[object] =
         raise TooManyParts
     if declared in reader.outer:
         return {"type": "any"}
-    if hints.is_alias(declared):
+    if is_alias(declared):
         reader = reader._replace(outer=(*reader.outer, declared))
     metadata = list(given_metadata)
     try:
-        annotation = hints.unwrap(declared, metadata)
+        annotation = unwrap(declared, metadata)
         metadata = (
             [one for given in metadata for one in getattr(given, "metadata", [given])]
             if reader.library
@@ -156,8 +169,8 @@ def _only_restricts(metadata: object) -> bool:
 
 
 def _bare_shape(annotation: object, reader: _Reader) -> Shape:
-    kind, arguments = hints.class_of(annotation), get_args(annotation)
-    if hints.is_union(annotation):
+    kind, arguments = class_of(annotation), get_args(annotation)
+    if is_union(annotation):
         return {"type": "union", "parts": [_shape(member, reader) for member in arguments]}
     if get_origin(annotation) is Literal:
         return {"type": "choice", "choices": [plain(one) for one in arguments]}
@@ -170,7 +183,7 @@ def _bare_shape(annotation: object, reader: _Reader) -> Shape:
     if (
         kind in LISTS
         or kind in SETS
-        or (hints.origin_of(annotation) is tuple and (not arguments or arguments[-1] is Ellipsis))
+        or (origin_of(annotation) is tuple and (not arguments or arguments[-1] is Ellipsis))
     ):
         return {"type": "list", "parts": [_shape(arguments[0] if arguments else object, reader)]}
     if get_origin(annotation) is tuple:
@@ -179,11 +192,7 @@ def _bare_shape(annotation: object, reader: _Reader) -> Shape:
         return _of_dict(annotation, reader)
     if issubclass(kind, Enum):
         return _of_enum(kind, reader)
-    if (
-        classes.fields_of(kind) is not None
-        or classes.is_typed_dict(kind)
-        or classes.is_named_tuple(kind)
-    ):
+    if fields_of(kind) is not None or is_typed_dict(kind) or is_named_tuple(kind):
         inner = reader._replace(outer=(*reader.outer, annotation), depth=reader.depth - 1)
         return (
             _of_class(annotation, inner)
@@ -225,8 +234,8 @@ def _of_format(kind: type[object], reader: _Reader) -> Shape:
         return Shape(type="class", fields=[_field([BASE64], {"type": BASE64}, True)], closed=True)
     if kind.__name__ == "AwareDatetime" and reader.library == "pydantic":
         return {"type": "datetime", "lenient": True}
-    kind = classes.real_class(kind)
-    if kind not in classes.TIMES and not classes.is_stored_as_text(kind):
+    kind = real_class(kind)
+    if kind not in TIMES and not is_stored_as_text(kind):
         return {"type": "any"}
     shape: Shape = {"type": kind.__name__.lower()}
     if reader.library == "pydantic" or (reader.library and shape["type"] == "decimal"):
@@ -237,16 +246,16 @@ def _of_format(kind: type[object], reader: _Reader) -> Shape:
 
 
 def _of_class(annotation: object, reader: _Reader) -> Shape:
-    kind = hints.class_of(annotation)
+    kind = class_of(annotation)
     if hasattr(kind, "__pydantic_decorators__"):
         return _of_pydantic(
             kind, reader._replace(library="pydantic", is_strict=bool(config_of(kind).get("strict")))
         )
-    if classes.is_struct(kind):
+    if is_struct(kind):
         return _of_struct(annotation, reader._replace(library="msgspec", is_strict=True))
     if reader.library == "pydantic":  # the model around it may give it aliases
         return {"type": "any"}
-    if classes.is_named_tuple(kind):
+    if is_named_tuple(kind):
         types = field_types(annotation, getattr(kind, "_fields", ())).values()
         return (
             {"type": "any"}
@@ -275,12 +284,12 @@ def _required_fields(kind: type[object]) -> dict[str, bool]:
     # Under `from __future__ import annotations`, `__required_keys__` does not see `NotRequired`.
     return {
         name: name in required and "NotRequired" not in str(hint)
-        for name, hint in hints.written_annotations(kind).items()
+        for name, hint in written_annotations(kind).items()
     }
 
 
 def _of_struct(annotation: object, reader: _Reader) -> Shape:
-    config = cast("type[Struct]", hints.class_of(annotation)).__struct_config__
+    config = cast("type[Struct]", class_of(annotation)).__struct_config__
     if config.array_like:
         return {"type": "list"}
     described = sys.modules["msgspec"].structs.fields(annotation)
@@ -315,8 +324,8 @@ def _of_pydantic(kind: type[object], reader: _Reader) -> Shape:
     }
     fields: list[FieldShape] = []
     is_closed = config.get("extra") == "forbid" and not computed_keys(kind)
-    for field in classes.fields_of(kind) or ():
-        info, paths = classes.pydantic_fields(kind)[field.name], input_paths(kind, field.name)
+    for field in fields_of(kind) or ():
+        info, paths = pydantic_fields(kind)[field.name], input_paths(kind, field.name)
         is_described = converted.isdisjoint((field.name, "*")) and all(
             len(path) == 1 for path in paths
         )
@@ -324,7 +333,7 @@ def _of_pydantic(kind: type[object], reader: _Reader) -> Shape:
         shape: Shape = (
             _shape(info.annotation, reader, info.metadata) if is_described else {"type": "any"}
         )
-        if classes.is_root_model(kind):
+        if is_root_model(kind):
             return shape
         keys = dict.fromkeys([*(str(path[0]) for path in paths), str(field.key)])
         fields.append(_field(list(keys), shape, info.is_required()))

@@ -10,6 +10,7 @@ from enum import Enum
 from types import NoneType
 from typing import cast, get_args
 
+from durable_core.codec import plain
 from durable_core.engines.values import (
     OrNone,
     cached_by_annotation,
@@ -17,7 +18,6 @@ from durable_core.engines.values import (
     form_of,
     is_union,
     name_of,
-    plain,
     unwrap,
 )
 from durable_flow.runtime._values.shapes import Shape, TooManyParts, is_closed_enum, shape_of

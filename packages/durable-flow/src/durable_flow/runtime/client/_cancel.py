@@ -12,6 +12,7 @@ from typing import cast
 from durable_core import keys
 from durable_core.backend.drivers import check_not_joined
 from durable_core.backend.settings import check_switch
+from durable_core.codec import as_name
 from durable_core.contract import (
     Catalog,
     Client,
@@ -26,7 +27,6 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.engines.stores import can_schedule, excerpts_of, prefers
-from durable_core.engines.values import as_name
 from durable_core.errors import NotAsked, NotParsed
 from durable_flow.runtime._operations.ended_holders import free_above, free_if_ended
 from durable_flow.runtime._operations.entities import delete_line, end_request

@@ -5,8 +5,8 @@ from typing import overload
 
 from durable_core import keys
 from durable_core.backend.drivers import check_not_joined
+from durable_core.codec import as_name
 from durable_core.contract import Durable, E, Published, StreamEnd, Streams, T, offers
-from durable_core.engines.values import as_name
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime._operations.store_calls import streams_of
 

@@ -5,8 +5,8 @@ from typing import cast
 
 from durable_core import keys
 from durable_core.backend.settings import check_switch
+from durable_core.codec import as_name
 from durable_core.contract import Catalog, Durable, E, Listed, State, offers
-from durable_core.engines.values import as_name
 from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime._operations.retry_checks import check_retry, force_held, request_force

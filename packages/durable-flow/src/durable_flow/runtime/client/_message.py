@@ -12,7 +12,7 @@ from functools import partial
 from typing import Unpack, overload
 
 from durable_core import keys
-from durable_core.codec import as_sent
+from durable_core.codec import as_name, as_sent
 from durable_core.contract import (
     Catalog,
     Client,
@@ -26,7 +26,7 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.engines.stores import can_read, load_at_least
-from durable_core.engines.values import as_base, as_name
+from durable_core.engines.values import as_base
 from durable_core.errors import Misconfigured, NoReply, NotAsked, NotEncodable, NotParsed, shortened
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime._operations.carrying import context_for

@@ -1,7 +1,5 @@
-"""Opens a store by URL, or joins a transaction of the application: `open` and `joined`."""
+"""Joins a transaction of the application: `joined`."""
 
-from durable_core import Store as Store
-from durable_core import open as open
 from durable_core.contract import Client, Durable, E, Joiner, offers
 from durable_core.errors import Misconfigured
 from durable_flow.runtime._operations.simulated import refuse_real_store

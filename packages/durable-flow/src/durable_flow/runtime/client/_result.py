@@ -16,6 +16,7 @@ from typing import overload
 from weakref import WeakSet
 
 from durable_core import keys
+from durable_core.codec import as_name
 from durable_core.contract import (
     Catalog,
     Durable,
@@ -32,7 +33,6 @@ from durable_core.contract import (
 )
 from durable_core.engines.failures import log
 from durable_core.engines.stores import load_at_least
-from durable_core.engines.values import as_name
 from durable_core.history.sealing import Sealer
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime._operations.cautions import CHECK_LOST, is_lost_attempt

@@ -13,7 +13,7 @@ from itertools import dropwhile, islice, takewhile
 
 from durable_core import keys
 from durable_core.backend.format1 import accepts_former_name
-from durable_core.codec import as_name, as_sent, first_by_value, is_same_value
+from durable_core.codec import as_name, as_sent, first_by_value, is_same_value, plain
 from durable_core.contract import (
     Catalog,
     Client,
@@ -26,12 +26,12 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.engines.records import signal_id as _message_id
+from durable_core.engines.steps import as_stored
 from durable_core.engines.stores import can_read, load_at_least, prefers
 from durable_core.engines.values import (
     TYPED_KEYS,
     has_typed_keys,
     is_dict,
-    plain,
     redacted,
     safe_cause,
     without_metadata,
@@ -47,7 +47,6 @@ from durable_core.errors import (
 )
 from durable_flow.runtime._operations.deciding_signals import is_deciding, why_too_late
 from durable_flow.runtime._operations.simulated import refuse_real_store
-from durable_flow.runtime._operations.store_calls import as_stored
 from durable_flow.runtime._values.narrowing import narrowed_parts
 from durable_flow.runtime._values.shape_checks import problems
 from durable_flow.runtime._values.shapes import Shape

@@ -21,13 +21,13 @@ from durable_core.contract import (
     Starter,
 )
 from durable_core.engines.failures import log
+from durable_core.engines.steps import as_stored
 from durable_core.engines.stores import can_read, can_schedule, prefers, starts_only_once
 from durable_core.errors import Misconfigured, shortened
 from durable_core.frozen import contextmanager
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime._operations.carrying import context_for
 from durable_flow.runtime._operations.simulated import refuse_real_store
-from durable_flow.runtime._operations.store_calls import as_stored
 from durable_flow.runtime.client._repeated_starts import begun_again, must_move_ahead, note_repeats
 from durable_flow.runtime.history._by_hand import BY_HAND
 from durable_flow.runtime.history._context import Carried, with_context

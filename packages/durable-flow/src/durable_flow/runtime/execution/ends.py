@@ -31,6 +31,7 @@ from durable_core.contract import (
     Wait,
     offers,
 )
+from durable_core.engines.records import read_outcome
 from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime._functions.timeouts import check_timeout
@@ -38,7 +39,6 @@ from durable_flow.runtime._operations.details import with_noted_details, with_no
 from durable_flow.runtime._operations.waiters import Waiter, waiters_in, waking_queue
 from durable_flow.runtime.client import status
 from durable_flow.runtime.history._calls import has_waiting_key, waiting_calls
-from durable_flow.runtime.history._cancellation import read_outcome
 from durable_flow.runtime.history._children import NOTICE
 from durable_flow.runtime.history.waiters import (
     AWAITED_END,

@@ -80,18 +80,19 @@ Example:
 
 from durable_core.engines.records import (
     Attempt,
+    History,
     RecordedFailure,
     attempt_count,
     attempt_key,
     attempt_keys,
     exhausted_key,
     failure_key,
-    is_outcome_unknown,
     last_attempt,
     next_attempt_due,
     next_attempt_key,
     read_attempt,
     read_failure,
+    read_outcome,
 )
 from durable_core.keys import call_of
 from durable_flow.runtime.history._cancellation import (
@@ -100,7 +101,6 @@ from durable_flow.runtime.history._cancellation import (
     cancellation_warnings,
     cancelled_outcome,
     is_cancellation_pending,
-    read_outcome,
 )
 from durable_flow.runtime.history._children import (
     child_end_key,
@@ -110,12 +110,12 @@ from durable_flow.runtime.history._children import (
     parent_of,
     parent_record,
 )
+from durable_flow.runtime.history._lost_attempts import is_outcome_unknown
 from durable_flow.runtime.history._order import truncate_order
 from durable_flow.runtime.history._records import (
     OVERDUE_STEP,
     RUNNING_STEP,
     CrashCount,
-    History,
     began_key,
     checkpoint_count,
     checkpoint_key,

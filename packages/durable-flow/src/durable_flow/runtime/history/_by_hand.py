@@ -15,11 +15,12 @@ from contextlib import suppress
 
 from durable_core import keys
 from durable_core.contract import T
+from durable_core.engines.records import History
 from durable_core.engines.values import declared_type, is_dict, is_list
 from durable_core.errors import NotParsed, shortened
 from durable_core.parsing import Parser, parsed
 from durable_flow.runtime._values.typos import unknown_fields
-from durable_flow.runtime.history._records import History, has_begun_again
+from durable_flow.runtime.history._records import has_begun_again
 from durable_flow.runtime.history.messages import is_envelope, message_in
 
 BY_HAND = "by_hand"

@@ -14,9 +14,10 @@ from itertools import dropwhile, takewhile
 
 from durable_core import keys
 from durable_core.contract import Failed, Finished
+from durable_core.engines.records import History
 from durable_core.errors import NotParsed
 from durable_flow.runtime.history._entities import role_of
-from durable_flow.runtime.history._records import CANCEL_MARK, LAST_END, History
+from durable_flow.runtime.history._records import CANCEL_MARK, LAST_END
 from durable_flow.runtime.history.bad_ends import open_bad_end
 from durable_flow.runtime.history.messages import NO_START, open_envelope
 from durable_flow.runtime.history.signals import Signal, holds_signals, signals_at, signals_in

@@ -14,9 +14,7 @@ from typing import Literal, TypeAlias, cast
 
 from durable_core import keys
 from durable_core.contract import Failed, Value
-from durable_core.engines.records import command_line
-from durable_core.engines.records import read_outcome as read_outcome
-from durable_flow.runtime.history._records import History, count_numbered
+from durable_core.engines.records import History, command_line, count_numbered, read_outcome
 
 AFTER_YIELD = "life:after-yield:"
 """Followed by a name: the line after a bare `yield` at which that call has raised `Cancelled`."""

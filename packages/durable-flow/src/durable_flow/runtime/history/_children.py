@@ -16,11 +16,16 @@ from typing import cast
 from durable_core import keys
 from durable_core.contract import Failed, Finished
 from durable_core.engines.failures import details_of
-from durable_core.engines.records import RecordedFailure, as_field
+from durable_core.engines.records import (
+    History,
+    RecordedFailure,
+    as_field,
+    count_numbered,
+    read_outcome,
+)
 from durable_core.engines.values import is_dict
 from durable_core.errors import NotParsed
-from durable_flow.runtime.history._cancellation import read_outcome
-from durable_flow.runtime.history._records import History, count_numbered, format_1_keys
+from durable_flow.runtime.history._records import format_1_keys
 
 NOTICE = f"{keys.ENDED}{keys.WAITER}/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
 """Followed by an id: a notice for a workflow that waits for another's end. It names no child."""

@@ -4,7 +4,7 @@ Each has the exception that the step has yet to raise. A `None` follows once a p
 """
 
 from durable_core.contract import Value
-from durable_flow.runtime.history._records import History, count_numbered
+from durable_core.engines.records import History, count_numbered
 
 UNANSWERED = "life:commit:"  # followed by a number and a name
 

@@ -17,10 +17,11 @@ from typing import TypeAlias, cast
 
 from durable_core import keys
 from durable_core.contract import Value
+from durable_core.engines.records import History
 from durable_core.engines.values import is_dict
 from durable_core.errors import NotParsed
 from durable_flow.runtime.history._calls import has_waiting_key, start_of
-from durable_flow.runtime.history._records import NEXT_CONTEXT, History
+from durable_flow.runtime.history._records import NEXT_CONTEXT
 from durable_flow.runtime.history.messages import NO_START
 from durable_flow.runtime.history.signals import Signal
 from durable_flow.runtime.history.starts import start_note

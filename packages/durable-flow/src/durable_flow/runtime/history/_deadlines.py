@@ -5,9 +5,9 @@ from datetime import datetime
 
 from durable_core import keys
 from durable_core.contract import Written
+from durable_core.engines.records import History
 from durable_flow.runtime.history._calls import calls_in, cancel_marks
 from durable_flow.runtime.history._context import is_deadline_lifted
-from durable_flow.runtime.history._records import History
 from durable_flow.runtime.history.signals import signals_in
 from durable_flow.runtime.history.starts import start_note
 

@@ -8,9 +8,9 @@ It precedes the first record that this release would misread. `after` counts the
 that engine. `Again` removes the mark with the other records.
 """
 
+from durable_core.engines.records import History
 from durable_core.errors import NotParsed
 from durable_flow.runtime.history._order import is_engine_mark, order_key
-from durable_flow.runtime.history._records import History
 
 _FIRST = order_key(1)
 

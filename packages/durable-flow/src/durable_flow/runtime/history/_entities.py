@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from typing import Literal, TypeAlias, TypeVar, cast
 
 from durable_core import keys
+from durable_core.engines.records import History
 from durable_core.engines.values import is_dict
 from durable_flow.runtime.history._cancellation import cancelled_outcome, given_up
-from durable_flow.runtime.history._records import History
 from durable_flow.runtime.history._results import call_at_work
 
 T = TypeVar("T")

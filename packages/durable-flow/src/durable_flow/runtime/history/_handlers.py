@@ -6,9 +6,8 @@ from typing import Generic, NotRequired, TypedDict, TypeVar, cast
 from durable_core import keys
 from durable_core.contract import Failed
 from durable_core.engines.failures import details_of
-from durable_core.engines.records import as_noted
+from durable_core.engines.records import History, as_noted
 from durable_core.engines.values import is_dict
-from durable_flow.runtime.history._records import History
 from durable_flow.runtime.history.bad_ends import BadEnd, bad_end_key, count_bad_ends
 
 _Details = TypeVar("_Details")

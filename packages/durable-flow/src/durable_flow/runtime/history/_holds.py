@@ -12,9 +12,9 @@ from typing import cast
 
 from durable_core import keys
 from durable_core.contract import Slot
+from durable_core.engines.records import History, count_numbered
 from durable_core.engines.values import is_dict
 from durable_core.errors import NotParsed
-from durable_flow.runtime.history._records import History, count_numbered
 
 BEQUEATHED = "life:bequest"
 """The one record of a bequest: the children that keep a slot taken. [RUN-HOLD-CHILDREN]"""

@@ -9,8 +9,8 @@ import re
 from collections.abc import Container, Iterator
 from itertools import count, takewhile
 
+from durable_core.engines.records import History
 from durable_core.keys import MAX_BYTES
-from durable_flow.runtime.history._records import History
 
 _LATER = re.compile(r"(.+) \(durable:wait \d+\)", re.DOTALL)
 

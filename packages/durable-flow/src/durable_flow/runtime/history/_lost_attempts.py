@@ -8,8 +8,10 @@ An `at_most_once` step has `start:<step>`, which a fork copies with the step's e
 from collections.abc import Mapping
 
 from durable_core import keys
-from durable_core.engines.records import attempt_count, is_outcome_unknown
-from durable_flow.runtime.history._records import History, format_1_keys
+from durable_core.engines.records import History, attempt_count, failure_key
+from durable_flow.runtime.history._records import format_1_keys
+
+LOST: Mapping[str, object] = {"lost": True}
 
 
 def begun_key(records: History, step: str) -> str:
@@ -69,3 +71,14 @@ def unsettled_starts(records: History) -> dict[str, str]:
     markers = (key for key in records if key.startswith(keys.START) and key not in plain_names)
     by_step = {keys.call_of(key): key for key in markers}
     return {step: key for step, key in by_step.items() if is_outcome_unknown(records, step)}
+
+
+def is_lost(record: object) -> bool:
+    """Returns whether an `again:` record is that of an attempt which has lost its worker."""
+    return isinstance(record, dict) and "lost" in record
+
+
+def is_outcome_unknown(records: History, step: str) -> bool:
+    """Returns whether an `at_most_once` step has begun, and has neither result nor failure."""
+    has_begun = keys.START + step in records
+    return has_begun and step not in records and failure_key(records, step) is None

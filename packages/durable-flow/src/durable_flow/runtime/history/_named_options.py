@@ -10,7 +10,7 @@ from typing import cast
 
 from durable_core import keys
 from durable_core.contract import Start
-from durable_flow.runtime.history._records import History
+from durable_core.engines.records import History
 from durable_flow.runtime.history.starts import StartNote, StartOptions, start_note
 
 _OPTIONS = "options"

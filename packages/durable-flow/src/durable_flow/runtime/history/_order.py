@@ -28,8 +28,8 @@ from itertools import count, takewhile
 from typing import Literal, NamedTuple, TypeAlias, cast, get_args
 
 from durable_core import keys
+from durable_core.engines.records import History
 from durable_core.errors import NotParsed, shortened
-from durable_flow.runtime.history._records import History
 from durable_flow.runtime.history._ticks import StoredTicks, names_of
 
 Kind: TypeAlias = Literal["returned", "cancelled", "began", "interrupted", "fired"]

@@ -8,7 +8,7 @@ records of those calls. A fork copies the first, and uses the second to find its
 from typing import cast
 
 from durable_core import keys
-from durable_flow.runtime.history._records import History
+from durable_core.engines.records import History
 
 
 def last_read(records: History, call: str) -> str:

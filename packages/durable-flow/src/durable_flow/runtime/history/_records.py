@@ -8,8 +8,7 @@ from itertools import takewhile
 
 from durable_core import keys
 from durable_core.contract import Value
-from durable_core.engines.records import History as History
-from durable_core.engines.records import count_numbered as count_numbered
+from durable_core.engines.records import History, count_numbered
 
 RUNNING_STEP = "running"
 """The `type` of a `Wait` that stands for a running step. `due` is when the step began."""

@@ -16,7 +16,7 @@ from itertools import takewhile
 from typing import cast
 
 from durable_core import keys
-from durable_flow.runtime.history._records import History, count_numbered
+from durable_core.engines.records import History, count_numbered
 from durable_flow.runtime.history._revivals import REVIVED
 from durable_flow.runtime.history._sagas import BLOCKED
 

@@ -9,11 +9,10 @@ sleep and a recorded failure fix it too: see `RESULT_PREFIXES`.
 """
 
 from durable_core import keys
-from durable_core.engines.records import attempt_key
+from durable_core.engines.records import History, attempt_key
 from durable_flow.runtime.history._children import child_end_key, starting_call
 from durable_flow.runtime.history._lost_attempts import read_begun_key
 from durable_flow.runtime.history._order import open_calls_in
-from durable_flow.runtime.history._records import History
 
 VALUE_PREFIXES = ("", keys.CLOCK, keys.READ)
 """Before a call's name: the value that the call returns."""

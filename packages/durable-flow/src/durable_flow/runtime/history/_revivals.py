@@ -7,17 +7,20 @@ next pass decides on them, and writes an empty note. A fork copies none of these
 """
 
 import os
+from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
 from typing import cast
 
 from durable_core import keys
-from durable_core.engines.records import is_reset
+from durable_core.engines.records import History, attempt_count, attempt_key, count_numbered
 from durable_core.errors import NotParsed
 from durable_flow.runtime.history._children import children
 from durable_flow.runtime.history._lost_attempts import read_begun_key
-from durable_flow.runtime.history._records import History, count_numbered, is_failure_report
+from durable_flow.runtime.history._records import is_failure_report
 from durable_flow.runtime.history.bad_ends import count_bad_ends
+
+NEW_ROUND: Mapping[str, object] = {"revived": True}  # `None` would also reject a result
 
 NEEDS_REVIVE = "life:needs-revive"
 """The workflow has failed with a call that only `revive` may run again."""
@@ -140,3 +143,14 @@ def tried_since_revival(records: History) -> set[str]:
         elif key.startswith((keys.CHILD, keys.AGAIN)) and keys.CHILD + keys.call_of(key) in records:
             tried.add(keys.call_of(key))
     return tried
+
+
+def is_reset(record: object) -> bool:
+    """Returns whether an `again:` record is a reset."""
+    return record is None
+
+
+def ends_with_reset(records: History, call: str) -> bool:
+    """Returns whether a failing pass has prepared a new round, in which nothing has failed yet."""
+    count = attempt_count(records, call)
+    return count > 0 and is_reset(records[attempt_key(call, count)])

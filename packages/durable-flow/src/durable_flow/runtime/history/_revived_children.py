@@ -7,9 +7,8 @@ from datetime import datetime
 from typing import TypedDict, cast
 
 from durable_core import keys
-from durable_core.engines.records import attempt_count, exhausted_key, next_attempt_due
+from durable_core.engines.records import History, attempt_count, exhausted_key, next_attempt_due
 from durable_flow.runtime.history._children import child_end_key, child_failure_kind
-from durable_flow.runtime.history._records import History
 
 AWAITED_SINCE = "life:revives:awaited"
 """Since when a cancelled parent waits for the family of a failed child. [RUN-CANCEL-FAMILY]"""

@@ -7,11 +7,10 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Literal, cast
 
 from durable_core import keys
-from durable_core.engines.records import read_failure
+from durable_core.engines.records import History, count_numbered, read_failure
 from durable_core.engines.values import is_dict
 from durable_core.errors import TooLarge
 from durable_flow.runtime.history._cancellation import BEGUN, UNDOING, given_up
-from durable_flow.runtime.history._records import History, count_numbered
 
 UNDONE = "durable:undone "
 """Followed by the number of a decision: its block has no undo left to run."""

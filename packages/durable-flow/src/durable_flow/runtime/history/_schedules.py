@@ -3,7 +3,8 @@
 import re
 
 from durable_core import keys
-from durable_flow.runtime.history._records import LAST_END, History
+from durable_core.engines.records import History
+from durable_flow.runtime.history._records import LAST_END
 from durable_flow.runtime.history._revivals import REVIVED
 from durable_flow.runtime.history.signals import signals_in
 

@@ -5,8 +5,9 @@ from datetime import UTC, datetime, timedelta
 from typing import TypeVar, cast
 
 from durable_core import keys
+from durable_core.codec import as_name
 from durable_core.contract import Start, Starter, offers
-from durable_core.engines.values import as_name, as_queue
+from durable_core.engines.values import as_queue
 from durable_core.errors import Misconfigured, shortened
 from durable_flow.runtime.history.starts import StartNote, StartOptions
 from durable_flow.runtime.history.tags import tags_as_text

@@ -12,7 +12,7 @@
 from datetime import datetime
 
 from durable_core import keys
-from durable_flow.runtime.history._records import History, count_numbered
+from durable_core.engines.records import History, count_numbered
 
 
 def moment_at(records: History, key: str) -> datetime:

@@ -5,7 +5,7 @@
 
 import re
 
-from durable_core.engines.records import step_line as step_line
+from durable_core.engines.records import step_line
 from durable_flow.runtime.history.reasons import JOB_STEP
 
 POSTPONED = "no function called"

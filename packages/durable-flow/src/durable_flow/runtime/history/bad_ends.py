@@ -8,8 +8,8 @@ again after that failure notes `life:bad end:<n>, revived`.
 
 from durable_core import keys
 from durable_core.contract import Value
+from durable_core.engines.records import History, count_numbered
 from durable_core.engines.values import is_dict
-from durable_flow.runtime.history._records import History, count_numbered
 
 __all__ = ["BadEnd", "bad_end_key", "count_bad_ends", "open_bad_end", "revival_key"]
 

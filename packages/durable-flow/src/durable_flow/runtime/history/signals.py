@@ -20,15 +20,16 @@ without late signals finds none, and neither passes the carrier to `receive` nor
 from collections.abc import Container, Mapping, Sequence
 from itertools import accumulate, count
 
+from durable_core.codec import is_same_value
 from durable_core.contract import Value
 from durable_core.engines.records import CARRIER as _CARRIER
 from durable_core.engines.records import SIGNAL as _SIGNAL
-from durable_core.engines.records import signal_entry
-from durable_core.engines.values import is_dict, is_list, is_same_value
+from durable_core.engines.records import History, signal_entry
+from durable_core.engines.values import is_dict, is_list
 from durable_core.errors import NotParsed
 from durable_core.keys import INBOX, LIFE, UNTIL
 from durable_flow.runtime.history._later_waits import ended_waits, signal_of
-from durable_flow.runtime.history._records import FOR_ENGINE, History, without_backlog
+from durable_flow.runtime.history._records import FOR_ENGINE, without_backlog
 
 __all__ = [
     "History",

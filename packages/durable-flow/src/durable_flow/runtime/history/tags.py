@@ -10,8 +10,8 @@ from typing import TypeAlias, cast
 from uuid import UUID
 
 from durable_core import keys
+from durable_core.codec import as_name
 from durable_core.contract import Tags, offers
-from durable_core.engines.values import as_name
 from durable_core.errors import Misconfigured, shortened
 
 __all__ = ["TagValue", "changes_as_text", "tags_as_text", "tags_in"]

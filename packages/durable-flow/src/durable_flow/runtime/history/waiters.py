@@ -10,11 +10,10 @@ from datetime import datetime
 from durable_core import keys
 from durable_core.contract import Failed, Finished, Value
 from durable_core.engines.failures import attach_details, with_saga
-from durable_core.engines.records import details_in, read_failure
+from durable_core.engines.records import History, details_in, read_failure
 from durable_core.engines.values import is_dict
 from durable_core.errors import NotParsed
 from durable_flow.runtime.history._children import child_end_record
-from durable_flow.runtime.history._records import History
 
 __all__ = ["AWAITED_END", "Awaited", "awaited_by", "end_record", "read_end"]
 

@@ -10,9 +10,10 @@ from collections.abc import Awaitable, Callable, Generator
 from functools import partial
 from typing import Never, TypeVar, overload
 
+from durable_core.backend.drivers import sqlite_connections
 from durable_core.codec import as_sent
 from durable_core.contract import SingleWriter, T, offers
-from durable_core.engines.stores import django_transaction, sqlite_connections
+from durable_core.engines.stores import django_transaction
 from durable_core.engines.values import copy_of
 from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser, check_parser, parsed

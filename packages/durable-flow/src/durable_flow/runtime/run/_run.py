@@ -18,9 +18,10 @@ from typing import (
     overload,
 )
 
+from durable_core.codec import as_name
 from durable_core.contract import E_contra, Entry, T, T_co
 from durable_core.engines.steps import Unawaited, must_be_awaited
-from durable_core.engines.values import as_name, as_queue
+from durable_core.engines.values import as_queue
 from durable_core.errors import Misconfigured, StepFailed, shortened
 from durable_core.keys import check_name
 from durable_core.parsing import Parser

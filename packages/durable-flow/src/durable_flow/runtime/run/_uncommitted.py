@@ -8,8 +8,9 @@ import sys
 from typing import Protocol
 from weakref import ref
 
+from durable_core.backend.drivers import OpenTransactions
 from durable_core.engines.failures import is_first, log
-from durable_core.engines.stores import OpenTransactions, listen_to_statements
+from durable_core.engines.stores import listen_to_statements
 
 
 class _Transaction(Protocol):

@@ -15,8 +15,8 @@ those messages.
 
 from dataclasses import dataclass
 
+from durable_core.codec import is_same_value
 from durable_core.contract import Checkpointer
-from durable_core.engines.values import is_same_value
 from durable_core.keys import LIFE
 from durable_flow.runtime._engine.records.backlog import Backlog, Backlogged
 from durable_flow.runtime._engine.records.records import Records

@@ -14,7 +14,7 @@ from dataclasses import replace
 from durable_core.backend.crossings import Sender
 from durable_core.contract import Failed, Finished, Pass
 from durable_core.engines.failures import MAX_REASON
-from durable_core.engines.records import as_noted, command_line
+from durable_core.engines.records import as_noted, command_line, read_outcome
 from durable_core.errors import Fenced, Held, Unread
 from durable_core.keys import CANCEL, CANCELLED, ENDING, FAILED_SINCE_CANCEL, INBOX, WAITER
 from durable_flow.runtime._engine.added.missed import CancellationRefused
@@ -33,7 +33,6 @@ from durable_flow.runtime.history._cancellation import (
     cancel_reason,
     dismiss_command,
     given_up,
-    read_outcome,
 )
 from durable_flow.runtime.history._interruptions import interruptions_key
 from durable_flow.runtime.history._records import requeue_key, requeue_record

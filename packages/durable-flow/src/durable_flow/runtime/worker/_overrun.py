@@ -14,8 +14,9 @@ from datetime import timedelta
 from enum import Enum, auto
 
 from durable_core import keys
+from durable_core.codec import is_same_value
 from durable_core.contract import Delivery, Footed, offers
-from durable_core.engines.values import is_json, is_same_value
+from durable_core.engines.values import is_json
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime.events import log

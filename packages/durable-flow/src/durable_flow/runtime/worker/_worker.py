@@ -13,10 +13,10 @@ from durable_core.backend.settings import check_expanded, check_switch, whole_nu
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import Durable, E
 from durable_core.engines.steps import as_policy
-from durable_core.engines.values import signature_of
 from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
 from durable_core.keys import check_duration, check_wait
+from durable_core.parsing import signature_of
 from durable_flow.runtime.client import Store, monotonic_of, open
 from durable_flow.runtime.events import Observer, Serving, notify
 from durable_flow.runtime.execution import BUDGET

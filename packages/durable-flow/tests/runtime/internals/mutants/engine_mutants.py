@@ -143,9 +143,7 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
     return await asyncio.shield(asyncio.ensure_future(real(*arguments, **options)))
 
 
-@breaks(
-    "RUN-STEP-GROUP", "durable_flow.runtime._functions.groups:final_member", "a group is retried"
-)
+@breaks("RUN-STEP-GROUP", "durable_core.engines.steps:final_member", "a group is retried")
 def _(_real: object, *_arguments: object) -> None:
     return None
 

@@ -155,7 +155,7 @@ def _(_real, _parse):
 
 @breaks(
     "RUN-VALUE-MOCK",
-    "durable_core._values.mocks:MockParser.remember",
+    "durable_flow.runtime._values.mocks:MockParser.remember",
     "the result of a mock comes back in its plain form",
 )
 def _(_real, *_arguments):

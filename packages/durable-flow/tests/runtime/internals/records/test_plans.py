@@ -27,9 +27,9 @@ from durable_core._values.small import Inexact
 from durable_core.backend.sizes import SizeLimits
 from durable_core.codec import Coding
 from durable_core.contract import Recorded
+from durable_core.engines.steps import as_stored
 from durable_core.errors import Misconfigured
 from durable_core.parsing import check_parser, optional, parsed
-from durable_flow.runtime._operations.store_calls import as_stored
 
 # of pydantic, about the values and options that are drawn
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning", "ignore::DeprecationWarning")

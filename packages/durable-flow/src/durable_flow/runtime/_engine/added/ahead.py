@@ -25,7 +25,6 @@ from itertools import islice
 from typing import NamedTuple
 
 from durable_core import keys
-from durable_core.engines.records import NEW_ROUND
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.order.order import Order
 from durable_flow.runtime._engine.records.records import Records
@@ -35,6 +34,7 @@ from durable_flow.runtime.history._forks import copied_from_pass
 from durable_flow.runtime.history._later_waits import signal_of
 from durable_flow.runtime.history._records import without_backlog
 from durable_flow.runtime.history._refusals import FORCED, IN_HANDLER
+from durable_flow.runtime.history._revivals import NEW_ROUND
 
 _OF_WAITS = (keys.SLEEP, keys.UNTIL, keys.READ, keys.ANSWERED)
 _OF_LIBRARY = "durable:"  # as the decisions of a saga, which looks for them itself

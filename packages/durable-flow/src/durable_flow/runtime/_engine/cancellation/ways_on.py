@@ -25,7 +25,7 @@ from dataclasses import replace
 
 from durable_core import keys
 from durable_core.engines.failures import log, reason_of
-from durable_core.engines.records import NEW_ROUND, command_line, read_caught
+from durable_core.engines.records import command_line, read_caught
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.cancellation.cancellation import Cancellation
 from durable_flow.runtime._engine.records.records import Records
@@ -48,7 +48,7 @@ from durable_flow.runtime.history._cancellation import (
 from durable_flow.runtime.history._deadlines import is_cancelled_by_deadline
 from durable_flow.runtime.history._entities import WHOLE_REQUEST, role_of
 from durable_flow.runtime.history._lost_attempts import counted_steps
-from durable_flow.runtime.history._revivals import noted_steps, tried_since_revival
+from durable_flow.runtime.history._revivals import NEW_ROUND, noted_steps, tried_since_revival
 from durable_flow.runtime.history._revived_children import (
     AWAITED_SINCE,
     has_failed_child,

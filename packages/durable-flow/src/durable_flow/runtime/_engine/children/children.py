@@ -25,6 +25,8 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.engines.failures import log
+from durable_core.engines.records import step_failed
+from durable_core.engines.steps import plain_form_in
 from durable_core.engines.stores import prefers, starts_only_once
 from durable_core.errors import Fenced, Misconfigured, NotEncodable, StepFailed
 from durable_core.history.sealing import Sealer
@@ -38,7 +40,7 @@ from durable_flow.runtime._engine.children.options import ChildOptions
 from durable_flow.runtime._engine.children.revived import RevivedCall
 from durable_flow.runtime._engine.children.siblings import has_working_siblings
 from durable_flow.runtime._engine.listening.listening import Listening
-from durable_flow.runtime._engine.replay import Replay, Route, step_failed
+from durable_flow.runtime._engine.replay import Replay, Route
 from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime._hold_slots import as_enclosing
 from durable_flow.runtime._introspection.uncancellable import until_done
@@ -53,7 +55,6 @@ from durable_flow.runtime._operations.family import (
     is_left_over,
     wake_parent,
 )
-from durable_flow.runtime._operations.store_calls import plain_form_in
 from durable_flow.runtime.history._children import (
     LINK,
     is_start_requested,

@@ -18,14 +18,14 @@ from typing import TypedDict, cast
 
 from durable_core import keys
 from durable_core.engines.failures import details_of, leaves
-from durable_core.engines.records import as_field
+from durable_core.engines.records import as_field, step_failed
 from durable_core.errors import NotEncodable, StepFailed, Suspended
 from durable_core.parsing import Parser
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.children.children import Children
 from durable_flow.runtime._engine.children.group_input import WITH_OPTIONS, split_head
 from durable_flow.runtime._engine.children.options import ChildOptions
-from durable_flow.runtime._engine.replay import Replay, step_failed
+from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime.history._child_ids import GROUP_CALL, ITEM_CALL
 
 _MOST_CHILDREN = 50

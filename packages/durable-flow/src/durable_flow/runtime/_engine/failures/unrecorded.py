@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from durable_core.engines.records import Caught, as_caught, shorten
+from durable_core.engines.steps import store_details
 from durable_core.errors import NotEncodable
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.branches import branch
@@ -16,7 +17,6 @@ from durable_flow.runtime._engine.failures.unread import Visibility
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Calls
 from durable_flow.runtime._introspection.tasks import Task
-from durable_flow.runtime._operations.details import store_details
 
 
 @dataclass(slots=True)

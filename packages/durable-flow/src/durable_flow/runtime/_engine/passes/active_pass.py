@@ -42,7 +42,7 @@ from weakref import ref
 from durable_core.contract import Durable, E_contra, Failed, Finished, Pass, T, T_co, Wait
 from durable_core.engines import claim as claim_of_core
 from durable_core.engines.failures import is_exception_group, leaves, step_of
-from durable_core.engines.steps import Again, check_all_awaited
+from durable_core.engines.steps import Again, check_all_awaited, result_as_declared
 from durable_core.errors import (
     Cancelled,
     DurableError,
@@ -76,10 +76,7 @@ from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
 from durable_flow.runtime._engine.waits.waits import Waits
 from durable_flow.runtime._functions.scope import running, scope
 from durable_flow.runtime._functions.streams import current
-from durable_flow.runtime._functions.workflow_functions import (
-    call_workflow_function,
-    result_as_declared,
-)
+from durable_flow.runtime._functions.workflow_functions import call_workflow_function
 from durable_flow.runtime._introspection.futures import retrieve_error
 from durable_flow.runtime._introspection.tasks import Task
 from durable_flow.runtime._introspection.uncancellable import until_done

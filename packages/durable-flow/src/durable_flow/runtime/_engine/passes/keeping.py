@@ -24,8 +24,8 @@ from typing import Protocol
 
 from durable_core import keys
 from durable_core.backend import sizes, thresholds
+from durable_core.codec import is_same_value
 from durable_core.contract import Pass, Wait
-from durable_core.engines.values import is_same_value
 from durable_core.errors import NotParsed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.passes.continuity import Continuity

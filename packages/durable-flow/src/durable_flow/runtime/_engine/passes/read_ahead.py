@@ -19,7 +19,7 @@ from durable_flow.runtime._engine.passes.active_pass import ActivePass
 from durable_flow.runtime._engine.replay import NOTHING
 from durable_flow.runtime._introspection.blocks import blocks_around_caller
 from durable_flow.runtime._introspection.callers import current_frame
-from durable_flow.runtime._step_options import Returns, parser_of
+from durable_flow.runtime._step_options import Returns, parser_of_step
 
 _BATCH = 256  # records that are decoded in one round of the event loop
 
@@ -65,7 +65,7 @@ class ReadAhead(Generic[E_contra]):
             return None
         try:
             if effect is not self._last_function or returns is not self._last_returns:
-                self._last_parser = parser_of(workflow, key, effect, returns)
+                self._last_parser = parser_of_step(workflow, key, effect, returns)
                 self._last_function = effect
                 self._last_returns = returns
             value = parsed(workflow, key, self._last_parser, stored)

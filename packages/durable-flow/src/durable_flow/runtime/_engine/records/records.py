@@ -16,13 +16,14 @@ from durable_core.codec import Decoded, first_by_value
 from durable_core.contract import Checkpointer, E_contra, Failed, Pass, Recorded
 from durable_core.engines.failures import Details, details_of
 from durable_core.engines.records import (
-    LOST,
     CaughtRecords,
     as_field,
     as_noted,
+    count_numbered,
     details_key,
     too_large,
 )
+from durable_core.engines.steps import as_stored, store_details
 from durable_core.engines.stores import on_behalf_of_step
 from durable_core.engines.values import copy_of
 from durable_core.errors import Fenced, NotEncodable, StepFailed, TooLarge
@@ -50,21 +51,15 @@ from durable_flow.runtime._engine.records.backlog import Backlog, Backlogged
 from durable_flow.runtime._engine.records.hooks import PassHooks
 from durable_flow.runtime._functions.streams import Stream
 from durable_flow.runtime._operations.carrying import attempting
-from durable_flow.runtime._operations.details import store_details
 from durable_flow.runtime._operations.size_limits import last_read, limits_of
-from durable_flow.runtime._operations.store_calls import as_stored
 from durable_flow.runtime.history._cancellation import IN_SHIELD
 from durable_flow.runtime.history._context import Carried, context_of
 from durable_flow.runtime.history._deadlines import OVERDUE
 from durable_flow.runtime.history._entities import role_of, with_cancel_ignored
 from durable_flow.runtime.history._format1 import FormerNames
 from durable_flow.runtime.history._interruptions import Interrupted
-from durable_flow.runtime.history._records import (
-    BACKOFF,
-    NEXT_CONTEXT,
-    count_numbered,
-    format_1_keys,
-)
+from durable_flow.runtime.history._lost_attempts import LOST
+from durable_flow.runtime.history._records import BACKOFF, NEXT_CONTEXT, format_1_keys
 from durable_flow.runtime.history._results import VALUE_PREFIXES
 from durable_flow.runtime.history._sagas import AT_FINISH, ENTERED
 from durable_flow.runtime.history.signals import _SignalIndex, holds_signals, unread_signals

@@ -30,7 +30,7 @@ from collections.abc import Sequence, Set
 from dataclasses import replace
 
 from durable_core import keys
-from durable_core.engines.records import NEW_ROUND, read_caught
+from durable_core.engines.records import read_caught
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._operations.cautions import has_step_after
@@ -51,6 +51,7 @@ from durable_flow.runtime.history._refusals import (
 from durable_flow.runtime.history._revivals import (
     HAS_WAITED,
     NEEDS_REVIVE,
+    NEW_ROUND,
     PUT_OFF,
     is_failure_revived,
     last_request,

@@ -12,19 +12,17 @@ from typing import cast
 from durable_core import Retry, keys
 from durable_core.contract import Recorded
 from durable_core.engines.failures import log, message_of, without_library_frames
-from durable_core.engines.records import as_field
-from durable_core.engines.steps import is_retryable, record_result
+from durable_core.engines.records import as_field, step_failed
+from durable_core.engines.steps import final_member, is_retryable, store_details
 from durable_core.engines.values import function_of
 from durable_core.errors import AttemptLost, DurableError, Interruption, OutcomeUnknown, TooLarge
 from durable_core.parsing import Parser
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.lane.lane import context_for_step
 from durable_flow.runtime._engine.records.records import Records
-from durable_flow.runtime._engine.replay import step_failed
 from durable_flow.runtime._engine.steps.retries import record_failed_attempt
 from durable_flow.runtime._engine.suspension import Call, Calls
 from durable_flow.runtime._failure_report import name_step
-from durable_flow.runtime._functions.groups import final_member
 from durable_flow.runtime._functions.idle_threads import is_waiting_for_thread
 from durable_flow.runtime._functions.pacing import pacer
 from durable_flow.runtime._functions.scope import scope
@@ -41,13 +39,13 @@ from durable_flow.runtime._introspection.tasks import frames_of
 from durable_flow.runtime._introspection.uncancellable import until_done
 from durable_flow.runtime._marks import is_of_killed_attempt, mark_out_of_group
 from durable_flow.runtime._operations.carrying import Attempting, attempting
-from durable_flow.runtime._operations.details import store_details
 from durable_flow.runtime._step_options import (
     Options,
     counts_lost,
     describe_result_type,
     failures_of,
 )
+from durable_flow.runtime._steps.results import record_step_result
 from durable_flow.runtime._steps.transactions import Committed, WriteLock
 from durable_flow.runtime.history._interruptions import Cause, Interrupted
 from durable_flow.runtime.history._lost_attempts import attempt_marker, begun_key, start_marker
@@ -238,7 +236,7 @@ class StepAttempt:
         took = records.claim.since(began)
         result = None if self.policy.is_undo else value
         try:
-            return await record_result(records, self._key, result, self._parse, took)
+            return await record_step_result(records, self._key, result, self._parse, took)
         except TooLarge as refused:
             raise await records.record_too_large(self._key, refused) from refused
 

@@ -11,7 +11,7 @@ from typing import Generic, TypeAlias, cast
 from durable_core import Retry, keys
 from durable_core.contract import E_contra, Recorded, T, Torn, Wait
 from durable_core.engines.records import idempotency_key
-from durable_core.engines.steps import Planned, returning_declared
+from durable_core.engines.steps import Planned, check_result_type, returning_declared
 from durable_core.engines.values import is_async_def
 from durable_core.errors import (
     Misconfigured,
@@ -43,9 +43,8 @@ from durable_flow.runtime._step_options import (
     Options,
     Returns,
     check_options,
-    check_result_type,
     counts_lost,
-    parser_of,
+    parser_of_step,
 )
 from durable_flow.runtime._steps.checkpoints import StepCheckpoints
 from durable_flow.runtime._steps.transactional import transactional_call
@@ -150,7 +149,7 @@ class Steps(Generic[E_contra]):
         # a method is bound anew each time
         unbound = getattr(function, "__func__", None) if type(function) is MethodType else function
         if unbound is not self._last_function or returns is not self._last_returns:
-            self._last_parser = parser_of(self._workflow, key, function, returns)
+            self._last_parser = parser_of_step(self._workflow, key, function, returns)
             self._last_function = unbound
             self._last_returns = returns
         parse = self._last_parser

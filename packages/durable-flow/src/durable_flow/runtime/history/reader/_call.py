@@ -6,11 +6,11 @@ from typing import Literal, NamedTuple, TypeAlias
 from durable_core import keys
 from durable_core.engines.records import (
     Attempt,
+    History,
     RecordedFailure,
     attempt_count,
     attempt_keys,
     failure_key,
-    is_outcome_unknown,
     last_attempt,
     next_attempt_due,
     read_attempt,
@@ -19,8 +19,9 @@ from durable_core.engines.records import (
 )
 from durable_flow.runtime.history._cancellation import has_raised_cancelled, skipped_steps
 from durable_flow.runtime.history._children import child_end_key, child_of, read_child_result
+from durable_flow.runtime.history._lost_attempts import is_outcome_unknown
 from durable_flow.runtime.history._order import names_call
-from durable_flow.runtime.history._records import History, checkpoint_count, checkpoint_key
+from durable_flow.runtime.history._records import checkpoint_count, checkpoint_key
 from durable_flow.runtime.history._results import VALUE_PREFIXES
 from durable_flow.runtime.history._revived_children import is_following
 from durable_flow.runtime.history._times import background_key, background_retries, moment_at

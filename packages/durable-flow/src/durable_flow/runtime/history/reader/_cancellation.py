@@ -3,12 +3,12 @@
 from itertools import takewhile
 
 from durable_core import keys
+from durable_core.engines.records import History
 from durable_flow.runtime.history._cancellation import (
     cancellation_point,
     cancellation_warnings,
     is_cancellation_pending,
 )
-from durable_flow.runtime.history._records import History
 from durable_flow.runtime.history.reader._events import read_event
 
 

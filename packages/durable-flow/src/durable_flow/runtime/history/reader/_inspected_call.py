@@ -12,16 +12,16 @@ from durable_core.engines.records import (
     attempt_key,
     attempt_keys,
     details_in,
-    ends_with_reset,
     failure_key,
-    is_lost,
     next_attempt_key,
     read_attempt,
     read_caught,
     read_failure,
 )
 from durable_flow.runtime.history._children import child_end_key, child_failure_kind
+from durable_flow.runtime.history._lost_attempts import is_lost
 from durable_flow.runtime.history._records import checkpoint_key
+from durable_flow.runtime.history._revivals import ends_with_reset
 from durable_flow.runtime.history._revived_children import (
     awaits_revived_child,
     has_failed_child,

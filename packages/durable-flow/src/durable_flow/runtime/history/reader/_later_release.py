@@ -1,7 +1,7 @@
 """Refuses a history that only a later release can read."""
 
+from durable_core.engines.records import History
 from durable_core.errors import Misconfigured
-from durable_flow.runtime.history._records import History
 from durable_flow.runtime.history.reader._reader import Reader
 
 

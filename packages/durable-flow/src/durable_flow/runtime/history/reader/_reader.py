@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 from functools import cached_property
 
+from durable_core.engines.records import History
 from durable_flow.runtime.history._engine_mark import has_later_engines_mark
 from durable_flow.runtime.history._order import has_order
-from durable_flow.runtime.history._records import History, format_1_keys
+from durable_flow.runtime.history._records import format_1_keys
 from durable_flow.runtime.history.reader._call import RecordedCall
 from durable_flow.runtime.history.reader._cancellation import Cancellation
 from durable_flow.runtime.history.reader._events import Event, read_event, shows_path

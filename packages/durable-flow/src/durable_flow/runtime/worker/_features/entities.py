@@ -7,10 +7,10 @@ from typing import TypeAlias, cast
 
 from durable_core import Retry
 from durable_core.contract import Checkpointer, Failed, Wait
+from durable_core.engines.records import read_outcome
 from durable_core.engines.steps import AgainWithCopy
 from durable_core.errors import Fenced
 from durable_flow.runtime._operations.entities import SLICE, has_turn, lead_since, report_ending
-from durable_flow.runtime.history._cancellation import read_outcome
 from durable_flow.runtime.history._entities import ENDING, skipped_ending
 from durable_flow.runtime.hooks._entities import Handover, LineOutcome, LineRestart, LineTurn
 from durable_flow.runtime.hooks.note import Notes

@@ -1,6 +1,8 @@
 """Records and restores the result of a step whose function a test has replaced with a mock.
 
-Clauses: [RUN-VALUE-MOCK]
+[RUN-VALUE-MOCK] A step function may be a mock. The result is recorded, and comes back on every pass
+    in the type declared by the mock's spec, or else as returned. The mock's default result is
+    `None`.
 """
 
 from collections.abc import Awaitable, Callable, Coroutine
@@ -12,12 +14,17 @@ from types import FunctionType, MethodType
 from typing import cast, get_origin
 from weakref import WeakKeyDictionary
 
-from durable_core._exceptions import Misconfigured
-from durable_core._values.hints import signature_of
-from durable_core._values.notes import without_metadata
-from durable_core._values.readers import OrNone, form_of, is_type
+from durable_core.engines.values import (
+    MOCK_MARK,
+    OrNone,
+    form_of,
+    is_mock,
+    is_type,
+    without_metadata,
+)
+from durable_core.errors import Misconfigured
+from durable_core.parsing import signature_of
 
-_MARK = "assert_called_once_with"  # of `unittest.mock`, and of its backport
 _FAKE = "_durable_fake"  # on a wrapper of `sim.service`: the function that it wraps
 _parsers: WeakKeyDictionary[object, MockParser] = WeakKeyDictionary()
 
@@ -55,11 +62,6 @@ def parser_of_mock(function: object) -> MockParser | None:
     return _parsers[mock]
 
 
-def is_mock(value: object) -> bool:
-    """Returns whether it is an instance of a mock class, whatever its spec pretends."""
-    return hasattr(type(value), _MARK)
-
-
 def is_placeholder(value: object) -> bool:
     """Returns whether it is what a mock returns by default: another mock, with nothing set."""
     if not is_mock(value):
@@ -82,7 +84,7 @@ def _mock_in(function: object) -> object | None:
         if mock is None and _FAKE in attributes and not _is_annotated(function):
             return cast("object", attributes[_FAKE])
         return mock
-    return function if _MARK in attributes else None  # `autospec` makes a function
+    return function if MOCK_MARK in attributes else None  # `autospec` makes a function
 
 
 def _is_annotated(function: FunctionType) -> bool:
