@@ -18,7 +18,6 @@ from durable_conformance.memory._scheduler import MemoryScheduler
 from durable_core.codec import JsonCodec
 from durable_core.contract import Delivery, Finished, Pass, Recorded, Start, Turn
 from durable_core.errors import Fenced, Misconfigured, NotEncodable
-from durable_flow.runtime import Run, Worker, send
 
 LEASE = timedelta(seconds=10)
 BUDGET = timedelta(seconds=60)
@@ -769,19 +768,3 @@ async def test_the_late_wakeups_of_a_finished_run_leave_all_queues(is_deleted: b
     await (home.delete("w") if is_deleted else home.deliver_or_start(Start("w"), 1))
 
     assert [await store.begin(ZERO, BUDGET) for store in others] == [[], []]
-
-
-@pytest.mark.parametrize(("hours", "expected"), [(7 * 24 + 1, "abca"), (3 * 24, "abc")])
-async def test_a_new_run_forgets_old_ids_as_a_real_store_does(
-    durable: MemoryDurable, clock: ManualClock, hours: int, expected: str
-) -> None:
-    booked: list[str] = []
-
-    async def account(run: Run) -> None:
-        booked.extend(one.value for one in await run.receive("events", str, after=None))
-
-    for event in "abca":
-        await send(durable, "account/1", event, once=event, start=None)
-        await Worker(durable).settle(account)
-        clock.advance(timedelta(hours=hours))
-    assert "".join(booked) == expected

@@ -5,13 +5,14 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from durable_conformance.testing import ManualClock, MemoryDurable, _skipping, skip_time
+from durable_conformance.testing import ManualClock, MemoryDurable, skip_time
 from durable_core import Failed, Finished, GiveUp, JsonCodec, Retry
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.limit import Limit
 from durable_flow.runtime import Run
 from durable_flow.schedule import schedule
+from durable_flow.testing import _skipping
 from durable_flow.waiting import result_of
 
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)

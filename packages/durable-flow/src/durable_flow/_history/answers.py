@@ -45,6 +45,11 @@ class Unanswered(NamedTuple):
         return {_NO_REPLY: list(self)}
 
 
+def begun_name(call: str) -> str:
+    """Returns the name of the read of the clock that precedes the step of a call."""
+    return f"{call} (begun)"
+
+
 def notice_key(request: str) -> str:
     """Returns the key under which the workflow that has asked gets the answer of a request."""
     return NOTICE + hashlib.sha256(request.encode(errors="surrogatepass")).hexdigest()[:20]

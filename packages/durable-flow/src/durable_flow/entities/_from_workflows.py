@@ -18,7 +18,7 @@ from durable_core.contract import Durable
 from durable_core.engines.stores import load_at_least
 from durable_core.errors import DuplicateStep, Misconfigured
 from durable_flow._carry import starts_carry
-from durable_flow._history.answers import question_of
+from durable_flow._history.answers import begun_name, question_of
 from durable_flow._history.entities import RequestInput
 from durable_flow._saga.block import entered
 from durable_flow.entities._address import Address
@@ -92,7 +92,7 @@ class EntityCall(ABC):
             await self._run.now(begins)
         except DuplicateStep:
             raise DuplicateStep(self._run.workflow, self.name) from None
-        if self._refusals and f"{keys.CLOCK}{self.name} (begun)" not in self.hooks.notes:
+        if self._refusals and keys.CLOCK + begun_name(self.name) not in self.hooks.notes:
             raise self._refusals[0]
         stepping = asyncio.create_task(self._run_step())
         stepping.add_done_callback(retrieve_error)
@@ -104,7 +104,7 @@ class EntityCall(ABC):
 
     async def _run_step(self) -> None:
         run, name = self._run, self.name
-        since = await run.now(f"{name} (begun)")
+        since = await run.now(begun_name(name))
         self._spare_from_sagas()
         posting = self._create_step(since)
         self.hooks.attempts.set_policy(name, posting)

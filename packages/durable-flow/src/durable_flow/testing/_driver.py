@@ -13,17 +13,14 @@ from durable_core.codec import first_by_value
 from durable_core.contract import Failed, Finished, Recorded
 from durable_core.errors import SAME_EVERY_PASS, Cancelled, DurableError
 from durable_core.keys import CANCEL, CHILD
+from durable_flow._history.sagas import FIRST_DECISION, UNDO
 from durable_flow.runtime.client import signal
 from durable_flow.runtime.history import child_end_key, child_end_record
+from durable_flow.runtime.history._later_waits import ended_waits, signal_of
 from durable_flow.runtime.history.reader import Reader
 from durable_flow.runtime.history.waiters import awaited_by, end_record
 from durable_flow.runtime.run import Run
 from durable_flow.testing._effects import Effects
-from durable_flow.testing._history import (
-    earlier_waits,
-    has_undone_saga,
-    is_undo,
-)
 from durable_flow.testing._interceptor import EffectsInterceptor, in_root_branch
 from durable_flow.testing._one_pass import intercepted_pass
 from durable_flow.testing._order_records import next_order_key
@@ -294,11 +291,11 @@ class Driver(Generic[T]):
 
     def _refuse_endless_undo(self, records: Mapping[str, object]) -> None:
         """Ends the whole test, on whichever path: a saga would retry its undo forever."""
-        if not has_undone_saga(records):
+        if FIRST_DECISION not in records:
             return
         for step in self._effects.asked:
             call = Reader(records).call(step)
-            last = call.last_attempt if is_undo(step) and not call.has_result else None
+            last = call.last_attempt if step.startswith(UNDO) and not call.has_result else None
             if last is not None and last.number >= _UNDO_ATTEMPTS:
                 raise DurableError(
                     f"{step!r} of workflow {self.workflow!r} has failed {last.number} times: "
@@ -309,11 +306,11 @@ class Driver(Generic[T]):
     def _pass_on_answers(self, waiting: tuple[str, ...], records: Mapping[str, object]) -> None:
         """Gives a later wait the answer that no earlier wait under its key has got."""
         for name in waiting:
-            earlier = earlier_waits(name)
-            if not earlier or name in self._answers or earlier[0] not in self._answers:
+            key = signal_of(name)
+            if name in self._answers or key not in self._answers:
                 continue
-            value = self._answers[earlier[0]]
-            got = (Recorded(records[one], False) for one in earlier if one in records)
+            value = self._answers[key]
+            got = (Recorded(records[one], False) for one in ended_waits(records, key))
             if not any(first_by_value(self.durable, value, one).first for one in got):
                 self._answers[name] = value
                 self.delayed.setdefault(name, self.records)  # it is late already

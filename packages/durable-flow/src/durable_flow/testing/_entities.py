@@ -1,4 +1,4 @@
-"""What the test tools know of the entities of `durable-flow`, which the kit cannot import.
+"""What the test tools know of entities.
 
 The *line* of a key, such as `account/7`, starts a *request* for each message and each timer, such
 as `account/7/evt_1`. The note of the start says which of the two a workflow is.
@@ -10,17 +10,17 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import keys
 from durable_core.contract import Failed, Listed, Wait
 from durable_core.errors import Misconfigured
+from durable_flow._history.answers import ASKED, begun_name
+from durable_flow._history.entities import IDLE, line_of
+from durable_flow.entities import Entity
 from durable_flow.runtime.history import parent_of
+from durable_flow.runtime.history._entities import role_of
 from durable_flow.runtime.history.waiters import read_end
-from durable_flow.testing._history import SENT_QUESTION
-
-_IDLE = "durable:entity"
-_ASK_BEGUN = " (begun)"  # ends the name of the clock that precedes the step of a `run.ask`
 
 
 def refuse_entity(function: object, tool: str) -> None:
     """Is for a tool that follows a single workflow. Raises: `Misconfigured`."""
-    if hasattr(function, "workflow_name") and hasattr(type(function), "state"):
+    if isinstance(function, Entity):
         raise Misconfigured(
             f"{tool}() follows one workflow, and {function!r} runs one for each message: use "
             "simulate(..., fail_on_io=True)"
@@ -32,16 +32,16 @@ def replies_in(records: Mapping[str, object]) -> dict[str, str]:
     return {
         key: key
         for key, answer in records.items()
-        if f"{keys.CLOCK}{key}{_ASK_BEGUN}" in records and not isinstance(read_end(answer), Failed)
+        if keys.CLOCK + begun_name(key) in records and not isinstance(read_end(answer), Failed)
     }
 
 
 def asked_line(store: MemoryDurable, workflow: str, wait: Wait) -> str | None:
     """Returns the line for whose reply a `run.ask` waits, or `None` for another wait."""
     records = records_of(store, workflow)
-    match records.get(SENT_QUESTION + wait.key):
+    match records.get(ASKED + wait.key):
         case {"request": str(request)}:
-            return "/".join(request.split("/")[:2])
+            return line_of(request)
         case _:
             return None
 
@@ -54,7 +54,7 @@ def failed_request_of(line: Listed, listed: Iterable[Listed]) -> Listed | None:
 
 def is_line(store: MemoryDurable, workflow: str) -> bool:
     """Returns whether a workflow is the line of a key."""
-    return _role_of(records_of(store, workflow)) == "line"
+    return role_of(records_of(store, workflow)) == "line"
 
 
 def is_request(store: MemoryDurable, workflow: str) -> bool:
@@ -65,7 +65,7 @@ def is_request(store: MemoryDurable, workflow: str) -> bool:
 
 def is_idle_line(one: Listed) -> bool:
     """Returns whether a workflow is a line that waits for a message or a timer."""
-    return any(wait.key == _IDLE for wait in one.waiting)
+    return any(wait.key == IDLE for wait in one.waiting)
 
 
 def works_for_entity(store: MemoryDurable, workflow: str) -> bool:
@@ -76,7 +76,7 @@ def works_for_entity(store: MemoryDurable, workflow: str) -> bool:
     records = records_of(store, workflow)
     while keys.OUTCOME not in records:
         if (parent := parent_of(records)) is None:
-            return _role_of(records) is not None
+            return role_of(records) is not None
         records = records_of(store, parent)
     return False
 
@@ -84,11 +84,3 @@ def works_for_entity(store: MemoryDurable, workflow: str) -> bool:
 def records_of(store: MemoryDurable, workflow: str) -> Mapping[str, object]:
     """Reads the records without a call of the store."""
     return store.checkpointer.view(workflow, store.memory.see(workflow).ledger.records)
-
-
-def _role_of(records: Mapping[str, object]) -> object:
-    match records.get(keys.STARTED):
-        case {"entity": str(role)}:
-            return role
-        case _:
-            return None

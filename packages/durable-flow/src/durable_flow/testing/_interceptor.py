@@ -17,11 +17,14 @@ from durable_flow.runtime.execution import StepInterceptor
 from durable_flow.runtime.run import Run
 from durable_flow.testing._effects import Branch, Effects
 from durable_flow.testing._io.hook import enter_call, enter_workflow
+from durable_flow.testing._io.origins import add_runner
 
 T = TypeVar("T")
 
 _branch: ContextVar[Branch | None] = ContextVar("durable_branch", default=None)
 _is_in_step: ContextVar[bool] = ContextVar("durable_is_in_step", default=False)
+
+add_runner(__name__)
 
 
 class EffectsInterceptor(StepInterceptor[MemoryEffect]):

@@ -1,7 +1,7 @@
 """Edits the records of the order of parallel calls, to resume a run from a cut of its history.
 
-A resumed run gets the order of the run without a crash, so that races end as they did. This is the
-kit's only module that knows how the engine stores an order: the others ask a `Reader`.
+A resumed run gets the order of the run without a crash, so that races end as they did. Of the test
+tools, only this module knows how the engine stores an order: the others ask a `Reader`.
 """
 
 from collections.abc import Mapping, Sequence

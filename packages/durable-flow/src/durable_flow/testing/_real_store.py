@@ -16,8 +16,7 @@ from typing import Never, TypeAlias, cast
 
 import durable_core
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryDurable, MemoryEffect
-from durable_conformance.memory._checkpointer import MemoryCheckpointer
+from durable_conformance.memory import MemoryCheckpointer, MemoryDurable, MemoryEffect
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import (
     CheckpointCodec,
@@ -31,11 +30,14 @@ from durable_core.contract import (
 )
 from durable_core.errors import Misconfigured
 from durable_flow.testing._interceptor import InterceptedTransaction
+from durable_flow.testing._io.origins import allow_io_below
 
 NewStore: TypeAlias = Callable[[ManualClock], MemoryDurable]
 RealStore: TypeAlias = StoreUrl | Durable[Never]
 
 _LONG = timedelta(days=1)
+
+allow_io_below(__name__)  # it is the test that has asked for the real store
 
 
 @asynccontextmanager

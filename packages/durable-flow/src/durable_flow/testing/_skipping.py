@@ -15,14 +15,14 @@ from durable_core.keys import MAX_DURATION
 from durable_flow.runtime import Run, Worker, result
 from durable_flow.runtime.history.starts import start_note
 from durable_flow.runtime.history.waiters import AWAITED_END, awaited_by
+from durable_flow.runtime.worker._routing import is_postponed
 from durable_flow.testing._entities import asked_line, failed_request_of, is_line, is_request
-from durable_flow.testing._history import lacks_function
 
 _Function: TypeAlias = Callable[[Run[MemoryEffect]], Awaitable[object]]
 
 
 class _Job(Protocol):
-    """A `@job` of `durable_flow`, on which this package does not depend."""
+    """A `@job`, whatever it takes and returns."""
 
     @property
     def workflow(self) -> _Function: ...
@@ -180,7 +180,7 @@ async def _without_polls(store: MemoryDurable, one: Listed) -> list[datetime | N
     Those of a `run.ask` count unless its key is held up, since only they find a skipped request.
     """
     awaits_child = any(wait.kind == "child" and wait.due == one.due for wait in one.waiting)
-    if lacks_function(one) or (awaits_child and is_line(store, one.workflow)):
+    if is_postponed(one) or (awaits_child and is_line(store, one.workflow)):
         return []
     waits = [wait for wait in one.waiting if not await _asks_held_up_key(store, one.workflow, wait)]
     is_poll = any(
@@ -203,4 +203,4 @@ async def _asks_held_up_key(store: MemoryDurable, workflow: str, wait: Wait) -> 
     if (line := await store.locate(name)) is None:
         return False
     failed = await store.workflows(prefix=f"{name}/", state="failed")
-    return lacks_function(line) or failed_request_of(line, failed) is not None
+    return is_postponed(line) or failed_request_of(line, failed) is not None

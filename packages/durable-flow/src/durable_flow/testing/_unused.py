@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from durable_flow.testing._history import earlier_waits
+from durable_flow.runtime.history._later_waits import signal_of
 from durable_flow.testing._warnings import warn
 
 _PATIENT_TIMEOUTS = 100  # a loop that reminds until it is answered would never end
@@ -22,7 +22,7 @@ class UnusedAnswers:
     def note_use(self, waits: Iterable[str]) -> None:
         """Notes that some waits take their answers, if they have any."""
         for wait in waits:
-            for name in (wait, *earlier_waits(wait)[:1]):
+            for name in (wait, signal_of(wait)):
                 self._unused.pop(name, None)
 
     def note_timeout(self, waits: Iterable[str]) -> None:

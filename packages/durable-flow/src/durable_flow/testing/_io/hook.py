@@ -7,7 +7,7 @@ Coverage tools and debuggers use other hooks.
 import inspect
 import sys
 import threading
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
 from contextvars import Context, ContextVar, Token
 from functools import partial
@@ -15,10 +15,12 @@ from types import BuiltinFunctionType, FrameType
 from typing import TypeAlias, cast
 from weakref import WeakKeyDictionary
 
+import durable_conformance
 from durable_core.frozen import contextmanager
 from durable_flow.runtime.execution.frames import TASK_CREATOR
+from durable_flow.testing import _django
 from durable_flow.testing._io import kinds
-from durable_flow.testing._io.origins import Found, Origin, Watch, module_of
+from durable_flow.testing._io.origins import Found, Origin, Watch, add_runner, module_of
 from durable_flow.testing._patches import shared
 
 Function: TypeAlias = Callable[..., object]
@@ -28,8 +30,9 @@ _POOLS = (
     ("concurrent.futures.thread", "ThreadPoolExecutor", "submit"),
     ("anyio._backends._asyncio", "AsyncIOBackend", "run_sync_in_worker_thread"),
     ("asgiref.current_thread_executor", "CurrentThreadExecutor", "submit"),
-    ("durable_flow.django.testing", "_CallersThread", "submit"),
 )
+_TOOLS = __name__.rsplit(".", 2)[0]  # the package that has `_io`
+_OWN_PACKAGES = (durable_conformance.__name__, _TOOLS)
 _START_THREAD = ("threading", "start")
 _FUNCTION_NAMES = kinds.FUNCTION_NAMES | {TASK_CREATOR.co_name, _START_THREAD[1]}
 _BUILTIN_NAMES = kinds.BUILTIN_NAMES | {"setprofile", "enable"}
@@ -38,6 +41,8 @@ _of_task: ContextVar[Origin | None] = ContextVar("durable_io_origin", default=No
 _creating_task: dict[FrameType, Token[Origin | None]] = {}
 # Not in the context: `to_thread` copies that before it submits, and a plain thread has none.
 _of_thread: WeakKeyDictionary[threading.Thread, Origin] = WeakKeyDictionary()
+
+add_runner(__name__)
 
 
 def is_taken() -> bool:
@@ -75,9 +80,7 @@ def note_store_call() -> None:
     """Tells the watch, if there is one, of a call of a store that stands in for a real one."""
     if _current_origin():
         frame = inspect.currentframe()
-        while frame is not None and module_of(frame).startswith(
-            ("durable_conformance.", "durable_flow.testing")
-        ):
+        while frame is not None and module_of(frame).startswith(_OWN_PACKAGES):
             frame = frame.f_back  # the memory store is exempt
         _note(frame, kinds.Kind.DATABASE, None)
 
@@ -124,11 +127,19 @@ def _hooking_this_thread() -> Generator[None]:
             sys.setprofile(None)
 
 
+def _imported_pools() -> Iterator[tuple[type, str]]:
+    """Yields each class with the name of its method."""
+    for module, class_name, method in _POOLS:
+        if pool := getattr(sys.modules.get(module), class_name, None):
+            yield pool, method
+    if _django.step_executor is not None:
+        yield _django.step_executor, "submit"
+
+
 @contextmanager
 def _hooking_other_threads() -> Generator[None]:
     with ExitStack() as stack:
-        for module, class_name, method in _POOLS:
-            pool = getattr(sys.modules.get(module), class_name, object)
+        for pool, method in _imported_pools():
             if original := vars(pool).get(method):
                 stack.callback(setattr, pool, method, original)
                 setattr(pool, method, _carrying_origin(original))

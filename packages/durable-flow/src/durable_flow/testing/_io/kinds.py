@@ -8,6 +8,8 @@ import stat
 import sys
 from types import ModuleType
 
+from durable_flow._bridge import store_thread
+
 
 class Kind(enum.Enum):
     """What a call does, in the words of the report."""
@@ -46,8 +48,8 @@ _FUNCTIONS = {
     ("tempfile", "mkdtemp"): Kind.FILE,
     ("tempfile", "mkstemp"): Kind.FILE,
     # Our own clients hand their work to a thread.
-    ("durable_sqlite._thread", "call"): Kind.DATABASE,
-    ("durable_flow._bridge.store_thread", "submit"): Kind.DATABASE,
+    ("durable_sqlite._thread", "call"): Kind.DATABASE,  # flow imports no store
+    (store_thread.__name__, "submit"): Kind.DATABASE,
     # Under uvloop, all that is below these is compiled.
     ("asyncio.streams", "write"): Kind.NETWORK,
     ("asyncio.streams", "writelines"): Kind.NETWORK,

@@ -1,31 +1,26 @@
 """Finds the application's lines that have led to a call, across tasks and threads."""
 
 import asyncio
-import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import FrameType
 from typing import NamedTuple, TypeAlias
 
+from durable_conformance import memory
+from durable_flow.entities import _inline
 from durable_flow.runtime.execution.frames import calls_workflow, runs_workflows
 from durable_flow.testing._changes import is_application
 from durable_flow.testing._io.kinds import Kind
 
-# These modules run a workflow's code as the engine does, so nothing further out belongs to it.
-_RUNNERS = (
-    "durable_flow.entities._inline",
-    "durable_flow.testing._interceptor",
-    "durable_flow.testing._io.hook",
-)
+_runners = {_inline.__name__}
 # All that these call is allowed. Not listed are the modules that run the application's own code:
 # the engine, loguru's `catch`, and the integrations of Sentry and OpenTelemetry.
-_EXEMPT_MODULES = re.compile(
-    r"""(logging | structlog | loguru\._handler | sentry_sdk\.client | opentelemetry\.sdk
-    | importlib | [bp]db | durable_conformance\.(memory|testing\._real_store))\b""",
-    re.VERBOSE,
-)
+_exempt_modules = {
+    *("logging", "structlog", "loguru._handler", "sentry_sdk.client", "opentelemetry.sdk"),
+    *("importlib", "bdb", "pdb", memory.__name__),
+}
 _EXEMPT_FUNCTIONS = ("_write_to_self", "__del__")  # asyncio wakes its loop through a socket
-_OUR_PACKAGES = ("durable_ai", "durable_flow", "durable_split")
+_OUR_PACKAGES = ("durable_ai", "durable_core", "durable_flow", "durable_split")
 
 
 class Line(NamedTuple):
@@ -80,7 +75,7 @@ class Watch:
     def exempts(self, frame: FrameType) -> bool:
         """Returns whether all that a frame calls is allowed."""
         code = frame.f_code
-        if _EXEMPT_MODULES.match(module_of(frame)) or code.co_name in _EXEMPT_FUNCTIONS:
+        if _is_exempt(module_of(frame)) or code.co_name in _EXEMPT_FUNCTIONS:
             return True
         if code.co_name in ("encode", "decode") and frame.f_back:  # a codec may ask a key service
             return module_of(frame.f_back).startswith("durable_")
@@ -117,6 +112,22 @@ class Origin:
         return Origin(self.watch, (*self.lines, *reversed(lines)), self.workflow)
 
 
+def add_runner(module: str) -> None:
+    """Says that a module runs a workflow's code, so that no frame further out belongs to that."""
+    _runners.add(module)
+
+
+def allow_io_below(module: str) -> None:
+    """Allows all that a module calls."""
+    _exempt_modules.add(module)
+
+
+def _is_exempt(module: str) -> bool:
+    while module and module not in _exempt_modules:
+        module = module.rpartition(".")[0]
+    return bool(module)
+
+
 def module_of(frame: FrameType) -> str:
     """Returns the name of the module whose code a frame runs."""
     return str(frame.f_globals.get("__name__"))
@@ -124,7 +135,7 @@ def module_of(frame: FrameType) -> str:
 
 def _callers(frame: FrameType | None) -> Iterator[FrameType]:
     outermost = _frame_of_task()  # an eager task begins on the stack of its creator
-    while frame is not None and module_of(frame) not in _RUNNERS and not calls_workflow(frame):
+    while frame is not None and module_of(frame) not in _runners and not calls_workflow(frame):
         yield frame
         frame = None if frame is outermost else frame.f_back
 

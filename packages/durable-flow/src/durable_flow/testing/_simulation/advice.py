@@ -7,7 +7,9 @@ from traceback import walk_tb
 from durable_core import Retry
 from durable_core.contract import Listed
 from durable_core.errors import NoReply, NotAsked
-from durable_flow.testing._history import is_undo
+from durable_flow import entities
+from durable_flow._history.sagas import UNDO
+from durable_flow.testing import _django
 from durable_flow.testing._simulation.faults import (
     CANCEL_IN_OUTAGE,
     CANCEL_WHILE_UNREAD,
@@ -254,7 +256,7 @@ def _first_unretried(failing: Sequence[Attempts], listed: Sequence[Listed]) -> A
 
 
 def _on_giving_up(attempts: Attempts) -> str:
-    if is_undo(attempts.step.key):  # no other undo gives up
+    if attempts.step.key.startswith(UNDO):  # no other undo gives up
         return f"The {attempts.step} is optional, and was left out. Allow for that, or require it."
     seconds = (attempts.last_at - attempts.first_at).total_seconds()
     after = f"{attempts.failures} attempts in {seconds:.0f} s"
@@ -267,8 +269,8 @@ def _on_giving_up(attempts: Attempts) -> str:
 
 def _is_raised_by_ask(error: BaseException) -> bool:
     modules = (frame.f_globals.get("__name__") for frame, _ in walk_tb(error.__traceback__))
-    return any(str(module).startswith("durable_flow.entities.") for module in modules)
+    return any(str(module).startswith(f"{entities.__name__}.") for module in modules)
 
 
 def _lacks_helper_of_django() -> bool:
-    return "django.test" in sys.modules and "durable_flow.django.testing" not in sys.modules
+    return "django.test" in sys.modules and _django.step_executor is None

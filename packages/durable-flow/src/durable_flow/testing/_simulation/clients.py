@@ -7,9 +7,7 @@ from datetime import timedelta
 from typing import cast
 
 import durable_core.simulation as core
-from durable_conformance.memory import Memory
-from durable_conformance.memory._checkpointer import MemoryCheckpointer
-from durable_conformance.memory._scheduler import MemoryScheduler
+from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryScheduler
 from durable_core import keys
 from durable_core.backend.loop_guard import Home
 from durable_core.contract import Entry, Start, Turn

@@ -16,7 +16,7 @@ from durable_flow.testing._simulation.workers import Workers, current_link
 
 
 class TrialHooks(core.Simulator):
-    """What core and flow call during one trial."""
+    """What the engine, the worker and the clients call during one trial."""
 
     def __init__(self, trial: Trial, workers: Workers, scenario: asyncio.Task[object]) -> None:
         self._trial = trial

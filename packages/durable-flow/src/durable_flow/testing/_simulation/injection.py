@@ -11,6 +11,7 @@ from typing import Never, cast
 
 from durable_core.errors import Fenced
 from durable_core.frozen import AsyncTransparent
+from durable_flow.jobs import Snooze
 from durable_flow.runtime.history.reader import Reader
 from durable_flow.testing._simulation.faults import CANCEL_IN_OUTAGE, Fault
 from durable_flow.testing._simulation.inside import Attempt, current_attempt
@@ -130,10 +131,10 @@ class Injector:
         attempts.has_returned = True
         return value
 
-    def _note_snooze(self, link: Link, attempts: Attempts, snoozes: list[BaseException]) -> None:
+    def _note_snooze(self, link: Link, attempts: Attempts, snoozes: list[Snooze]) -> None:
         attempts.snoozes += 1
         self._note(attempts.step, "raises Snooze")
-        will_give_up = any(getattr(one, "give_up_after", None) is not None for one in snoozes)
+        will_give_up = any(one.give_up_after is not None for one in snoozes)
         if attempts.snoozes < _MOST_SNOOZES or will_give_up or self._workers.end is not None:
             return
         self._trial.fail(
@@ -232,14 +233,13 @@ def _fail(attempts: Attempts, kind: type[Exception], text: str) -> Never:
     raise attempts.step.network_error(kind, text)
 
 
-def _snoozes_in(error: BaseException) -> list[BaseException]:
+def _snoozes_in(error: BaseException) -> list[Snooze]:
     """Returns the exceptions that an error stands for, but only if each is a `Snooze`."""
     if isinstance(error, BaseExceptionGroup):
         group = cast("BaseExceptionGroup[BaseException]", error)  # as every group is
         members = list(map(_snoozes_in, group.exceptions))
         return [one for member in members for one in member] if all(members) else []
-    snooze = getattr(sys.modules.get("durable_flow.jobs"), "Snooze", ())  # flow may be absent
-    return [error] if isinstance(error, snooze) else []
+    return [error] if isinstance(error, Snooze) else []
 
 
 def _end_pass(link: Link, step: Step) -> Never:

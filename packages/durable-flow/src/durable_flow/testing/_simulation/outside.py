@@ -6,12 +6,10 @@ repeat of the trial does again is reported.
 """
 
 import inspect
-import sys
 from collections.abc import Generator
-from contextvars import ContextVar
-from typing import cast
 
 from durable_core.frozen import contextmanager
+from durable_flow._repeats import inline_request
 from durable_flow.runtime.run.current import current_run
 from durable_flow.testing._io import hook
 from durable_flow.testing._io.excuses import is_excused
@@ -53,16 +51,10 @@ def _calling_workflow() -> str | None:
     """Returns the id of the workflow or request whose function is the caller, outside a step."""
     if (run := current_run()) is not None:
         return run.workflow
-    # With `steps=False` a request has no run. Flow may be absent.
-    inline = getattr(sys.modules.get("durable_flow._repeats"), "inline_request", None)
-    return None if inline is None else cast("ContextVar[str | None]", inline).get()
+    return inline_request.get()  # with `steps=False` a request has no run
 
 
 def _packages_of(functions: Functions) -> set[str]:
     """Returns those that define the functions."""
     modules = (str(inspect.unwrap(one).__module__) for one in each_of(functions) if callable(one))
-    return {
-        module.partition(".")[0]
-        for module in modules
-        if not module.startswith("durable_flow.runtime")
-    } - {"durable_core"}
+    return {module.partition(".")[0] for module in modules}

@@ -1,24 +1,13 @@
 """Starts the schedules that the listed jobs declare, as the worker command does."""
 
 import sys
-from importlib import import_module
-from typing import Protocol, cast
+from typing import cast
 
 from durable_core import keys
+from durable_flow.jobs._cron import apply_crons
+from durable_flow.jobs._workflow import JobWorkflow
 from durable_flow.testing._simulation.trial import OwnStore, Trial
 from durable_flow.testing._skipping import Functions, each_of
-
-
-class _Settings(Protocol):
-    cron: object
-
-
-class _Job(Protocol):
-    """A `JobWorkflow` of `durable_flow`, on which this package does not depend."""
-
-    workflow_name: str
-    queue: str
-    settings: _Settings
 
 
 class Schedules:
@@ -26,7 +15,7 @@ class Schedules:
 
     def __init__(self, trial: Trial) -> None:
         self._trial = trial
-        self._deployed: list[_Job] = []
+        self._deployed: list[JobWorkflow[object]] = []
         self._declared: set[str] = set()
 
     async def deploy(self, functions: Functions) -> None:
@@ -43,10 +32,10 @@ class Schedules:
                 self._declared.add(schedule)
             if schedule in self._declared:
                 store = OwnStore(self._trial, self._trial.memory, job.queue)
-                await import_module("durable_flow.jobs._cron").apply_crons(store, [job], job.queue)
+                await apply_crons(store, [job], job.queue)
 
 
-def _jobs_among(functions: Functions) -> list[_Job]:
-    kind = getattr(sys.modules.get("durable_flow.jobs._workflow"), "JobWorkflow", ())
+def _jobs_among(functions: Functions) -> list[JobWorkflow[object]]:
     workflows = (getattr(one, "workflow", one) for one in each_of(functions))
-    return [cast("_Job", one) for one in workflows if isinstance(one, kind)]
+    # whatever they return
+    return [cast("JobWorkflow[object]", one) for one in workflows if isinstance(one, JobWorkflow)]

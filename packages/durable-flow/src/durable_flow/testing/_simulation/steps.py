@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
 from durable_core import Retry, keys
+from durable_flow.jobs._step import JobStep
+from durable_flow.jobs._waiting_key import WaitingRun
 from durable_flow.runtime.execution.transactional import TransactionalStep
 from durable_flow.runtime.history.reasons import JOB_STEP
-from durable_flow.testing._history import agent_service
 
 if TYPE_CHECKING:
     import durable_core.simulation
 
-_OF_JOBS = "durable_flow.jobs._step"
-_OF_WAITING_KEYS = "durable_flow.jobs._waiting_key"
-_OF_AGENTS = "durable_ai."
+_OF_JOBS = JobStep.__module__
+_OF_WAITING_KEYS = WaitingRun.__module__
+_OF_AGENTS = "durable_ai."  # which depends on this package
+_AFTER_TURN = re.compile(r"/\d+/([^/.]+)")  # the tool in `support/2/refund/call_7`
 
 
 @dataclass(frozen=True)
@@ -98,7 +101,13 @@ def _service_of(workflow: str, key: str, function: object, module: str) -> str:
     if module == _OF_JOBS:
         return workflow.partition("/")[0] if key == JOB_STEP else key
     if module.startswith(_OF_AGENTS):
-        return agent_service(key)
+        return _agent_service(key)
     qualified = getattr(function, "__qualname__", "")  # which `autospec` makes another mock
     name = qualified.rpartition("<locals>.")[2] if isinstance(qualified, str) else ""
     return name or key.rstrip("0123456789 ") or key
+
+
+def _agent_service(step: str) -> str:
+    """Returns the tool that a step of an agent calls, or else the step's name within the agent."""
+    tools: list[str] = _AFTER_TURN.findall(step)
+    return tools[-1] if tools else step.partition("/")[2]

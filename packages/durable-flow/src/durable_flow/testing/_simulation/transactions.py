@@ -8,8 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast, runtime_checkable
 
-from durable_conformance._reference import State
-from durable_conformance.memory import Memory
+from durable_conformance.memory import Memory, WorkflowState
 from durable_core.contract import Client
 from durable_flow.testing._simulation.trial import OwnStore, Refused
 
@@ -21,7 +20,7 @@ T = TypeVar("T")
 
 @runtime_checkable
 class Transaction(Protocol):
-    """An open transaction of the application. `durable-flow` passes one for Django."""
+    """An open transaction of the application. Django's client passes one."""
 
     def after_commit(self, call: Callable[[], None], /) -> None:
         """Makes a call after the commit, unless a rollback drops it."""
@@ -57,7 +56,7 @@ class _Change:
     memory: Memory
     workflow: str
     queue: str | None
-    step: Callable[[State, datetime], tuple[State, object]]
+    step: Callable[[WorkflowState, datetime], tuple[WorkflowState, object]]
 
     def __call__(self) -> None:
         self.memory.change(self.workflow, self.queue, self.step)
@@ -81,14 +80,17 @@ class _Draft:
         queues = (change.queue for change in self._changes_of(workflow) if change.queue)
         return self._memory.queue_of(workflow, next(queues, queue))
 
-    def see(self, workflow: str, queue: str | None = None) -> State:
+    def see(self, workflow: str, queue: str | None = None) -> WorkflowState:
         state = self._memory.see(workflow, queue)
         for change in self._changes_of(workflow):
             state, _ = change.step(state, self._memory.clock.now())
         return state
 
     def change(
-        self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]
+        self,
+        workflow: str,
+        queue: str | None,
+        step: Callable[[WorkflowState, datetime], tuple[WorkflowState, T]],
     ) -> T:
         _, answer = step(self.see(workflow, queue), self._memory.clock.now())
         self._transaction.after_commit(_Change(self._memory, workflow, queue, step))

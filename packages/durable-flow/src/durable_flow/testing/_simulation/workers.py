@@ -10,19 +10,18 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Never, cast
 
-from durable_conformance.memory import Memory, MemoryEffect
-from durable_conformance.memory._checkpointer import MemoryCheckpointer
+from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryEffect
 from durable_core import keys
 from durable_core.contract import Listed, Pass, Turn, Wait
 from durable_core.errors import Misconfigured
 from durable_flow.runtime import Worker
+from durable_flow.runtime.worker._routing import is_postponed
 from durable_flow.testing._entities import (
     asked_line,
     failed_request_of,
     is_idle_line,
     is_line,
 )
-from durable_flow.testing._history import lacks_function
 from durable_flow.testing._io.hook import enter_worker
 from durable_flow.testing._simulation.absences import Absences
 from durable_flow.testing._simulation.faults import Fault
@@ -99,7 +98,7 @@ class Workers:
             self.is_running = False
         for one in await self._trial.store.workflows(state="failed"):
             self._trial.failed.setdefault(one.workflow, one.reason or "")
-        for one in filter(lacks_function, await list_queued(self._trial.store)):
+        for one in filter(is_postponed, await list_queued(self._trial.store)):
             raise self._trial.fail(
                 Refused(f"add the workflow or job of {one.workflow} to the list of simulate()")
             )
