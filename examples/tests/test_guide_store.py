@@ -20,7 +20,7 @@ import asyncio, durable_core
 
 async def main():
     async with durable_core.open("folder://shop") as store:
-        await durable_flow.runtime.start(store, "order/1")
+        await durable_core.start(store, "order/1")
 
 asyncio.run(main())
 """

@@ -38,6 +38,25 @@ def die_before_a_change(event, arguments):
 sys.addaudithook(die_before_a_change)
 update_copy(folder, read_manifest(folder), Manifest(), {files!r})
 """
+WORKFLOW = """
+import asyncio
+from durable_conformance.testing import MemoryDurable
+from durable_core import Run, Worker, result, start
+
+async def answer() -> int:
+    return 42
+
+async def question(run: Run) -> int:
+    return await run.step("think", answer, returns=int)
+
+async def main():
+    store = MemoryDurable()
+    await start(store, "question/1")
+    await Worker(store).settle([question])
+    print((await result(store, "question/1")).value)
+
+asyncio.run(main())
+"""
 
 
 @cache
@@ -245,8 +264,8 @@ def test_the_copy_is_small_and_has_licences_and_versions(tmp_path):
     assert vendor(tmp_path) == 0
     files = files_in(tmp_path)
     contents = [*files.values(), (tmp_path / MANIFEST).read_bytes()]
-    assert sum(content.count(b"\n") for content in contents) < 50_000
-    unwanted = {"_engine", "client", "worker", "testing", "servers", "_vendor", "state_machine.py"}
+    assert sum(content.count(b"\n") for content in contents) < 55_000
+    unwanted = {"durable_flow", "servers", "_vendor", "state_machine.py"}
     assert {part for name in files for part in name.split("/")} & unwanted == set()
     names = ["durable-conformance", "durable-core", "durable-split"]
     assert read_manifest(tmp_path).versions == {name: version(name) for name in names}
@@ -266,6 +285,13 @@ def test_every_module_of_the_copy_imports_without_the_rest(tmp_path, servers):
     script = f"import sys; sys.path.append({for_pytest!r}); import {', '.join(modules)}"
     done = python_on(tmp_path, "-c", script)
     assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.slow
+def test_the_copy_runs_a_workflow(tmp_path):
+    update_copy(tmp_path, Manifest(), Manifest(), real_files(False))
+    done = python_on(tmp_path, "-c", WORKFLOW)
+    assert done.stdout == "42\n", done.stderr
 
 
 @pytest.mark.slow
