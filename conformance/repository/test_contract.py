@@ -12,7 +12,7 @@ from pathlib import Path
 
 import engine_mutants
 import flow_mutants
-from durable_conformance._clauses import clauses, stated_in
+from conformance.repository.clauses import clauses, stated_in
 
 ROOT = Path(__file__).parents[2]
 FLOW = ROOT / "packages/durable-flow/src"

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from durable_conformance import check
-from durable_conformance._clauses import clause
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.run import wants_long, wants_quick
+from durable_conformance._store_clauses import clause
 from mutants.harness import LabHarness
 from mutants.tables import MUTANTS
 

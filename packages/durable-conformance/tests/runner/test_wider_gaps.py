@@ -3,10 +3,10 @@
 import pytest
 
 from durable_conformance import check
-from durable_conformance._clauses import clauses
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Result
 from durable_conformance._runner.gaps import _BUILDS_ON, _WITH_A_SECOND_PROCESS, Gaps
+from durable_conformance._store_clauses import store_clauses
 from mutants.harness import LabHarness
 from mutants.tables import MUTANTS
 
@@ -66,6 +66,6 @@ def test_a_later_test_does_not_close_the_gap_of_an_older_clause(gap, holding, ve
 
 
 def test_the_table_names_tests_and_clauses():
-    assert set().union(*_BUILDS_ON.values()) <= clauses().keys()
+    assert set().union(*_BUILDS_ON.values()) <= store_clauses().keys()
     for start in (*_BUILDS_ON, *_WITH_A_SECOND_PROCESS):
         assert any(case.name.startswith(start) for case in cases()), start

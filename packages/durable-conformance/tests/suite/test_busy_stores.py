@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance import check
-from durable_conformance._clauses import clause
+from durable_conformance._store_clauses import clause
 from mutants.harness import LabHarness
 from mutants.options import deletes_in_batches, notes_the_end
 from mutants.registry import Mutant

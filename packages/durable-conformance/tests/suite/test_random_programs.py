@@ -8,12 +8,12 @@ import pytest
 
 from durable_conformance import check
 from durable_conformance.__main__ import main
-from durable_conformance._clauses import clause
 from durable_conformance._models.programs import table
 from durable_conformance._models.programs.calls import Call, Ref
 from durable_conformance._models.programs.program import Program
 from durable_conformance._runner import search
 from durable_conformance._runner.report import terminal
+from durable_conformance._store_clauses import clause
 from durable_conformance._suite import _lost_replies
 from durable_conformance._support.context import Bench
 from durable_core.errors import Fenced

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance import check
-from durable_conformance._clauses import clause
+from durable_conformance._store_clauses import clause
 from durable_conformance._support.context import Bench
 from durable_conformance.memory import _starts
 from durable_core.contract import Entry

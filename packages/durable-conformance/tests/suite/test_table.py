@@ -2,9 +2,9 @@
 
 from typing import Protocol, get_args
 
-from durable_conformance._clauses import clauses
 from durable_conformance._models.programs import table
 from durable_conformance._models.programs.examples import WITH_A_VALUE, Own, Scene
+from durable_conformance._store_clauses import store_clauses
 from durable_conformance._suite._scenes import SCENES
 from durable_core import contract
 
@@ -96,4 +96,4 @@ def test_every_scene_is_prepared_and_used():
 
 
 def test_every_row_names_a_clause():
-    assert {row.clause for row in ROWS} <= clauses().keys()
+    assert {row.clause for row in ROWS} <= store_clauses().keys()

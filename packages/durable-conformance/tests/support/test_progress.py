@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._clauses import clause
 from durable_conformance._runner.engine import Session
+from durable_conformance._store_clauses import clause
 from durable_conformance._suite._common import for_each
 from durable_conformance._support import progress
 from durable_conformance._support.case import Case

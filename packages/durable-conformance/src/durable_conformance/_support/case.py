@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 
-from durable_conformance._store_clauses import Clause, store_clauses
+from durable_conformance._store_clauses import Clause, clause
 from durable_conformance.harness import Hook
 from durable_core.contract import Description
 
@@ -62,7 +62,7 @@ def shows(
     """Makes a case of a function that takes a `Bench` and asks for what one clause promises."""
 
     def register(body: Body) -> Body:
-        case = Case(store_clauses()[name], body, frozenset(needs), when, real, short, apart, of)
+        case = Case(clause(name), body, frozenset(needs), when, real, short, apart, of)
         if _cases.setdefault(case.name, case).body.__code__ is not body.__code__:
             raise ValueError(f"two cases are called {case.name}")
         return body

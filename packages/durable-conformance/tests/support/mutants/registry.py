@@ -9,9 +9,9 @@ from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
-from durable_conformance._clauses import Clause, clause
 from durable_conformance._reference import Ledger, Record, State
 from durable_conformance._runner.discovery import cases
+from durable_conformance._store_clauses import Clause, clause
 from durable_conformance._support.case import Case
 from mutants.harness import LabHarness
 
