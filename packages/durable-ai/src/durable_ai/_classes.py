@@ -18,6 +18,8 @@ from pydantic import BaseModel
 
 from durable_core.errors import DurableError
 
+_CORE = "durable_core."
+_RUNTIME = "durable_flow.runtime."
 _OF_RESOURCES = ("close", "aclose", "__enter__", "__aenter__", "__del__", "__call__")
 _NO_STATE = frozenset({"__dict__", "__weakref__", "__orig_class__"})
 
@@ -56,9 +58,7 @@ def is_plain_class(kind: type[Any]) -> bool:
 
     Connections, files and functions are not.
     """
-    if package_of(kind) in sys.stdlib_module_names or kind.__module__.startswith(
-        ("durable_core.", "durable_flow.runtime.")
-    ):
+    if package_of(kind) in sys.stdlib_module_names or is_of_runtime(kind.__module__):
         return False
     if cast("object", kind.__new__) is not object.__new__:
         return False
@@ -79,6 +79,11 @@ def is_named_tuple(kind: type[Any]) -> bool:
 def package_of(kind: type[Any]) -> str:
     """Returns the top-level package that defines the class."""
     return str(kind.__module__).partition(".")[0]
+
+
+def is_of_runtime(module: str) -> bool:
+    """Returns whether a module belongs to flow's runtime, or to core below it."""
+    return f"{module}.".startswith((_CORE, _RUNTIME))
 
 
 def name_of(kind: type[Any]) -> str:
@@ -110,6 +115,9 @@ def _loaded_classes(name: str) -> Iterator[type[Any]]:
     same_name = [kind for kind in _all_classes() if kind.__qualname__ == qualified]
     yield from (kind for kind in reversed(same_name) if kind.__module__ == module)
     yield from (kind for kind in reversed(same_name) if "__main__" in (module, kind.__module__))
+    if module.startswith(_CORE):  # records of 0.16 and earlier name the runtime's classes so
+        moved = _RUNTIME + module.removeprefix(_CORE)
+        yield from (kind for kind in same_name if kind.__module__ == moved)
 
 
 def _all_classes() -> list[type[Any]]:

@@ -30,7 +30,7 @@ from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.models.test import TestModel
 
 from durable_ai._classes import UnknownClass
-from durable_ai._exact import METADATA, value_of
+from durable_ai._exact import METADATA, form_of, value_of
 from durable_ai._packed import unpacked
 from durable_ai.langgraph import run_graph
 from durable_ai.openai_agents import Durability as RunOptions
@@ -39,7 +39,7 @@ from durable_ai.pydantic_ai import Durability
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
 from durable_core import Finished, Retry
-from durable_flow.runtime import Run, Worker, result, start
+from durable_flow.runtime import Run, Worker, WorkflowCache, result, start
 from durable_flow.runtime.run.current import current_run
 
 T = TypeVar("T")
@@ -233,6 +233,12 @@ def test_a_record_can_neither_import_a_module_nor_call_a_function(tmp_path) -> N
             value_of(["object", name, ["dict", []]])
     assert "this" not in sys.modules
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_record_finds_a_class_that_has_moved_from_core_to_the_runtime() -> None:
+    cache = WorkflowCache()
+    tag, _, attributes = form_of(cache)
+    assert value_of([tag, "durable_core.run.caching:WorkflowCache", attributes]) == cache
 
 
 # Context

@@ -32,6 +32,7 @@ from langgraph.errors import GraphInterrupt
 from langgraph.types import Interrupt
 from pydantic import ValidationError
 
+from durable_ai._classes import is_of_runtime
 from durable_ai._exact import is_plain
 from durable_ai._langgraph.sameness import Comparison, Shape, shape_of
 from durable_ai._packed import packed, unpacked
@@ -39,7 +40,7 @@ from durable_ai._packed import packed, unpacked
 T = TypeVar("T")
 
 _LIBRARIES = ("langchain", "langgraph", "durable_ai", "functools", "contextlib")
-_RUNNERS = ("asyncio", "concurrent", "threading", "durable_core")
+_RUNNERS = ("asyncio", "concurrent", "threading")
 _RANDOM_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}|[0-9a-f]{16}")
 
 # What was asked without an answer, and in which branch, by the number of answers taken until then.
@@ -270,7 +271,7 @@ class Interrupts:
         is_called_by_tool = False
         while frame is not None:
             module = str(frame.f_globals.get("__name__"))
-            if module.partition(".")[0] in _RUNNERS or module.startswith("durable_flow.runtime"):
+            if module.partition(".")[0] in _RUNNERS or is_of_runtime(module):
                 break
             if module.startswith("langchain_core.tools"):
                 is_called_by_tool = True

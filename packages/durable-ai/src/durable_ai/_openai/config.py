@@ -23,10 +23,10 @@ class Durability(RunConfig):
     A Chat Completions stream that ends without a finish reason counts as truncated, and is retried.
 
     Attributes:
-        tells: Whether to publish progress, which `durable_flow.runtime.told` reads: the text while
-            the model generates it, `{"text": "…"}`; each tool call, `{"tool": "look_up",
-            "arguments": {…}}`; and each call that waits, `{"question": {"key": …}}`. An interrupted
-            response is published again from its start, under the same step and with a higher token.
+        tells: Whether to publish progress, which `durable_flow.told` reads: the text while the
+            model generates it, `{"text": "…"}`; each tool call, `{"tool": "look_up", "arguments":
+            {…}}`; and each call that waits, `{"question": {"key": …}}`. An interrupted response is
+            published again from its start, under the same step and with a higher token.
         waits: Whether a tool that needs approval suspends the workflow until it is answered: see
             `questions`. With a `timedelta`, the call is denied after that timeout, and the model is
             notified. With `False`, the run ends with `interruptions`, as it does outside a
