@@ -48,7 +48,6 @@ if not TYPE_CHECKING:  # or a type checker would accept any name
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        raise ModuleNotFoundError(
-            f"{name} of {__name__} needs the full engine: install durable-flow for your tests",
-            name="durable_flow",
+        raise ModuleNotFoundError(  # with `name=`, Python would suggest another package
+            f"{name} of {__name__} needs the full engine: install durable-flow for your tests"
         )

@@ -46,6 +46,12 @@ async def test_each_effect_commits_once_and_no_workflow_stays(path):
         assert connection.execute("SELECT left FROM stock").fetchall() == [(8,)]
 
 
+async def test_the_calls_of_the_real_store_are_no_io_of_the_workflow(path):
+    body, store = reserving(reserve), f"sqlite:///{path}"
+    survived = await crash_everywhere(body, {"more": True}, store=store, fail_on_io=True)
+    assert survived.value == [9, 8]
+
+
 async def test_it_still_finds_a_fault_of_the_body(path):
     async def body(run) -> float:
         return await run.transact("first", reserve, int) + random.random()

@@ -15,8 +15,7 @@ except ModuleNotFoundError as missing:
     if missing.name != "durable_conformance":
         raise
     raise ModuleNotFoundError(
-        "the test tools of durable-flow need the memory store: install durable-conformance",
-        name=missing.name,
+        "the test tools of durable-flow need the memory store: install durable-conformance"
     ) from None
 
 from durable_flow.runtime.execution.replay_check import Replayed, replay
