@@ -12,6 +12,7 @@ from durable_core._steps.storing import has_json_codec
 from durable_core._values.classes import SCALARS, is_sequence, is_set
 from durable_core._values.hints import members_of, return_annotation
 from durable_core._values.step_functions import (
+    MOCK_MARK,
     function_of,
     is_async,
     is_async_def,
@@ -63,9 +64,22 @@ def parser_of(workflow: str, key: str, step_function: object, returns: Returns) 
     try:
         if returns is not None:
             return check_parser(returns)
-        return returned_by(step_function)
+        return _declared_by(step_function)
     except Misconfigured as refused:
         raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
+
+
+def _declared_by(step_function: object) -> Parser[object]:
+    """Is `returned_by`, whose advice to add an annotation would not suit a mock."""
+    try:
+        return returned_by(step_function)
+    except Misconfigured:
+        if not hasattr(function_of(step_function), MOCK_MARK):
+            raise
+    raise Misconfigured(
+        "its function is a mock, which declares no result type: run the test with durable-flow, "
+        "or name the type in the step with returns="
+    )
 
 
 def check_result_type(checkpointer: object, workflow: str, key: str, parse: object) -> None:

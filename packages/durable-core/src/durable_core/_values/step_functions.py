@@ -152,8 +152,6 @@ def _how_to_annotate(function: object, name: str) -> str:
     """Returns the first part of the advice for a function without a return annotation."""
     if isinstance(function, BuiltinFunctionType):
         return ""
-    if hasattr(function, MOCK_MARK):
-        return "it is a mock, so run the test with durable-flow, or "
     keyword = "async def" if is_async(function) else "def"
     return (
         f"write `{keyword} {name.rpartition('.')[2]}(...) -> str:`, or whatever it returns, "
