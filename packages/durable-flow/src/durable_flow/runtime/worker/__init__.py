@@ -19,6 +19,7 @@ A *turn* is one delivery of a workflow to this worker.
 | `_throttling` | slows down a failing workflow that keeps being woken |
 | `_background` | retries the steps that fail in background tasks |
 | `_failure_log`, `_failure_line` | logs each failure once, with what its attempt has bound |
+| `_repeated_tracebacks` | keeps the traceback of a repeated failure from being printed |
 | `_cache`, `_affinity` | keeps waiting workflows in memory, and asks for their wakeups |
 | `_backlogs` | keeps unread messages in memory from one iteration to the next |
 | `_crash_loops`, `_suspects` | workflows that kill their process, and their neighbours |

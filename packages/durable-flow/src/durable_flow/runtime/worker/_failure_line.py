@@ -16,6 +16,10 @@ from durable_flow.runtime._marks import take_caution, why_retry_is_futile
 from durable_flow.runtime.history._traces import in_words_of_jobs
 from durable_flow.runtime.history.reasons import split_reason
 from durable_flow.runtime.hooks._policies import StepPolicies
+from durable_flow.runtime.worker._repeated_tracebacks import omit_repeated_traceback
+
+# before the filter that formats a traceback in order to escape it
+log.filters.insert(0, omit_repeated_traceback)
 
 
 class RetryRefused(GiveUp):
