@@ -19,8 +19,7 @@ from datetime import timedelta
 
 from durable_core.contract import Catalog, Durable, E, offers
 from durable_flow.runtime.events import log
-from durable_flow.runtime.worker._loop import Loop
-from durable_flow.runtime.worker._queues import ServedQueue
+from durable_flow.runtime.worker._controls import Loop, ServedQueue
 
 _PAUSE = 0.2  # seconds between two searches that find nothing
 

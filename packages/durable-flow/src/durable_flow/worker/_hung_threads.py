@@ -7,8 +7,7 @@ from typing import Never
 from durable_flow.runtime import Worker
 from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime.events import log
-from durable_flow.runtime.worker._controls import left_threads_of
-from durable_flow.runtime.worker._running import label_of
+from durable_flow.runtime.worker._controls import label_of, left_threads_of
 from durable_flow.runtime.worker.supervision import RunningStep
 from durable_flow.worker._exit import exit_now
 

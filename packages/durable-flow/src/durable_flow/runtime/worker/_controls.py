@@ -1,11 +1,37 @@
-"""What the worker command reads and sets on a `Worker`, beyond its public interface."""
+"""What the worker command and the console need of a `Worker`, beyond its public interface.
+
+They import no other private module of this package. The package loads those, so a thread that began
+with one of them could deadlock with a thread that began with the package.
+"""
 
 from collections.abc import Callable
 
 from durable_core.contract import Delivery, E
 from durable_flow.runtime.worker import Worker
 from durable_flow.runtime.worker._left_threads import LeftThreads
-from durable_flow.runtime.worker._loop import TakesTurns
+from durable_flow.runtime.worker._loop import Loop, TakesTurns
+from durable_flow.runtime.worker._os_signals import reset_in_forks
+from durable_flow.runtime.worker._queues import ServedQueue, queue_names, views_of
+from durable_flow.runtime.worker._running import label_of
+from durable_flow.runtime.worker._settings import queue_of_pass
+from durable_flow.runtime.worker._startup import default_worker_name
+
+__all__ = [
+    "Loop",
+    "ServedQueue",
+    "burst_of",
+    "default_worker_name",
+    "delivery_of",
+    "end_for_restart",
+    "label_of",
+    "left_threads_of",
+    "queue_names",
+    "queue_of_pass",
+    "reset_in_forks",
+    "share_name",
+    "views_of",
+    "work_in_burst",
+]
 
 
 def left_threads_of(worker: Worker[E]) -> LeftThreads:

@@ -24,8 +24,7 @@ from durable_flow.runtime._functions.step_contexts import step_factories
 from durable_flow.runtime._introspection.stacks import bare_traceback
 from durable_flow.runtime._marks import mark_killed
 from durable_flow.runtime.events import PassBegan, StepBegan, StepRecorded, log
-from durable_flow.runtime.worker._controls import left_threads_of
-from durable_flow.runtime.worker._running import label_of
+from durable_flow.runtime.worker._controls import label_of, left_threads_of
 from durable_flow.runtime.worker.supervision import Control, RunningStep
 from durable_flow.worker._hung_threads import hung_at
 from durable_flow.worker._processes.last_stacks import LastStacks, take_stacks
