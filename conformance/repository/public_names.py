@@ -6,6 +6,9 @@ the methods and attributes of such a class, also inherited ones. A place is writ
 `module:name` or `module:Class.member`. An object that is on a page under one of its places is
 documented, and so is a member that implements a documented protocol.
 
+`durable_core.engines` is not public in this sense: only the distributions that share core's version
+may import it, and its names may change in any release.
+
 A type variable is not a public name: no caller has to spell it. A class whose members other modules
 of its distribution use, where an underscore would fail the type checker, can instead tell its
 readers so, with the sentence `REST_IS_PRIVATE` in its docstring.
@@ -51,6 +54,7 @@ _DECORATOR = re.compile(r'heading: "@(\w+)"')
 # An entry of `Args:` or `Attributes:`
 _DESCRIBED = re.compile(r"^    (\w+)(?: \(\w+\))?: ", re.MULTILINE)
 _TYPE_VARIABLE = re.compile(r"\w*(TypeVar|TypeVarTuple|ParamSpec)\(")
+_FOR_FLOW = "durable_core.engines."
 REST_IS_PRIVATE = "Members that the reference does not show are private."
 
 
@@ -155,7 +159,7 @@ class Source:
             for file in sorted(folder.rglob("*.py")):
                 path = ".".join(file.relative_to(folder).with_suffix("").parts)
                 module = path.removesuffix(".__init__")
-                if "._" not in module:
+                if "._" not in module and not f"{module}.".startswith(_FOR_FLOW):
                     yield module, file
 
     def _names_in(self, module: str, file: Path) -> list[str]:

@@ -1,4 +1,7 @@
-"""The paths in ARCHITECTURE.md exist, and neither the worker nor flow reaches into a pass."""
+"""The paths in ARCHITECTURE.md exist, and neither the worker nor a feature reaches into a pass.
+
+The features are what flow has beside its runtime, the former paths of that, and its test tools.
+"""
 
 import inspect
 import re
@@ -8,13 +11,21 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 FLOW = ROOT / "packages/durable-flow/src/durable_flow"
+RUNTIME = FLOW / "runtime"
 PAGE = (ROOT / "ARCHITECTURE.md").read_text("utf-8")
 PATH = r"[\w/]+(?:/|\.py|\.sql|\.lua)"
 
 
 def files_in(folder):
     """Folders do not count by themselves: a move leaves some that hold only bytecode."""
-    return [path for path in folder.rglob("*") if path.suffix in (".py", ".sql", ".lua")]
+    files = [path for path in folder.rglob("*") if path.suffix in (".py", ".sql", ".lua")]
+    assert files, folder
+    return files
+
+
+def files_of_features():
+    others = RUNTIME, FLOW / "testing", FLOW / "_former_paths.py"
+    return [file for file in files_in(FLOW) if not any(map(file.is_relative_to, others))]
 
 
 def test_every_path_that_the_page_names_exists():
@@ -26,7 +37,7 @@ def test_every_path_that_the_page_names_exists():
 def test_the_worker_reaches_into_no_part_of_a_pass():
     """What the worker needs of a part becomes a member of `WorkerPass`."""
     part = re.compile(r"\b(?:_pass|active)\.(?:calls|replay|steps|waits|early|rejections|_\w+)\b")
-    files = files_in(ROOT / "packages/durable-core/src/durable_core/worker")
+    files = files_in(RUNTIME / "worker")
     assert [
         (file.name, use) for file in files for use in part.findall(file.read_text("utf-8"))
     ] == []
@@ -34,10 +45,11 @@ def test_the_worker_reaches_into_no_part_of_a_pass():
 
 @pytest.fixture(scope="module")
 def hooks():
-    """What flow imports from `durable_flow.runtime._flow`, by name."""
-    pattern = re.compile(r"from durable_core\._flow\S* import (?:\([^)]*\)|.*)")
+    """What the features import from private modules of the runtime and from `engines`, by name."""
+    modules = r"durable_flow\.runtime[\w.]*\._[\w.]+|durable_core\.engines\.\w+"
+    pattern = re.compile(rf"from (?:{modules}) import (?:\([^)]*\)|.*)")
     found = {}
-    for file in files_in(FLOW):
+    for file in files_of_features():
         for statement in pattern.findall(file.read_text("utf-8")):
             exec(statement, {}, found)
     assert "turns_of" in found
@@ -52,43 +64,46 @@ def results_of(hook):
     return function.__annotations__.get("return") if inspect.isfunction(function) else None
 
 
-def files_of_flow_with(pattern):
-    return [file.name for file in files_in(FLOW) if re.search(pattern, file.read_text("utf-8"))]
+def features_with(pattern):
+    def code_of(file):  # the path of a module may look like an attribute
+        return re.sub(r"\bdurable_flow\.[\w.]+", "", file.read_text("utf-8"))
+
+    return [file.name for file in files_of_features() if re.search(pattern, code_of(file))]
 
 
-def test_flow_gets_no_whole_module_of_core(hooks):
+def test_a_feature_gets_no_whole_module_of_the_runtime(hooks):
     assert [name for name, hook in hooks.items() if inspect.ismodule(hook)] == []
 
 
-def test_no_hook_gives_flow_a_part_of_a_pass(hooks):
-    """What flow needs of a part becomes a member of `SagaPass`, or a hook of its own."""
+def test_no_hook_gives_a_feature_a_part_of_a_pass(hooks):
+    """What it needs of a part becomes a member of `SagaPass`, or a hook of its own."""
     part = re.compile(r"\b(?:ActivePass|WorkerPass|Replay|Calls|Steps|Waits|Cancellation|Lane)\b")
     assert [name for name, hook in hooks.items() if part.search(str(results_of(hook)))] == []
 
 
-def test_flow_takes_no_part_of_a_pass_by_itself():
-    assert files_of_flow_with(r"\._replay\b|(?<!\bself)\._(?:pass\b|records\b|calls\.)") == []
+def test_a_feature_takes_no_part_of_a_pass_by_itself():
+    assert features_with(r"\._replay\b|(?<!\bself)\._(?:pass\b|records\b|calls\.)") == []
 
 
-def test_flow_reads_neither_locals_nor_bytecode():
+def test_a_feature_reads_neither_locals_nor_bytecode():
     """Such code belongs in `durable_flow.runtime._introspection`."""
-    assert files_of_flow_with(r"\b(?:f_locals|f_lasti|cr_frame|import dis|from dis)\b") == []
+    assert features_with(r"\b(?:f_locals|f_lasti|cr_frame|import dis|from dis)\b") == []
 
 
 def test_no_layer_stands_on_the_extension_points_that_are_the_engine_itself():
     """`runtime.execution` exports them beside other names, so no import contract sees them."""
     names = r"\b(?:ActivePass|GuardedPass|PassResult|ReadAhead|StepInterceptor|execute_pass|Call)\b"
-    imports = re.compile(r"from durable_core\.execution\S* import (?:\([^)]*\)|.*)")
-    sources = set(ROOT.glob("packages/*/src")) - {ROOT / "packages/durable-core/src"}
+    imports = re.compile(r"from durable_flow\.runtime\.execution\S* import (?:\([^)]*\)|.*)")
     users = {
         file.relative_to(source).as_posix()
-        for source in sources
+        for source in ROOT.glob("packages/*/src")
         for file in files_in(source)
-        if re.search(names, " ".join(imports.findall(file.read_text("utf-8"))))
+        if RUNTIME not in file.parents
+        and re.search(names, " ".join(imports.findall(file.read_text("utf-8"))))
     }
     assert {user for user in users if not user.startswith("durable_flow/_saga/")} == {
         # `crash_everywhere` replaces the steps of a pass
-        "durable_conformance/_passes.py",
-        "durable_conformance/testing/_interceptor.py",
-        "durable_conformance/testing/_one_pass.py",
+        "durable_flow/testing/_interceptor.py",
+        "durable_flow/testing/_one_pass.py",
+        "durable_flow/testing/_passes.py",
     }

@@ -1,11 +1,13 @@
-"""`durable_core._marks` alone sets and reads the attributes that the library adds to exceptions."""
+"""Only the `_marks` modules set and read the attributes that the library adds to exceptions."""
 
 import re
 from pathlib import Path
 
 PACKAGES = Path(__file__).parents[2] / "packages"
-MARKS = PACKAGES / "durable-core/src/durable_core/_marks.py"
-# It runs on cores without that module, and sets only the public marks, as an application does.
+CORE = PACKAGES / "durable-core/src/durable_core"
+RUNTIME = PACKAGES / "durable-flow/src/durable_flow/runtime"
+MARKS = CORE / "_marks.py", RUNTIME / "_marks.py"
+# It is versioned apart from those modules, and sets only the public marks, as an application does.
 OF_AI = PACKAGES / "durable-ai/src/durable_ai/_provider_errors.py"
 # Each store sets this mark as the contract says, whichever core it runs on, and the kit checks it.
 OF_STORES = "durable_decided"
@@ -18,15 +20,15 @@ def files_with(pattern):
 
 def text_of(path):
     text = path.read_text("utf-8")
-    return text if path.is_relative_to(MARKS.parent) else text.replace(OF_STORES, "")
+    return text if {CORE, RUNTIME} & {*path.parents} else text.replace(OF_STORES, "")
 
 
-def test_only_one_module_knows_the_marks():
-    names = set(re.findall(r'"(_?durable_\w+)"', MARKS.read_text("utf-8")))
-    assert files_with(rf'[".]({"|".join(names)})\b') == {MARKS, OF_AI}
+def test_no_other_module_knows_the_marks():
+    names = set(re.findall(r'"(_?durable_\w+)"', "".join(map(text_of, MARKS))))
+    assert files_with(rf'[".]({"|".join(names)})\b') == {*MARKS, OF_AI}
 
 
 def test_no_other_module_adds_a_mark():
     exception = "(error|raised|refused|refusal|leaf)"
     access = rf"(vars\({exception}\)|{exception}\.__dict__|attr\({exception},)"
-    assert files_with(rf"{access}.*durable_") == {MARKS, OF_AI}
+    assert files_with(rf"{access}.*durable_") == {*MARKS, OF_AI}

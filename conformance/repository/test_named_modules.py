@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from durable_flow._former_paths import _HOMES as FORMER_PATHS
+
 ROOT = Path(__file__).parents[2]
 SOURCES = {
     ".".join(file.relative_to(source).with_suffix("").parts).removesuffix(".__init__"): file
@@ -24,6 +26,8 @@ NO_MODULES = {
     "durable_console.audit",  # loggers
     "durable_core.witness",
     "durable_postgres.effect",  # as records name an exception
+    "durable_core.client.answer_types",  # as pickles name a class
+    *FORMER_PATHS,
 }
 
 STALE = """\

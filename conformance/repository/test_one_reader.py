@@ -1,4 +1,4 @@
-"""Outside core, only `durable_flow.runtime.history.reader` says what the engine's records mean."""
+"""Outside the runtime, only its `history.reader` says what the engine's records mean."""
 
 import ast
 from pathlib import Path
@@ -8,8 +8,8 @@ FOLDERS = (
     "durable-flow/src/durable_flow",
     "durable-console/src/durable_console",
     "durable-ai/src/durable_ai",
-    "durable-conformance/src/durable_conformance/testing",
 )
+RUNTIME = ROOT / "packages/durable-flow/src/durable_flow/runtime"
 
 # The constants of `durable_core.keys` for the order, cancellations, attempts and failures.
 KEYS = {
@@ -24,8 +24,7 @@ FUNCTIONS = {
     *("cancellation_point", "cancellation_warnings", "is_cancellation_pending"),
     *("format_1_keys", "truncate_order"),
 }
-# The modules of formats from which `durable_flow.runtime._flow.history` passes nothing on.
-FORMATS = {"_order", "_retries", "_revived_children", "_ticks", "_times"}
+SOURCES = ("durable_core", "durable_flow.runtime")  # of both kinds of names
 
 OF_SAGAS = ("durable_flow/_saga/", "durable_flow/saga.py", "durable_flow/_history/sagas.py")
 ALLOWED = {
@@ -46,7 +45,7 @@ ALLOWED = {
 def raw_readers_in(code):
     found = set()
     for node in ast.walk(ast.parse(code)):
-        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("durable_core"):
+        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith(SOURCES):
             names = {alias.name for alias in node.names}
             found |= names & (KEYS if node.module == "durable_core.keys" else FUNCTIONS)
         elif isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name):
@@ -59,16 +58,10 @@ def test_no_layer_reads_the_records_of_the_engine_by_itself():
     found = {
         "/".join(file.parts[-2:]): names
         for file in files
-        if not any(saga in file.as_posix() for saga in OF_SAGAS)
+        if RUNTIME not in file.parents and not any(saga in file.as_posix() for saga in OF_SAGAS)
         if (names := raw_readers_in(file.read_text("utf-8")))
     }
     assert found == ALLOWED, "ask a `Reader`, or in flow and the console an `Inspection`"
-
-
-def test_the_private_names_for_flow_lead_to_no_such_format():
-    code = (ROOT / "packages/durable-core/src/durable_core/_flow/history.py").read_text("utf-8")
-    modules = {node.module for node in ast.parse(code).body if isinstance(node, ast.ImportFrom)}
-    assert modules.isdisjoint(f"durable_flow.runtime.history.{name}" for name in FORMATS)
 
 
 def test_each_way_to_read_a_record_is_noticed():

@@ -1,4 +1,4 @@
-"""Outside `internals/`, the tests of core state promises that any engine has to keep."""
+"""Outside `internals/`, the tests of the runtime state promises that any engine has to keep."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-TESTS = ROOT / "packages/durable-core/tests"
+TESTS = ROOT / "packages/durable-flow/tests/runtime"
 
 MAY_NAME_THE_ENGINE = [
     TESTS / "internals",
@@ -61,7 +61,7 @@ def test_the_specification_uses_nothing_private():
     "code",
     [
         "from durable_flow.runtime._engine.steps import each",
-        "from durable_core import _introspection",
+        "from durable_flow.runtime import _introspection",
         'monkeypatch.setattr("durable_flow.runtime._engine.lane.lane._SLICE", 0)',
         "run._pass.records",
         "from durable_flow.runtime.execution import ActivePass",

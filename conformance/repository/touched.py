@@ -15,13 +15,25 @@ _ALL = tuple(map(Path, ["packages", "conformance", "examples", "docs"]))
 _REPOSITORY = Path("conformance/repository")
 _GUIDES = Path("examples/tests")
 
-# The contract on a package's store, which is tested outside the package
-_CONTRACT = {
-    "durable-conformance": Path("conformance/test_memory.py"),
-    "durable-postgres": Path("conformance/test_postgres.py"),
-    "durable-redis": Path("conformance/test_redis.py"),
-    "durable-split": Path("conformance/test_memory.py"),
-    "durable-sqlite": Path("conformance/test_sqlite.py"),
+# A package's tests outside its folder: the contract on its store, or the runtime on core's rules
+_ELSEWHERE = {
+    "durable-conformance": [Path("conformance/test_memory.py")],
+    "durable-core": [Path("packages/durable-flow/tests/runtime")],
+    "durable-postgres": [Path("conformance/test_postgres.py")],
+    "durable-redis": [Path("conformance/test_redis.py")],
+    "durable-split": [Path("conformance/test_memory.py")],
+    "durable-sqlite": [Path("conformance/test_sqlite.py")],
+}
+
+# Parts of flow that nearly every test names, and the folders that are about them
+_OF_PARTS = {
+    "durable_flow.runtime": ["packages/durable-flow/tests/runtime", "packages/durable-core/tests"],
+    "durable_flow.testing": [
+        "packages/durable-flow/tests/testing",
+        "packages/durable-flow/tests/simulation",
+        "packages/durable-flow/tests/django",
+        "examples/tests",
+    ],
 }
 
 
@@ -57,11 +69,13 @@ def _tests_of(file: Path) -> Iterable[Path]:
 
 def _tests_of_source(package: str, root_module: str, part: str) -> list[Path]:
     """A public part may have a test folder of its name. Any other part serves the whole package."""
+    if folders := _OF_PARTS.get(f"{root_module}.{part}"):
+        return list(map(Path, folders))
     tests = Path("packages", package, "tests")
-    contract = [_CONTRACT[package]] if package in _CONTRACT else []
+    elsewhere = _ELSEWHERE.get(package, [])
     if not _find(tests / part, "**/test_*.py"):
-        return [tests, *contract]
-    return [tests / part, *contract, *_tests_that_name(f"{root_module}.{part}")]
+        return [tests, *elsewhere]
+    return [tests / part, *elsewhere, *_tests_that_name(f"{root_module}.{part}")]
 
 
 def _tests_that_name(module: str) -> list[Path]:

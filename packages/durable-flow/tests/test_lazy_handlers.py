@@ -37,7 +37,6 @@ async def with_attribute_of_runtime(run):
 
 @pytest.mark.parametrize("remind", [with_imported_class, with_attribute, with_attribute_of_runtime])
 async def test_a_handler_of_failures_does_not_draw_cancel_to_a_background_task(remind, monkeypatch):
-    monkeypatch.delitem(vars(durable_flow.runtime), "StepFailed", raising=False)  # not used so far
     effects = []
 
     async def release() -> None:
@@ -58,5 +57,7 @@ async def test_a_handler_of_failures_does_not_draw_cancel_to_a_background_task(r
     await start(store, "order/1")
     await Worker(store).settle({"order": order})
     await cancel(store, "order/1")
+    # As in a new process, which has not used the name yet
+    monkeypatch.delitem(vars(durable_flow.runtime), "StepFailed", raising=False)
     await Worker(store).settle({"order": order})
     assert effects == ["release"]
