@@ -8,9 +8,9 @@ import pytest
 from asking import ask, console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
+from durable_core.engines.records import wait_name
 from durable_flow import workflow
 from durable_flow.runtime import Run, history
-from durable_flow.runtime.history._later_waits import wait_name
 from durable_flow.runtime.history.signals import Signal
 
 HOUR = timedelta(hours=1)

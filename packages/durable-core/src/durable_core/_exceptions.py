@@ -111,7 +111,7 @@ class NeedsFlow(WithAttributes, Interruption):
 
     _text = (
         "workflow {workflow!r} {what}, which needs the full engine: install durable-flow, import "
-        "from `durable_flow.runtime` in place of `durable_core`, and revive it if it has failed"
+        "from `durable_flow.runtime` in place of `durable_core`, and call `revive` if it has failed"
     )
 
 
@@ -592,23 +592,6 @@ class LateStep(Held):
         "workflow {workflow!r} is held at {key!r}: that call in {line} would begin after the "
         "return. Before the return, await its task if it has to finish, or cancel the task. "
         "A `gather` that has raised leaves its other branches running: use a `TaskGroup`"
-    )
-
-
-class Unreached(_AtKey, DurableError):
-    """The code has left the path of the history. The workflow is retried, so a rollback mends it.
-
-    Attributes:
-        workflow: The workflow's id.
-        key: The step whose recorded result the replay has not reached.
-        at: What was about to happen.
-    """
-
-    at: str
-
-    _text = (
-        "workflow {workflow!r} has a result for step {key!r}, which this code has not reached "
-        "before {at}. If a deploy has renamed, added or removed a step, restore the old code"
     )
 
 

@@ -106,6 +106,13 @@ def origins_of(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
                 yield from origins_of(earlier, seen)
 
 
+def may_be_bug(error: BaseException | None) -> bool:
+    """Returns whether an exception follows from the workflow's code, and not from a record."""
+    return (
+        error is not None and not isinstance(error, TimeoutError) and is_raised_by_workflow(error)
+    )
+
+
 def is_raised_by_workflow(error: BaseException) -> bool:
     """Returns whether the workflow's own code has raised an exception, and no call of the run."""
     is_of_library = isinstance(error, DurableError) and not isinstance(error, GiveUp)

@@ -1,33 +1,29 @@
-"""The records of one pass: what it has loaded, and its fenced writes."""
+"""The history of one pass: what it has loaded, and what it writes under its claim."""
 
 import asyncio
-from collections.abc import Awaitable, Iterator, Mapping
-from datetime import datetime, timedelta
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping
+from datetime import timedelta
 from functools import partial
 
 from durable_core import keys
-from durable_core.contract import Checkpointer, Recorded, Written
+from durable_core._engine.foreign import ForeignHistory, describe_foreign
+from durable_core._steps.results import Planned
+from durable_core._values.copies import copy_of
+from durable_core._values.plain_form import is_dict
+from durable_core.contract import Checkpointer, Recorded, Torn
 from durable_core.engines.claim import Claim
-from durable_core.errors import Interruption, NeedsFlow
-from durable_core.history._formats import CARRIER, MESSAGE, SIGNAL
+from durable_core.errors import EffectTorn, Interruption
+from durable_core.history._formats import MESSAGE
+from durable_core.history._signals import Signal, is_signal, signals_at
+from durable_core.parsing import Parser, parsed
 
 _FRESH = 1.0  # seconds for which a pass begins steps without looking for a cancellation
 
-# A reserved key that is not here stands for something that this engine would get wrong. The last
-# three are notes of flow that change no replay of a straight line.
-_UNDERSTOOD = (
-    *(keys.INBOX, keys.SLEEP, keys.UNTIL, keys.READ, keys.CLOCK, keys.OUTCOME),
-    *(keys.FAILED, keys.AGAIN, keys.DETAILS),
-    *(keys.CACHED, keys.ASKED, keys.ANSWERED),
-)
-
-
-class ForeignHistory(NeedsFlow):
-    """The records need flow, whatever the code is."""
-
 
 class Halted(Interruption):
-    """Takes an error past the function's handlers, which would compensate for it, to the worker."""
+    """Ends the pass with an error that the function's handlers must not compensate for."""
 
     def __init__(self, error: Exception) -> None:
         super().__init__(error)
@@ -35,26 +31,45 @@ class Halted(Interruption):
 
 
 class Records[E]:
-    """A history that holds nothing but what this engine understands.
+    """A history that holds nothing but what this engine knows.
 
     Attributes:
-        values: The records, by key.
+        values: The records, by key. `read` returns copies, which the function may change.
+        signals: The signals in the inbox by their key, oldest first.
+        last_entry: The key of the newest message or signal, or "".
         has_written: Whether this pass has recorded anything.
     """
 
-    def __init__(
-        self, checkpointer: Checkpointer[E], claim: Claim, loaded: Mapping[str, object] | None
-    ) -> None:
+    def __init__(self, checkpointer: Checkpointer[E], claim: Claim) -> None:
         self.checkpointer = checkpointer
         self.claim = claim
         self.workflow = claim.holder.workflow
         self.values: dict[str, object] = {}
+        self.signals: defaultdict[str, list[Signal]] = defaultdict(list)
+        self.last_entry = ""
         self.has_written = False
-        self._loaded = 0  # not `len(values)`: others may have written before this pass's records
+        self._messages: list[str] = []  # their keys, in order
+        self._count_loaded = 0  # not `len(values)`: a client may write between two own records
+        self._loaded_at = claim.monotonic()
         self._loading = asyncio.Lock()
-        self._loaded_at: float | None = None
-        if loaded is not None:
-            self._take(loaded)
+
+    def add(self, loaded: Mapping[str, object]) -> None:
+        """Takes the records that follow those of the last load. Raises: `ForeignHistory`."""
+        for key, value in loaded.items():
+            if (feature := describe_foreign(key, value)) is not None:
+                raise ForeignHistory(self.workflow, feature)
+            self.values.setdefault(key, value)
+            if key.startswith(keys.INBOX):
+                self._add_to_inbox(key)
+        self._count_loaded += len(loaded)
+        self._loaded_at = self.claim.monotonic()
+
+    def _add_to_inbox(self, entry: str) -> None:
+        self.last_entry = entry
+        if not is_signal(self.values[entry]):
+            self._messages.append(entry)
+        for signal in signals_at(self.values, entry):
+            self.signals[signal.key].append(signal)
 
     async def refresh(self) -> None:
         """Loads what is new. Raises: `ForeignHistory`."""
@@ -62,66 +77,54 @@ class Records[E]:
 
     async def _load(self) -> None:
         async with self._loading:  # two loads with one `skip` would count their records twice
-            load = partial(self.checkpointer.load, self.workflow, skip=self._loaded)
-            self._take(await self.claim.insist(None, load))
+            load = partial(self.checkpointer.load, self.workflow, skip=self._count_loaded)
+            self.add(await self.claim.insist(None, load))
 
-    async def history(self) -> dict[str, Written]:
-        """Loads the records with what the store knows of their writers."""
-        read = partial(self.checkpointer.history, self.workflow)
-        return await _past_handlers(self.claim.insist(None, read))
-
-    async def refresh_if_old(self) -> None:
-        """Loads what is new, unless the last load is recent."""
-        if self._loaded_at is None or self.claim.monotonic() - self._loaded_at > _FRESH:
+    async def prepare_effect(self, step: str) -> None:
+        """Makes sure that the pass still has its claim, and that nobody has cancelled it."""
+        if self.claim.monotonic() - self._loaded_at > _FRESH:
             await self.refresh()
+        await self.claim.ready(self.checkpointer, step, None)
 
-    def _take(self, loaded: Mapping[str, object]) -> None:
-        for key, value in loaded.items():
-            if (feature := foreign_feature(key, value)) is not None:
-                raise ForeignHistory(self.workflow, feature)
-            self.values.setdefault(key, value)
-        self._loaded += len(loaded)
-        self._loaded_at = self.claim.monotonic()
+    async def ask_store[T](self, request: Callable[[], Awaitable[T]]) -> T:
+        """Repeats a request while the store is unavailable. No error reaches the function."""
+        return await _past_handlers(self.claim.insist(None, request))
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
-        """Records a value under the claim, and returns the first writer's. Raises: `Fenced`."""
-        sent = self.claim.monotonic()
-        write = partial(self.checkpointer.record, self.claim.holder, key, value, took=took)
-        return self.wrote(key, await self.claim.insist(key, write), sent)
-
-    async def note(self, key: str, value: object, took: timedelta | None = None) -> object:
-        """Is `record` for the engine's own records, whose refusal is no failure of a step."""
-        return (await _past_handlers(self.record(key, value, took))).value
-
-    def wrote(self, key: str, recorded: Recorded, sent: float) -> Recorded:
-        """Notes a write that the store has accepted."""
-        self.claim.wrote(sent)
-        self.values[key] = recorded.value
-        self.has_written = True
+        """Records a step's result, and returns the first writer's. Raises: `Fenced`."""
+        recorded = await self.claim.record(self.checkpointer, key, value, took)
+        self.note_written(key, recorded.value)
         return recorded
 
-    async def moment(self, key: str, otherwise: datetime) -> datetime:
-        """Returns the moment under a key. The first time, it records `otherwise`."""
-        if key not in self.values:
-            await self.note(key, otherwise.isoformat())
-        return datetime.fromisoformat(str(self.values[key]))
+    async def record_own(self, key: str, value: object, took: timedelta | None = None) -> object:
+        """Is `record` for the engine's own records, whose refusal is no failure of a step."""
+        recorded = await _past_handlers(self.record(key, value, took))
+        return recorded.value
 
-    def messages(self, after: str | None) -> dict[str, object]:
-        """Returns the messages behind a key of the inbox, oldest first."""
-        found: dict[str, object] = {}
-        for key in self.inbox():
-            match self.values[key]:
-                case dict(entry) if SIGNAL in entry or CARRIER in entry:
-                    continue
-                case dict(entry) if MESSAGE in entry:
-                    found[key] = entry[MESSAGE]
-                case message:
-                    found[key] = message
-        return {key: message for key, message in found.items() if key > (after or "")}
+    def note_written(self, key: str, stored: object) -> None:
+        """Notes a write that the store has accepted."""
+        self.values[key] = stored
+        self.has_written = True
 
-    def inbox(self) -> list[str]:
-        """Returns the keys of all messages and signals, oldest first."""
-        return sorted(key for key in self.values if key.startswith(keys.INBOX))
+    def read[T](self, key: str, returns: Parser[T], written: Recorded | None = None) -> T:
+        """Returns a record as the type that its call declares. `written` is this pass's write."""
+        stored = self.values[key]
+        if type(stored) is Torn:
+            raise EffectTorn(self.workflow, key, stored.reason)
+        is_fresh = written is not None and written.first and type(written) is not Planned
+        return parsed(self.workflow, key, returns, copy_of(stored), is_fresh)
+
+    def messages(self, after: str | None, upto: str | None = None) -> list[str]:
+        """Returns the keys of the messages behind `after`, and up to `upto`."""
+        first = bisect_right(self._messages, after or "")
+        end = None if upto is None else bisect_right(self._messages, upto)
+        return self._messages[first:end]
+
+    def read_message[T](self, entry: str, returns: Parser[T]) -> T:
+        """Is `read` for a message, which its sender may have wrapped."""
+        stored = self.values[entry]
+        message = stored.get(MESSAGE, stored) if is_dict(stored) else stored
+        return parsed(self.workflow, entry, returns, copy_of(message))
 
 
 async def _past_handlers[T](request: Awaitable[T]) -> T:
@@ -129,26 +132,3 @@ async def _past_handlers[T](request: Awaitable[T]) -> T:
         return await request
     except Exception as error:
         raise Halted(error) from None
-
-
-def signals_for(key: str, records: Mapping[str, object]) -> Iterator[object]:
-    """Yields the values that were sent for a wait, oldest first."""
-    for name, entry in records.items():
-        if name.startswith(keys.INBOX) and isinstance(entry, dict) and entry.get(SIGNAL) == key:
-            yield entry["value"]
-
-
-def foreign_feature(key: str, value: object) -> str | None:
-    """Says what a record stands for, if only flow can act on it."""
-    if key == keys.CANCEL:
-        return "has been asked to cancel"
-    if key == keys.STARTED:
-        return "was started with options or a context" if value else None
-    if keys.is_reserved(key) and not key.startswith(_UNDERSTOOD):
-        return f"has the record {key!r}"
-    if key.startswith(keys.INBOX) and isinstance(value, dict):
-        if str(value.get(SIGNAL)).startswith("durable:"):
-            return f"has the signal {value[SIGNAL]!r}, which is for the engine"
-        if MESSAGE in value and len(value) > 1:
-            return "has a message that asks for a reply, or that starts a run"
-    return None

@@ -75,11 +75,15 @@ class Unawaited(Coroutine[object, object, object]):
     def __str__(self) -> str:
         return str(bool(self))
 
-    def abandon(self, action: str) -> Misconfigured:
-        """Closes the call. Returns the error for a workflow that did `action` without an await."""
+    def spell(self) -> str:
+        """Returns the call as the workflow has written it, for an error."""
         key = getcoroutinelocals(self.coroutine).get("key")
         arguments = "..." if key is None else f"{key!r}, ..."
-        call = f"run.{self.__name__}({arguments})"
+        return f"run.{self.__name__}({arguments})"
+
+    def abandon(self, action: str) -> Misconfigured:
+        """Closes the call. Returns the error for a workflow that did `action` without an await."""
+        call = self.spell()
         self.close()
         return Misconfigured(
             f"the workflow function {action} {call}, and never awaited it: write `await {call}`"

@@ -12,7 +12,7 @@ lazy from durable_core._backoff import (
     while_function_is_missing,
     while_store_is_away,
 )
-lazy from durable_core._engine.active_pass import refuse_in_small_engine
+lazy from durable_core._engine.scope import refuse_in_small_engine
 lazy from durable_core._outcomes import folded
 lazy from durable_core._steps.checks import (
     check_result_type,
@@ -31,6 +31,12 @@ lazy from durable_core._steps.unawaited import (
     check_all_awaited,
     must_be_awaited,
 )
+lazy from durable_core._steps.wait_checks import (
+    check_end,
+    check_timeout,
+    check_timeout_of_wait,
+    deadline_of,
+)
 lazy from durable_core._steps.wrapped import is_nested_loop
 
 __all__ = [
@@ -46,8 +52,12 @@ __all__ = [
     "as_policy",
     "as_stored",
     "check_all_awaited",
+    "check_end",
     "check_result_type",
+    "check_timeout",
+    "check_timeout_of_wait",
     "checked_policy",
+    "deadline_of",
     "exception_types",
     "final_member",
     "folded",

@@ -1,5 +1,7 @@
 """What an engine asks about a store, beyond the contract."""
 
+lazy from durable_core._engine.foreign import context_sources
+lazy from durable_core._signalling import deliver_signal, keep_late, position_of
 lazy from durable_core.backend._callers import (
     DjangoConnection,
     django_transaction,
@@ -7,6 +9,7 @@ lazy from durable_core.backend._callers import (
 )
 lazy from durable_core.backend._excerpts import excerpts_of, load_at_least
 lazy from durable_core.backend._joined import can_read, can_schedule, is_joined
+lazy from durable_core.backend._lookups import listed_in, look_up, monotonic_of
 lazy from durable_core.backend._reading import only_reading, waived_refusals
 lazy from durable_core.backend._schemes import ENTRY_POINTS, STORES
 lazy from durable_core.backend._wrappers import (
@@ -26,16 +29,23 @@ __all__ = [
     "agrees_with_load",
     "can_read",
     "can_schedule",
+    "context_sources",
+    "deliver_signal",
     "django_transaction",
     "excerpts_of",
     "files",
     "is_joined",
+    "keep_late",
+    "listed_in",
     "listen_to_statements",
     "load_at_least",
     "log_loss",
+    "look_up",
     "looks_up",
+    "monotonic_of",
     "on_behalf_of_step",
     "only_reading",
+    "position_of",
     "prefers",
     "starts_only_once",
     "waived_refusals",

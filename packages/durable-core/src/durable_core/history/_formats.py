@@ -1,4 +1,4 @@
-"""Signals, messages, outcomes and idempotency keys, as every engine has to write and read them."""
+"""Messages, outcomes and idempotency keys, as every engine has to write and read them."""
 
 from collections.abc import Iterator
 from typing import Protocol
@@ -7,12 +7,17 @@ lazy import hashlib
 from durable_core import keys
 from durable_core.contract import Failed, Finished
 
-SIGNAL = "durable:signal"
-"""In an entry of the inbox: the key of the wait that the entry answers."""
-CARRIER = "durable:signals"
-"""In an entry of the inbox: signals that outlive a restart. Beside an empty one, a late signal."""
 MESSAGE = "durable:message"
 """In an entry of the inbox: a wrapped message, which may ask for a reply or start a run."""
+IN_HANDLER = "life:in-handler:"
+"""Followed by the name of a step or a child: it may begin for an exception of the function.
+
+The value is true if no replay has to reach the call: it is inside a step, or only reports.
+"""
+FORCED = f"{keys.ENDED}durable:revive/force/"
+"""Followed by an id: an operator lets the workflow go on without the records before this one."""
+BACKOFF = "life:backoff:"
+"""Followed by a number: a worker of flow has noted when a failed workflow is retried."""
 
 
 class History(Protocol):
@@ -36,16 +41,6 @@ def count_numbered(records: History, prefix: str, suffix: str = "") -> int:
 def step_line(step: str) -> str:
     """Returns the line that ends the traceback of a failed step."""
     return f"in step '{step}'\n"
-
-
-def signal_entry(key: str, value: object, has_id: bool) -> dict[str, object]:
-    """Returns the entry of the inbox that answers a wait."""
-    return {SIGNAL: key, "value": value, "has_id": has_id}
-
-
-def signal_id(*parts: object) -> str:
-    """Returns the `once` of a signal, by which the store keeps one of several repeats."""
-    return f"signal:{hashlib.sha256(repr(parts).encode()).hexdigest()}"
 
 
 def idempotency_key(workflow: str, key: str, life: object = None) -> str:

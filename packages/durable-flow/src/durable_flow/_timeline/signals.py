@@ -11,7 +11,7 @@ from typing import cast
 from durable_core import keys
 from durable_core.codec import is_same_value
 from durable_core.contract import Written
-from durable_flow.runtime.history._later_waits import ended_waits
+from durable_core.engines.records import ended_waits
 from durable_flow.runtime.history._records import FOR_ENGINE
 from durable_flow.runtime.history.messages import message_in
 from durable_flow.runtime.history.signals import Signal, is_signal, signals_in

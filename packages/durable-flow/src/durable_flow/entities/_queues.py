@@ -18,8 +18,7 @@ from weakref import WeakKeyDictionary
 
 from durable_core import keys
 from durable_core.contract import Client, Durable, NamedQueue, Roster, WorkerProfile, offers
-from durable_core.engines.stores import load_at_least
-from durable_flow.runtime.client._result import monotonic_of
+from durable_core.engines.stores import load_at_least, monotonic_of
 from durable_flow.runtime.history._profiles import split_mark
 
 _DEFAULT = "default"

@@ -60,7 +60,6 @@ if TYPE_CHECKING:
         Suspended,
         Swallowed,
         TooLarge,
-        Unreached,
     )
     from durable_core.parsing import optional
     from durable_flow.runtime._functions.streams import tell
@@ -150,7 +149,6 @@ __all__ = [  # noqa: RUF022 - by subject
     "StepFailed",
     "Suspended",
     "Swallowed",
-    "Unreached",
     # How large things may be
     "SizeLimits",
     "TooLarge",

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from durable_core.engines.failures import is_raised_by_workflow, origins_of, step_of
+from durable_core.engines.failures import origins_of, step_of
 from durable_core.errors import Cancelled, StepFailed
 
 
@@ -11,13 +11,6 @@ def failed_steps_in(error: BaseException) -> list[str]:
     origins = (one for one in origins_of(error, set()) if not isinstance(one, Cancelled))
     steps = (one.key if isinstance(one, StepFailed) else step_of(one) for one in origins)
     return list(dict.fromkeys(filter(None, steps)))
-
-
-def may_be_bug(error: BaseException | None) -> bool:
-    """Returns whether an exception follows from the workflow's code, and not from a record."""
-    return (
-        error is not None and not isinstance(error, TimeoutError) and is_raised_by_workflow(error)
-    )
 
 
 def name_step(key: str, label: str) -> str:

@@ -11,12 +11,12 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable, MemoryEffect
 from durable_core.codec import first_by_value
 from durable_core.contract import Failed, Finished, Recorded
+from durable_core.engines.records import ended_waits, signal_of
 from durable_core.errors import SAME_EVERY_PASS, Cancelled, DurableError
 from durable_core.keys import CANCEL, CHILD
 from durable_flow._history.sagas import FIRST_DECISION, UNDO
 from durable_flow.runtime.client import signal
 from durable_flow.runtime.history import child_end_key, child_end_record
-from durable_flow.runtime.history._later_waits import ended_waits, signal_of
 from durable_flow.runtime.history.reader import Reader
 from durable_flow.runtime.history.waiters import awaited_by, end_record
 from durable_flow.runtime.run import Run

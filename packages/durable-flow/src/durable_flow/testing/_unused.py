@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from durable_flow.runtime.history._later_waits import signal_of
+from durable_core.engines.records import signal_of
 from durable_flow.testing._warnings import warn
 
 _PATIENT_TIMEOUTS = 100  # a loop that reminds until it is answered would never end

@@ -28,7 +28,7 @@ from durable_core.contract import (
     Written,
     offers,
 )
-from durable_core.engines.records import shell_option
+from durable_core.engines.records import shell_option, signal_of
 from durable_core.engines.values import without_metadata
 from durable_core.errors import Misconfigured
 from durable_flow._history.limits import period_of, without_suffix
@@ -36,7 +36,6 @@ from durable_flow._timeline.entities import is_idle_line
 from durable_flow.inputs import parse_answer, parse_time
 from durable_flow.runtime import result, status
 from durable_flow.runtime.client._result import unparsed
-from durable_flow.runtime.history._later_waits import signal_of
 
 LATE = timedelta(minutes=1)
 """A workflow that is due for longer than this needs attention: no worker takes it."""

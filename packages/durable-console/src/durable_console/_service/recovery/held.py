@@ -10,10 +10,10 @@ from durable_console._service.recovery.notes import RESTORE_CODE
 from durable_console._service.recovery.offers import Action, Recovery, retry_command
 from durable_console._service.recovery.retries import safe_retry
 from durable_console._service.text.formatting import count
+from durable_core.engines.records import FORCED, IN_HANDLER
 from durable_core.errors import ChildAbandoned
 from durable_flow.runtime.history._cancellation import dismiss_command
 from durable_flow.runtime.history._held import HeldAt
-from durable_flow.runtime.history._refusals import FORCED, IN_HANDLER
 
 
 def describe(held: HeldAt) -> str:

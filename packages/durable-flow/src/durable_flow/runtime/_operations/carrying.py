@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextvars import Context, ContextVar
 from typing import TypeAlias
 
-from durable_core.client import context_sources
+from durable_core.engines.stores import context_sources
 from durable_flow.runtime.history._context import Carried
 
 Capture: TypeAlias = Callable[[str], Carried]

@@ -14,10 +14,10 @@ from contextlib import suppress
 
 from durable_core import keys
 from durable_core.contract import Catalog, Durable, Failed, Finished, offers
-from durable_core.engines.stores import can_read, load_at_least
+from durable_core.engines.stores import can_read, listed_in, load_at_least
 from durable_core.errors import NotParsed, RetryRefused
 from durable_flow.runtime import history
-from durable_flow.runtime._operations.store_calls import listed_in, send_to_engine
+from durable_flow.runtime._operations.store_calls import send_to_engine
 from durable_flow.runtime.history._child_ids import is_group
 from durable_flow.runtime.history._held import held_at
 from durable_flow.runtime.history._refusals import force_request, standing_refusal

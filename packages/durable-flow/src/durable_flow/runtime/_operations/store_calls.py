@@ -3,16 +3,13 @@
 from datetime import timedelta
 
 from durable_core.contract import (
-    Catalog,
     Durable,
     Failed,
-    Listed,
-    Locator,
     Reviver,
     Streams,
     offers,
 )
-from durable_core.engines.stores import looks_up, prefers
+from durable_core.engines.stores import prefers
 from durable_core.errors import Misconfigured, NotAsked
 
 
@@ -27,22 +24,6 @@ async def revive_failed(durable: Durable, workflow: str) -> bool:
     if has_failed:
         await durable.scheduler.make_due(workflow, revive=True)
     return has_failed
-
-
-async def look_up(store: Catalog, workflow: str) -> Listed | None:
-    """Returns a workflow as the store lists it, or `None` if it is unknown. [CAT-LOOKUP]"""
-    if looks_up(store):
-        return await store.look_up(workflow)
-    found = await store.workflows(prefix=workflow, limit=1)
-    return found[0] if found and found[0].workflow == workflow else None
-
-
-async def listed_in(store: Catalog, workflow: str) -> Listed | None:
-    """Returns a workflow as its own queue shows it, or `None` if it is unknown."""
-    listed = await look_up(store, workflow)
-    if listed is not None and listed.other_queue and offers(store, Locator):
-        return await store.locate(workflow)
-    return listed
 
 
 async def send_to_engine(

@@ -20,12 +20,13 @@ stored.
 """
 
 from durable_core import Store, open
+from durable_core.engines.stores import monotonic_of
 from durable_flow.runtime.client._cancel import cancel, delete
 from durable_flow.runtime.client._last_told import last_told
 from durable_flow.runtime.client._manage import revive, status, workflows
 from durable_flow.runtime.client._message import ask, send
 from durable_flow.runtime.client._open import joined
-from durable_flow.runtime.client._result import monotonic_of, result, told
+from durable_flow.runtime.client._result import result, told
 from durable_flow.runtime.client._signal import answer, signal
 from durable_flow.runtime.client._start import start, start_many
 

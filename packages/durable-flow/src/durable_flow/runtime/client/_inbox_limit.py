@@ -10,15 +10,14 @@ from itertools import islice
 from durable_core import keys
 from durable_core.backend import sizes, thresholds
 from durable_core.contract import Catalog, JoinedReader, offers
-from durable_core.engines.stores import can_read, excerpts_of
+from durable_core.engines.records import ended_waits, wait_names
+from durable_core.engines.stores import can_read, excerpts_of, look_up
 from durable_flow.runtime._operations.size_limits import (
     count_unread,
     count_unread_signals,
     last_read,
     limits_of,
 )
-from durable_flow.runtime._operations.store_calls import look_up
-from durable_flow.runtime.history._later_waits import ended_waits, wait_names
 from durable_flow.runtime.history.signals import _texts_of, signals_in  # pyright: ignore[reportPrivateUsage]
 
 _ALL = 2**31 - 1  # records

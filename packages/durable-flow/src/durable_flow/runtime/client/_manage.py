@@ -7,12 +7,13 @@ from durable_core import keys
 from durable_core.backend.settings import check_switch
 from durable_core.codec import as_name
 from durable_core.contract import Catalog, Durable, E, Listed, State, offers
+from durable_core.engines.stores import listed_in
 from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime._operations.retry_checks import check_retry, force_held, request_force
 from durable_flow.runtime._operations.revivals import note_revival
 from durable_flow.runtime._operations.simulated import refuse_real_store
-from durable_flow.runtime._operations.store_calls import listed_in, revive_failed
+from durable_flow.runtime._operations.store_calls import revive_failed
 from durable_flow.runtime.client._states import advising_on
 from durable_flow.runtime.history.tags import TagValue, tags_as_text, tags_in
 

@@ -25,17 +25,16 @@ from durable_core.contract import (
     T,
     offers,
 )
-from durable_core.engines.stores import can_read, load_at_least
+from durable_core.engines.stores import can_read, load_at_least, look_up, monotonic_of
 from durable_core.engines.values import as_base
 from durable_core.errors import Misconfigured, NoReply, NotAsked, NotEncodable, NotParsed, shortened
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime._operations.carrying import context_for
 from durable_flow.runtime._operations.envelopes import blaming
 from durable_flow.runtime._operations.simulated import refuse_real_store
-from durable_flow.runtime._operations.store_calls import look_up
 from durable_flow.runtime.client._inbox_limit import check_room_for_message
 from durable_flow.runtime.client._manage import status
-from durable_flow.runtime.client._result import monotonic_of, result
+from durable_flow.runtime.client._result import result
 from durable_flow.runtime.client._start import time_for
 from durable_flow.runtime.history._context import with_context
 from durable_flow.runtime.history._named_options import with_options

@@ -8,9 +8,8 @@
 """
 
 import asyncio
-import time
 from asyncio.tasks import sleep
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Iterable
 from datetime import timedelta
 from typing import overload
 from weakref import WeakSet
@@ -24,7 +23,6 @@ from durable_core.contract import (
     ExistenceCheck,
     Failed,
     Finished,
-    OwnClock,
     Published,
     T,
     Watchable,
@@ -32,7 +30,7 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.engines.failures import log
-from durable_core.engines.stores import load_at_least
+from durable_core.engines.stores import load_at_least, monotonic_of
 from durable_core.history.sealing import Sealer
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime._operations.cautions import CHECK_LOST, is_lost_attempt
@@ -209,11 +207,6 @@ async def _interpret_outcome(
         if has_former_outcome(await load_at_least(durable.checkpointer, workflow, marks)):
             return stored
     return ended
-
-
-def monotonic_of(store: object) -> Callable[[], float]:
-    """Returns the store's monotonic clock, which a test can move, or else the system's."""
-    return store.monotonic if offers(store, OwnClock) else time.monotonic
 
 
 async def told(

@@ -13,21 +13,26 @@ from itertools import dropwhile, islice, takewhile
 
 from durable_core import keys
 from durable_core.backend.format1 import accepts_former_name
-from durable_core.codec import as_name, as_sent, first_by_value, is_same_value, plain
+from durable_core.codec import as_name, as_sent, first_by_value, plain
 from durable_core.contract import (
     Catalog,
     Client,
     Durable,
-    Entry,
-    Failed,
     Listed,
     Recorded,
     RecordSearch,
     offers,
 )
-from durable_core.engines.records import signal_id as _message_id
+from durable_core.engines.records import LateSignal, ended_waits, signal_id, signal_of, wait_names
 from durable_core.engines.steps import as_stored
-from durable_core.engines.stores import can_read, load_at_least, prefers
+from durable_core.engines.stores import (
+    can_read,
+    deliver_signal,
+    keep_late,
+    load_at_least,
+    position_of,
+    prefers,
+)
 from durable_core.engines.values import (
     TYPED_KEYS,
     has_typed_keys,
@@ -66,13 +71,11 @@ from durable_flow.runtime.history._deadlines import (
     is_cancelled_only_by_deadline,
 )
 from durable_flow.runtime.history._format1 import has_unknown_waits
-from durable_flow.runtime.history._later_waits import ended_waits, signal_of, wait_names
 from durable_flow.runtime.history._records import CANCEL_MARK
-from durable_flow.runtime.history.signals import Signal, _LateSignal, _texts_of, signals_in
+from durable_flow.runtime.history.signals import Signal, _texts_of, signals_in
 from durable_flow.runtime.history.starts import start_note
 
 _MAX_PROBLEMS = 5
-_MOST_LATE = 10  # values after one wait: a sender who never stops must not fill the history
 _PAUSES = (0.01, 0.03, 0.1, 0.3, 1.0, 1.0)  # seconds between looks at a wait that is timing out
 
 
@@ -360,7 +363,7 @@ async def _keep_signal(
     """
     # a joined client can only write
     durable = client if can_read(client) else None
-    message_id = None if once is None else _message_id(key, once)
+    message_id = None if once is None else signal_id(key, once)
     earlier: list[object] = []
     is_repeat = False
     has_id = once is not None
@@ -371,12 +374,13 @@ async def _keep_signal(
             records = await _with_deadline_as_cancel(durable, workflow, key, records)
             is_for_next_run = _is_for_next_run(records, key)
             if key in records and not is_for_next_run:
-                return await _keep_late(durable, workflow, key, value, records, awaited)
+                signals = signals_in(records)
+                return await keep_late(durable, workflow, key, value, records, signals, awaited)
             # Repeats get the same id, and so do rivals that come at the same moment: the store then
             # keeps one of them.
             earlier, cancellation = _values_since_cancel(records, key)
-            number = _position_of(stored, earlier)
-            message_id = _message_id(key, records.get(keys.LIFE), number, *cancellation)
+            number = position_of(stored, earlier)
+            message_id = signal_id(key, records.get(keys.LIFE), number, *cancellation)
             has_id = is_for_next_run and number == 0  # or the restart may take it for a repeat
             is_repeat = number < len(earlier)
 
@@ -384,7 +388,7 @@ async def _keep_signal(
         await check_room_for_signal(client, workflow, key)
     message = Signal(key, value, has_id).as_message()
     try:
-        entry = await _deliver(client, durable, workflow, message, message_id)
+        entry = await deliver_signal(client, durable, workflow, message, message_id)
     except NotAsked as refused:
         raise NotAsked(workflow, key, refused.state) from None
     except TooLarge as refused:
@@ -412,7 +416,7 @@ def _values_since_cancel(records: Mapping[str, object], key: str) -> tuple[list[
     if last_cancelled(records) is None:
         return [one.value for one in signals], []
     later = entries_since_cancel(records)
-    kept = [one for one in signals if one.origin in later and not isinstance(one, _LateSignal)]
+    kept = [one for one in signals if one.origin in later and not isinstance(one, LateSignal)]
     marks = [mark.origin for mark in cancel_marks(records)]
     return [one.value for one in kept], [keys.CANCEL, *marks]
 
@@ -461,84 +465,6 @@ async def _with_deadline_as_cancel(
 
 def _has_value_for(records: Mapping[str, object], key: str) -> bool:
     return key in records or any(one.key == key for one in signals_in(records))
-
-
-async def _keep_late(
-    durable: Durable,
-    workflow: str,
-    key: str,
-    value: object,
-    records: Mapping[str, object],
-    awaited: str | None,
-) -> Recorded:
-    """Keeps a signal whose key has an answer, in case the workflow waits again.
-
-    Unless the workflow already waits again, the sender gets the existing answer, which may be the
-    last.
-
-    [RUN-SIGNAL-LATE] After a wait has ended, up to ten different values without `once` are kept for
-        the later waits of the same iteration. No worker, not even an older one, delivers these
-        values to another iteration. If `Again` discards a value that equals no answer, the worker
-        warns once, with the line of the wait.
-    """
-    name = ended_waits(records, key)[-1]
-    stored = as_stored(durable.checkpointer, workflow, key, value)
-    last = Recorded(records[name], is_same_value(records[name], stored))
-    is_awaited = awaited is not None and awaited not in records
-    if last.first and not is_awaited and keys.UNTIL + name not in records:
-        return last  # a repeat, since that answer cannot be a default
-    since = set(dropwhile(name.__ne__, records))
-    earlier = [one.value for one in signals_in(records) if one.key == key and one.entry in since]
-    number = _position_of(stored, earlier)
-    if number >= _MOST_LATE and not is_awaited:
-        return last
-    life = records.get(keys.LIFE)
-    message = _LateSignal(key, value, False).as_entry(life)
-    try:
-        entry = await _deliver(
-            durable, durable, workflow, message, _message_id(name, life, number, "late")
-        )
-    except NotAsked:  # it has finished
-        return last
-    except TooLarge as refused:
-        if is_awaited:
-            raise TooLarge(refused.reason, workflow, key) from None
-        return last
-    if not is_awaited:
-        return last
-    kept = entry.value["value"] if is_dict(entry.value) else entry.value
-    return first_by_value(durable, value, Recorded(earlier[0] if earlier else kept, False))
-
-
-def _position_of(value: object, earlier: list[object]) -> int:
-    """Returns where an equal value is among the earlier values, or else the next position."""
-    for position, other in enumerate(earlier):
-        if is_same_value(other, value):
-            return position
-    return len(earlier)
-
-
-async def _deliver(
-    client: Client, durable: Durable | None, workflow: str, message: object, once: str | None
-) -> Entry[object]:
-    """Delivers to a workflow that has not finished.
-
-    A failed workflow keeps the message until revived.
-    """
-    try:
-        return await client.deliver(workflow, message, once=once, asked=True)
-    except NotAsked as refused:
-        if refused.state != "failed" or durable is None:
-            raise
-    # which wakes nothing, and so starts nothing
-    entry = await durable.checkpointer.append(workflow, message, once=once)
-    if isinstance(await durable.result(workflow), Failed):
-        return entry
-    if list(await durable.checkpointer.load(workflow)) == [entry.key]:  # it was deleted meanwhile
-        await durable.checkpointer.discard(workflow)
-        raise NotAsked(workflow)
-    # it was revived meanwhile: this repeat wakes it
-    return await client.deliver(workflow, message, once=once, asked=True)
 
 
 def _check_answer(listed: Listed | None, key: str, value: object) -> None:

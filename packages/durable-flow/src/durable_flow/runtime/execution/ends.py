@@ -32,9 +32,9 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.engines.records import read_outcome
+from durable_core.engines.steps import check_timeout
 from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
-from durable_flow.runtime._functions.timeouts import check_timeout
 from durable_flow.runtime._operations.details import with_noted_details, with_noted_saga
 from durable_flow.runtime._operations.waiters import Waiter, waiters_in, waking_queue
 from durable_flow.runtime.client import status

@@ -37,7 +37,7 @@ here. A fork copies only the markers in bold, except in a workflow from data for
 | `starts`, `_start_checks`, `_deadlines`, `_context` | a start: its options and context | start |
 | `tags` | tags | **tagged** |
 | `signals`, `messages` | a signal; a message and its reply | **refused** |
-| `_later_waits`, `_named_options` | a repeated wait; the options in a message | |
+| `_named_options` | the options in a message | |
 | `_reads` | what a pass has read | asked, **answered** |
 | `_calls` | which run a message with `start=` belongs to | |
 | `_results` | which keys begin or end a call | |

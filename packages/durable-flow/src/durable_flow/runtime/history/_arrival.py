@@ -9,9 +9,8 @@ from datetime import datetime
 
 from durable_core import keys
 from durable_core.contract import Written
-from durable_core.engines.records import History
+from durable_core.engines.records import BACKOFF, History
 from durable_flow.runtime.history._deadlines import current_deadline
-from durable_flow.runtime.history._records import BACKOFF
 from durable_flow.runtime.history._times import moment_at
 
 COUNTS_FROM = "life:cancel-counts-from"

@@ -16,10 +16,9 @@ from contextlib import suppress
 from datetime import datetime
 
 from durable_core.contract import Value
-from durable_core.engines.records import History, count_numbered
+from durable_core.engines.records import BACKOFF, History, count_numbered
 from durable_core.engines.values import is_dict, is_list
 from durable_core.errors import NotParsed
-from durable_flow.runtime.history._records import BACKOFF
 
 REPEATED = f"{BACKOFF}repeated"
 WOKEN = f"{BACKOFF}woken:"

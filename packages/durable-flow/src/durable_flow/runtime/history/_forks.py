@@ -12,7 +12,7 @@ from typing import cast
 
 from durable_core import keys
 from durable_core.contract import Written
-from durable_core.engines.records import History, exhausted_key
+from durable_core.engines.records import IN_HANDLER, History, exhausted_key
 from durable_core.engines.values import is_list
 from durable_core.history.sealing import CODEC_NOTE
 from durable_flow.runtime.history._by_hand import BY_HAND, MISTYPED
@@ -21,7 +21,6 @@ from durable_flow.runtime.history._children import LINK, child_of, end_key
 from durable_flow.runtime.history._context import CONTEXT, context_of, with_context
 from durable_flow.runtime.history._reads import noted_before_wait
 from durable_flow.runtime.history._records import format_1_keys
-from durable_flow.runtime.history._refusals import IN_HANDLER
 from durable_flow.runtime.history._results import RESULT_PREFIXES, progress_keys, result_keys
 from durable_flow.runtime.history._revivals import REVIVED
 from durable_flow.runtime.history._schedules import ADMITTED

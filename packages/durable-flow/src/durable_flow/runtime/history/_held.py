@@ -30,11 +30,6 @@ class HeldAt:
         return self.error is HistoryLeft
 
 
-def label_of_held(error: Held) -> str:
-    """Returns the beginning of the error's reason, which has names but no values."""
-    return f"{type(error).__name__}: workflow {error.workflow!r} is held at {error.key!r}: "
-
-
 def held_at(listed: Listed) -> HeldAt | None:
     """Returns what has held a workflow at its last attempt, if anything."""
     found = _HELD.match(listed.reason or "")

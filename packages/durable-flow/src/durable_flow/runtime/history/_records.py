@@ -8,7 +8,7 @@ from itertools import takewhile
 
 from durable_core import keys
 from durable_core.contract import Value
-from durable_core.engines.records import History, count_numbered
+from durable_core.engines.records import BACKOFF, History, count_numbered
 
 RUNNING_STEP = "running"
 """The `type` of a `Wait` that stands for a running step. `due` is when the step began."""
@@ -18,7 +18,6 @@ OVERDUE_STEP = "overdue"
 MOST_WAITS = 20
 """A status may leave out further waits, except those for values."""
 
-BACKOFF = "life:backoff:"  # see `_backoffs`
 LIBRARY = "life:library:"  # the markers of the note hook, which the engine never reads
 
 # Records that arrive from outside, or only note an order or a time: they show no progress.

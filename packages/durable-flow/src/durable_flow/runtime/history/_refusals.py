@@ -16,18 +16,11 @@ from itertools import takewhile
 from typing import cast
 
 from durable_core import keys
-from durable_core.engines.records import History, count_numbered
-from durable_flow.runtime.history._revivals import REVIVED
+from durable_core.engines.records import FORCED, History, count_numbered
 from durable_flow.runtime.history._sagas import BLOCKED
 
 REFUSED = "life:followed:"
 FIRST_REFUSAL = f"{REFUSED}1"
-FORCED = f"{REVIVED}force/"
-IN_HANDLER = "life:in-handler:"
-"""Followed by the name of a step or a child: it may begin for an exception of the function.
-
-The value is true if no replay has to reach the call: it is inside a step, or only reports.
-"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,18 +17,25 @@ without late signals finds none, and neither passes the carrier to `receive` nor
 [RUN-SIGNAL-LATE]
 """
 
-from collections.abc import Container, Mapping, Sequence
-from itertools import accumulate, count
+from collections.abc import Container, Sequence
+from itertools import count
 
-from durable_core.codec import is_same_value
-from durable_core.contract import Value
 from durable_core.engines.records import CARRIER as _CARRIER
 from durable_core.engines.records import SIGNAL as _SIGNAL
-from durable_core.engines.records import History, signal_entry
+from durable_core.engines.records import (
+    History,
+    LateSignal,
+    Signal,
+    count_taken,
+    ended_waits,
+    holds_signals,
+    is_signal,
+    life_of,
+    signal_of,
+    signals_at,
+)
 from durable_core.engines.values import is_dict, is_list
-from durable_core.errors import NotParsed
-from durable_core.keys import INBOX, LIFE, UNTIL
-from durable_flow.runtime.history._later_waits import ended_waits, signal_of
+from durable_core.keys import INBOX, UNTIL
 from durable_flow.runtime.history._records import FOR_ENGINE, without_backlog
 
 __all__ = [
@@ -42,38 +49,6 @@ __all__ = [
     "unread_signals",
 ]
 
-_LATE = "durable:late"
-
-
-class Signal(Value):
-    """A value for a wait.
-
-    Attributes:
-        key: The key of the wait.
-        value: What was sent.
-        has_id: Whether the sender gave `once`.
-        origin: The key under which the signal entered the inbox.
-        entry: The key that holds the signal, which is `origin` or a carrier's key.
-    """
-
-    key: str
-    value: object
-    has_id: bool
-    origin: str = ""
-    entry: str = ""
-
-    def as_message(self) -> dict[str, object]:
-        """Returns the entry for the inbox."""
-        return signal_entry(self.key, self.value, self.has_id)
-
-
-class _LateSignal(Signal):
-    """A signal that never leaves its iteration."""
-
-    def as_entry(self, life: object) -> dict[str, object]:
-        """Returns the entry for the inbox. `life` is the iteration's record `LIFE`, if any."""
-        return {_CARRIER: [], _LATE: self.key, "value": self.value, "life": life}
-
 
 def carrier(
     kept: Sequence[Signal], spent: Sequence[Signal] = (), life: object = None
@@ -81,35 +56,6 @@ def carrier(
     """Returns an entry that holds `kept`, and withdraws `spent` once `life` has ended."""
     messages = [{**signal.as_message(), "origin": signal.origin} for signal in kept]
     return {_CARRIER: messages, "spent": [signal.origin for signal in spent], "life": life}
-
-
-def is_signal(message: object) -> bool:
-    """Returns whether an inbox value is a signal or a carrier, which `receive` skips."""
-    return is_dict(message) and (_SIGNAL in message or _CARRIER in message)
-
-
-def holds_signals(records: History, entry: str) -> bool:
-    """Returns whether an entry of the inbox is a signal or a carrier."""
-    try:
-        return is_signal(records[entry])
-    except NotParsed:  # whoever reads it as a message gets this error
-        return False
-
-
-def signals_at(records: History, entry: str) -> list[Signal]:
-    """Returns the signals that one entry of the inbox holds."""
-    stored = records[entry] if holds_signals(records, entry) else None
-    if is_dict(stored) and isinstance(key := stored.get(_LATE), str):
-        is_current = stored.get("life") == _life_of(records)
-        return [_LateSignal(key, stored.get("value"), False, entry, entry)] if is_current else []
-    carried = stored.get(_CARRIER) if is_dict(stored) else None
-    signals: list[Signal] = []
-    for message in carried if is_list(carried) else (stored,):
-        if is_dict(message) and isinstance(key := message.get(_SIGNAL), str):
-            origin = str(message.get("origin", entry))
-            has_id = bool(message.get("has_id"))
-            signals.append(Signal(key, message.get("value"), has_id, origin, entry))
-    return signals
 
 
 def _texts_of(key: str | None) -> tuple[str, ...]:  # pyright: ignore[reportUnusedFunction]
@@ -138,7 +84,7 @@ class _SignalIndex:
 
     def of(self, key: str) -> list[Signal]:
         """Returns the signals for the first wait under a key, oldest first."""
-        return [signal for signal in self._all_of(key) if not isinstance(signal, _LateSignal)]
+        return [signal for signal in self._all_of(key) if not isinstance(signal, LateSignal)]
 
     def for_wait(self, records: History, name: str) -> list[Signal]:
         """Returns the signals that the wait of this name may take, oldest first."""
@@ -147,7 +93,7 @@ class _SignalIndex:
             return self.of(key)
         if not (signals := self._all_of(key)):
             return []
-        taken = _count_taken(records, _positions(records), signals, ended_waits(records, key))
+        taken = count_taken(records, _positions(records), signals, ended_waits(records, key))
         return signals[taken:]
 
     def _all_of(self, key: str) -> list[Signal]:
@@ -160,11 +106,7 @@ def _withdrawn_at(records: History, entry: str) -> list[str]:
     stored = records[entry]
     if not is_dict(stored) or not is_list(spent := stored.get("spent")):
         return []
-    return [] if stored.get("life") == _life_of(records) else list(map(str, spent))
-
-
-def _life_of(records: History) -> object:
-    return records[LIFE] if LIFE in records else None
+    return [] if stored.get("life") == life_of(records) else list(map(str, spent))
 
 
 def signals_in(records: History) -> list[Signal]:
@@ -205,34 +147,15 @@ def _untaken_signals(records: History, read: Container[str]) -> tuple[list[Signa
     surplus: list[Signal] = []
     for key, signals in by_key.items():
         # those before the last one that was taken were taken too, or of a wrong type
-        taken = _count_taken(records, positions, signals, ended_waits(read, key))
+        taken = count_taken(records, positions, signals, ended_waits(read, key))
         for signal in signals[taken:]:
             if signal.has_id or key not in read:
-                is_kept = not isinstance(signal, _LateSignal)
+                is_kept = not isinstance(signal, LateSignal)
             else:  # a repeat, unless it lost to the wait's timeout
                 has_timed_out = not taken and UNTIL + key in records
                 is_kept = has_timed_out and positions[signal.entry] < positions[key]
             (unread if is_kept else surplus).append(signal)
     return sorted(unread, key=lambda signal: signal.origin), surplus
-
-
-def _count_taken(
-    records: History, positions: Mapping[str, int], signals: Sequence[Signal], waits: Sequence[str]
-) -> int:
-    """Returns how many signals of one key there are up to the last that has answered a wait."""
-    taken = 0
-    # the first position among each signal and the later ones, so that a timeout reads none of them
-    backwards = (positions[signal.entry] for signal in reversed(signals))
-    earliest = list(accumulate(backwards, min))[::-1]
-    for name in waits:
-        for number in range(taken, len(signals)):
-            if earliest[number] > positions[name]:
-                break
-            came_in_time = positions[signals[number].entry] < positions[name]
-            if came_in_time and is_same_value(signals[number].value, records[name]):
-                taken = number + 1
-                break
-    return taken
 
 
 def _positions(records: History) -> dict[str, int]:

@@ -2,6 +2,7 @@
 
 from typing import Never, cast
 
+from durable_core.engines.steps import refuse_in_small_engine
 from durable_flow.runtime._functions.scope import running as running
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime.history import History
@@ -20,6 +21,7 @@ def current_run() -> Run[Never] | None:
     held = running.get()
     run = None if held is None else cast("Run[Never] | None", held())  # as the pass has set it
     if run is None:
+        refuse_in_small_engine("current_run", in_steps=False)
         return None
     calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
     return run if scope.get() is calls.mark else None

@@ -28,7 +28,6 @@ A *turn* is one delivery of a workflow to this worker.
 | `_wait_lists` | leaves the wait list of a removed limit |
 | `_running`, `_stop_signal` | steps that hold up a worker; attempts that a signal has interrupted |
 | `supervision` | what a supervisor of processes needs |
-| `_sealing` | passes the reasons of failures through the codec |
 | `_settings` | the configuration, as these modules see it |
 """
 

@@ -7,6 +7,7 @@ from typing import TypeAlias, assert_never, cast
 
 from durable_core.backend import thresholds
 from durable_core.contract import Delivery, Durable, Turn, Value, Wait
+from durable_core.engines.records import observable, seal_failure
 from durable_core.engines.steps import SOON, AgainWithCopy
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime._introspection.owners import RUNTIME
@@ -14,7 +15,6 @@ from durable_flow.runtime.events import GaveUp, PutBack, Retried, log, notify
 from durable_flow.runtime.history import cancelled_outcome
 from durable_flow.runtime.run import Again, Run
 from durable_flow.runtime.worker._failure_log import FailureLog
-from durable_flow.runtime.worker._sealing import observable, seal_failure
 from durable_flow.runtime.worker._settings import WorkerSettings
 
 _LACKS_ONE_ARGUMENT = re.compile(r"\w+\.(step|sleep)\(\) missing 1 required positional argument")

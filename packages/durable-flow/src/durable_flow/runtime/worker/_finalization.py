@@ -14,7 +14,7 @@ from dataclasses import replace
 from durable_core.backend.crossings import Sender
 from durable_core.contract import Failed, Finished, Pass
 from durable_core.engines.failures import MAX_REASON
-from durable_core.engines.records import as_noted, command_line, read_outcome
+from durable_core.engines.records import as_noted, command_line, kind_of, read_outcome
 from durable_core.errors import Fenced, Held, Unread
 from durable_core.keys import CANCEL, CANCELLED, ENDING, FAILED_SINCE_CANCEL, INBOX, WAITER
 from durable_flow.runtime._engine.added.missed import CancellationRefused
@@ -56,7 +56,6 @@ from durable_flow.runtime.worker._next_run import (
     may_run_again,
     next_run,
 )
-from durable_flow.runtime.worker._sealing import kind_of
 from durable_flow.runtime.worker._settings import WorkerSettings, may_log_messages
 from durable_flow.runtime.worker._throttling import note_throttle
 

@@ -9,7 +9,7 @@
 from datetime import timedelta
 
 from durable_core.contract import Catalog, Durable, Pass, offers
-from durable_flow.runtime._operations.store_calls import listed_in
+from durable_core.engines.stores import listed_in
 from durable_flow.runtime.history._held import held_at
 
 FIRST_DELAY = timedelta(seconds=1)

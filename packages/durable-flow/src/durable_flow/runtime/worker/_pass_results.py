@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from typing import cast
 
 from durable_core.contract import Wait
+from durable_core.engines.records import seal_retry
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime._engine.pass_warnings import log_unasked
 from durable_flow.runtime._engine.passes import WorkerPass
 from durable_flow.runtime.execution import PassResult
 from durable_flow.runtime.run import Again
 from durable_flow.runtime.worker._decisions import Finish, Pause
-from durable_flow.runtime.worker._sealing import seal_retry
 
 # waits shown to operators; waits for a value are always shown, because somebody can answer them
 _MAX_WAITS = 20

@@ -16,6 +16,7 @@ from typing import Generic, Protocol, cast
 import durable_flow.runtime.worker._overrun as overrun
 from durable_core.contract import E, Finished, Pass, Turn, Value, Wait
 from durable_core.engines.failures import MAX_REASON, needs_restart, reason_of, trace_of
+from durable_core.engines.records import kind_of, note_codec
 from durable_core.engines.steps import SOON
 from durable_core.errors import Cancelled, DurableError, Fenced, NotParsed, Unread
 from durable_flow.runtime._engine.children.unrecorded import record_ended_children
@@ -71,7 +72,6 @@ from durable_flow.runtime.worker._pass_results import decide_finish, decide_paus
 from durable_flow.runtime.worker._queues import ServedQueue
 from durable_flow.runtime.worker._retries import Retries
 from durable_flow.runtime.worker._running import RunningStep
-from durable_flow.runtime.worker._sealing import kind_of, note_codec
 from durable_flow.runtime.worker._settings import (
     WorkerSettings,
     WorkflowFunction,

@@ -621,7 +621,7 @@ def _(_real: object, _sealer: object, text: str, label: str = "") -> str:
 
 @breaks(
     "RUN-CODEC-NOTE",
-    "durable_flow.runtime.worker._sealing:note_codec",
+    "durable_core.history._reasons:note_codec",
     "nothing shows which codec a workflow has",
 )
 async def _(_real: object, *_arguments: object) -> None:

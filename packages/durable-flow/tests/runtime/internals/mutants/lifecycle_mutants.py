@@ -74,7 +74,7 @@ async def _(_real, _early, seen, **_):
     return seen
 
 
-@breaks("RUN-SIGNAL", "durable_flow.runtime.client._signal:_deliver", "a signal starts a workflow")
+@breaks("RUN-SIGNAL", "durable_core._signalling:deliver_signal", "a signal starts a workflow")
 async def _(_real, client, _durable, workflow, message, once):
     return await client.deliver(workflow, message, once=once)
 
@@ -157,25 +157,23 @@ def _(_real, _waits, _key, _name):
 
 @breaks(
     "RUN-AWAIT-AGAIN",
-    "durable_flow.runtime.client._signal:_keep_late",
+    "durable_core._signalling:keep_late",
     "a signal between two waits is dropped",
 )
-async def _(_real, _durable, _workflow, key, _value, records, _awaited):
+async def _(_real, _durable, _workflow, key, _value, records, _signals, _awaited):
     return Recorded(records[key], False)
 
 
 @breaks(
     "RUN-AWAIT-AGAIN",
-    "durable_flow.runtime.history.signals:_count_taken",
+    "durable_core.history._signals:count_taken",
     "one signal answers each wait",
 )
 def _(*_arguments):
     return 0
 
 
-@breaks(
-    "RUN-SIGNAL-LATE", "durable_flow.runtime.history.signals:_life_of", "it outlasts its iteration"
-)
+@breaks("RUN-SIGNAL-LATE", "durable_core.history._signals:life_of", "it outlasts its iteration")
 def _(_real, _records):
     return None
 

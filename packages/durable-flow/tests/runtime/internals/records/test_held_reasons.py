@@ -6,8 +6,9 @@ import pytest
 
 from durable_core._failure_report import reason_of
 from durable_core.contract import Listed
+from durable_core.engines.records import label_of_held
 from durable_core.errors import ChildAbandoned, HistoryLeft, LateStep
-from durable_flow.runtime.history._held import HeldAt, held_at, label_of_held
+from durable_flow.runtime.history._held import HeldAt, held_at
 
 RETRYING = Listed("order/1", "retrying", 1, None, None, None, None, 1, None)
 

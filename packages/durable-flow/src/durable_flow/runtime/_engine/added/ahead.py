@@ -25,15 +25,14 @@ from itertools import islice
 from typing import NamedTuple
 
 from durable_core import keys
+from durable_core.engines.records import FORCED, IN_HANDLER, signal_of
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.order.order import Order
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Calls
 from durable_flow.runtime.history._cancellation import GIVE_UP
 from durable_flow.runtime.history._forks import copied_from_pass
-from durable_flow.runtime.history._later_waits import signal_of
 from durable_flow.runtime.history._records import without_backlog
-from durable_flow.runtime.history._refusals import FORCED, IN_HANDLER
 from durable_flow.runtime.history._revivals import NEW_ROUND
 
 _OF_WAITS = (keys.SLEEP, keys.UNTIL, keys.READ, keys.ANSWERED)

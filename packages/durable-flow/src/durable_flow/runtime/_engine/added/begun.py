@@ -22,15 +22,15 @@ from types import CodeType
 
 from durable_core import keys
 from durable_core.contract import Catalog, Listed
+from durable_core.engines.records import IN_HANDLER
+from durable_core.engines.stores import listed_in
 from durable_core.engines.values import function_of
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._functions.scope import running
-from durable_flow.runtime._operations.store_calls import listed_in
 from durable_flow.runtime.history._cancellation import BEGUN
 from durable_flow.runtime.history._commits import UNANSWERED
 from durable_flow.runtime.history._held import held_at
 from durable_flow.runtime.history._interruptions import read_interruptions
-from durable_flow.runtime.history._refusals import IN_HANDLER
 from durable_flow.runtime.history._sagas import AWAITS
 
 _MAKE_CALLS = frozenset(["step", "each", "transact", "tell"])

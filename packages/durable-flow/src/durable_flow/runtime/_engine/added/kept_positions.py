@@ -22,6 +22,7 @@ from itertools import dropwhile, takewhile
 from typing import cast
 
 from durable_core import keys
+from durable_core.engines.records import FORCED
 from durable_core.errors import Nondeterministic
 from durable_flow.runtime._engine.added.ahead import calls_in, load_writers
 from durable_flow.runtime._engine.records.records import Records
@@ -31,7 +32,6 @@ from durable_flow.runtime.history._order import (
     names_in,
     record_of_return,
 )
-from durable_flow.runtime.history._refusals import FORCED
 
 
 class RetriedTooLate(Nondeterministic):

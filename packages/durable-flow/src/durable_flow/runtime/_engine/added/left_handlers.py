@@ -19,8 +19,8 @@ replay reach them. Tests: `test_left_handlers.py`.
     child of the task's creator gets that marker too, in a handler or not.
 """
 
+from durable_core.engines.records import FORCED, IN_HANDLER
 from durable_flow.runtime._engine.records.records import Records
-from durable_flow.runtime.history._refusals import FORCED, IN_HANDLER
 from durable_flow.runtime.history._sagas import BLOCKED
 
 

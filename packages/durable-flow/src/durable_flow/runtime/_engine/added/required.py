@@ -30,6 +30,7 @@ from itertools import filterfalse
 from durable_core import keys
 from durable_core.contract import Catalog, Wait, offers
 from durable_core.engines.failures import reason_of
+from durable_core.engines.records import IN_HANDLER
 from durable_core.errors import HistoryLeft
 from durable_flow.runtime._engine.added.ahead import HistoryAhead, Result
 from durable_flow.runtime._engine.added.begun import BegunCalls
@@ -47,7 +48,6 @@ from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
 from durable_flow.runtime.history._entities import role_of
 from durable_flow.runtime.history._order import POSITION_FITS
-from durable_flow.runtime.history._refusals import IN_HANDLER
 
 _LEASES = 2  # that a held call waits; the pass itself waits one for a branch outside the run
 _LONGEST_CAUSE = 1_000  # characters, so that a reason keeps its remedy

@@ -31,10 +31,10 @@ from durable_core import keys
 from durable_core.backend import thresholds
 from durable_core.contract import Catalog, Durable, Finished, Listed, offers
 from durable_core.engines.failures import log
+from durable_core.engines.stores import listed_in
 from durable_core.errors import NotParsed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.records.records import Records
-from durable_flow.runtime._operations.store_calls import listed_in
 from durable_flow.runtime.history._cancellation import give_up_command
 from durable_flow.runtime.history._revived_children import (
     AWAITED_SINCE,

@@ -42,7 +42,7 @@ from durable_core import keys
 from durable_core.backend import thresholds
 from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, T, Written, offers
 from durable_core.engines.records import details_in
-from durable_core.engines.stores import load_at_least
+from durable_core.engines.stores import listed_in, load_at_least
 from durable_core.errors import NotParsed
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime import history
@@ -51,7 +51,7 @@ from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime._operations.details import with_noted_details
 from durable_flow.runtime._operations.revivals import note_revival, why_needs_revive
-from durable_flow.runtime._operations.store_calls import listed_in, revive_failed
+from durable_flow.runtime._operations.store_calls import revive_failed
 from durable_flow.runtime.history._records import last_failure_id
 from durable_flow.runtime.history._revivals import (
     NEEDS_REVIVE,

@@ -22,12 +22,11 @@ import asyncio
 from collections.abc import Iterable
 from typing import TypeVar
 
-from durable_core.engines.failures import is_raised_by_workflow, origins_of
+from durable_core.engines.failures import is_raised_by_workflow, may_be_bug, origins_of
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.branches import branch
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Calls
-from durable_flow.runtime._failure_report import may_be_bug
 from durable_flow.runtime._introspection.tasks import errors_in_task_groups, errors_of_group_body
 from durable_flow.runtime.history._refusals import standing_refusal
 from durable_flow.runtime.history._revived_children import has_failed_child

@@ -11,6 +11,7 @@ from time import monotonic
 from typing import TypeVar, cast
 from weakref import ref
 
+from durable_core.engines.failures import may_be_bug
 from durable_flow.runtime._engine.branches import Branch, branch, ticks
 from durable_flow.runtime._engine.lane.completions import Completions
 from durable_flow.runtime._engine.lane.groups import order_calling_group
@@ -25,7 +26,6 @@ from durable_flow.runtime._engine.lane.wrapped_tasks import (
     note_wrapping,
     place_of,
 )
-from durable_flow.runtime._failure_report import may_be_bug
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._introspection.futures import error_in, is_of_as_completed, is_onlooker
 from durable_flow.runtime._introspection.owners import note_callers_as_wrappers

@@ -13,8 +13,8 @@ the cancelled sleep would count as never awaited. Tests: `test_wrapped_tasks.py`
 from collections.abc import Coroutine
 from typing import TypeAlias, cast
 
+from durable_core.engines.failures import may_be_bug
 from durable_flow.runtime._engine.branches import Branch, branch
-from durable_flow.runtime._failure_report import may_be_bug
 from durable_flow.runtime._introspection.cleanup_blocks import site_that_called_engine
 from durable_flow.runtime._introspection.owners import is_of_tool, note_wrapping_coroutine
 from durable_flow.runtime._introspection.references import containers_in

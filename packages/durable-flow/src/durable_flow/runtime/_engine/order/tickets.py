@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from durable_core import keys
 from durable_core.codec import is_same_value
+from durable_core.engines.records import ended_waits, signal_of
 from durable_flow.runtime._engine.order.recorded import OrderLog
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._introspection.tasks import Task
-from durable_flow.runtime.history._later_waits import ended_waits, signal_of
 from durable_flow.runtime.history._order import Event
 
 _FAILURES = (keys.FAILED, keys.AGAIN)

@@ -26,6 +26,7 @@ from durable_core import keys
 from durable_core.backend import sizes, thresholds
 from durable_core.codec import is_same_value
 from durable_core.contract import Pass, Wait
+from durable_core.engines.records import next_wait
 from durable_core.errors import NotParsed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.passes.continuity import Continuity
@@ -36,7 +37,6 @@ from durable_flow.runtime._engine.suspension.dormant import RETRY
 from durable_flow.runtime._introspection.tasks import Task
 from durable_flow.runtime._introspection.unwinding import obstacle_in
 from durable_flow.runtime._operations.cancelled_above import cancelled_above
-from durable_flow.runtime.history._later_waits import next_wait
 from durable_flow.runtime.history.signals import holds_signals, signals_at
 from durable_flow.runtime.hooks._relay import Obstacle
 

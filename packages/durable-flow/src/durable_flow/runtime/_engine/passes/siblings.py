@@ -21,11 +21,10 @@ Tests: `test_siblings.py`.
 from asyncio.tasks import wait
 from collections.abc import Collection
 
-from durable_core.engines.failures import leaves
+from durable_core.engines.failures import leaves, may_be_bug
 from durable_core.errors import Cancelled, GiveUp
 from durable_flow.runtime._engine.branches import branch
 from durable_flow.runtime._engine.replay import Replay
-from durable_flow.runtime._failure_report import may_be_bug
 from durable_flow.runtime._introspection.cleanup_blocks import waiting_frames
 from durable_flow.runtime._introspection.futures import has_shield, retrieve_error
 from durable_flow.runtime._introspection.tasks import Task, tasks_below

@@ -16,6 +16,7 @@ from durable_core.codec import Decoded, first_by_value
 from durable_core.contract import Checkpointer, E_contra, Failed, Pass, Recorded
 from durable_core.engines.failures import Details, details_of
 from durable_core.engines.records import (
+    BACKOFF,
     CaughtRecords,
     as_field,
     as_noted,
@@ -59,7 +60,7 @@ from durable_flow.runtime.history._entities import role_of, with_cancel_ignored
 from durable_flow.runtime.history._format1 import FormerNames
 from durable_flow.runtime.history._interruptions import Interrupted
 from durable_flow.runtime.history._lost_attempts import LOST
-from durable_flow.runtime.history._records import BACKOFF, NEXT_CONTEXT, format_1_keys
+from durable_flow.runtime.history._records import NEXT_CONTEXT, format_1_keys
 from durable_flow.runtime.history._results import VALUE_PREFIXES
 from durable_flow.runtime.history._sagas import AT_FINISH, ENTERED
 from durable_flow.runtime.history.signals import _SignalIndex, holds_signals, unread_signals
@@ -422,11 +423,7 @@ class Records(Generic[E_contra]):
         """
         if key.startswith(HOLD):  # first, because a write that raises may have been made
             self.hold_markers.append(key)
-        sent = self.claim.monotonic()
-        recorded = await self.claim.insist(
-            key, partial(self.checkpointer.record, self.claim.holder, key, value)
-        )
-        self.claim.wrote(sent)
+        recorded = await self.claim.record(self.checkpointer, key, value)
         self.since[key] = recorded.value
         self.written.add(key)
 

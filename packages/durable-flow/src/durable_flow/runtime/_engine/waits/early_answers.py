@@ -12,15 +12,13 @@ from durable_core import keys
 from durable_core.backend import thresholds
 from durable_core.codec import is_same_value
 from durable_core.engines.failures import log
-from durable_core.engines.values import copy_of
-from durable_core.errors import NotParsed
-from durable_core.parsing import Parser, parsed
+from durable_core.engines.records import ended_waits, first_readable
+from durable_core.parsing import Parser
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._operations.waiters import signals_to_keep
 from durable_flow.runtime.history._calls import cancel_marks
 from durable_flow.runtime.history._context import context_to_keep
 from durable_flow.runtime.history._forks import copied_from_pass
-from durable_flow.runtime.history._later_waits import ended_waits
 from durable_flow.runtime.history._records import FOR_ENGINE, NEXT_CONTEXT
 from durable_flow.runtime.history.signals import (
     Signal,
@@ -59,29 +57,9 @@ class EarlyAnswers:
             self.asked[key] = True
 
     def signal_for(self, key: str, returns: Parser[object]) -> Signal | None:
-        """Returns the oldest signal that the wait can read, if any.
-
-            await run.awaiting("amount", int)  # was sent "five", and then 5
-
-        If there are only other signals, this method raises `NotParsed`. Nothing is recorded then,
-        so that a corrected signal counts. Test: `test_a_mistyped_signal_can_be_corrected`.
-        """
-        refused: NotParsed | None = None
-        for signal in self._records.signals.for_wait(self._records, key):
-            try:
-                parsed(self._records.workflow, key, returns, copy_of(signal.value))
-            except NotParsed as error:
-                refused = error
-            else:
-                return signal
-        if refused is not None:
-            raise NotParsed(
-                self._records.workflow,
-                key,
-                refused.stored,
-                f"{refused.reason}. It was sent as a signal: send a corrected one",
-            )
-        return None
+        """Returns the oldest signal that a wait can read. Raises: `NotParsed`."""
+        signals = self._records.signals.for_wait(self._records, key)
+        return first_readable(self._records.workflow, key, returns, signals)
 
     def is_mistyped(self, key: str, returns: Parser[object]) -> bool:
         """Returns whether `signal_for` raises, for a caller that is not the wait."""

@@ -38,10 +38,10 @@ from itertools import takewhile
 from durable_core import keys
 from durable_core.backend import sizes
 from durable_core.codec import is_same_value
+from durable_core.engines.records import signal_of, wait_name
 from durable_core.parsing import Parser
 from durable_flow.runtime._engine.added.ahead import calls_in
 from durable_flow.runtime._engine.replay import Replay
-from durable_flow.runtime.history._later_waits import signal_of, wait_name
 
 
 @dataclass(slots=True)
@@ -139,6 +139,8 @@ class LaterWaits:
         reached = replay.reached
         later = takewhile(name.__ne__, reversed(self._loaded_calls))
         if ahead := [call for one in later if (call := self._loaded_calls[one]) not in reached]:
+            if signal_of(ahead[-1]) == signal_of(name):  # core's engine has waited again
+                return False
             sizes.warn_once(
                 replay.workflow,
                 f"repeated wait for {signal_of(name)}",

@@ -8,8 +8,9 @@ from durable_core.backend import thresholds
 from durable_core.codec import is_same_value
 from durable_core.contract import Entry, Recorded, T, Wait
 from durable_core.engines.failures import mark_step
+from durable_core.engines.steps import check_end, check_timeout, check_timeout_of_wait, deadline_of
 from durable_core.engines.values import copy_of, moment
-from durable_core.errors import Misconfigured, NotParsed
+from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, as_declared, check_parser, optional, parsed
 from durable_flow.runtime._engine.listening.listening import Listening
 from durable_flow.runtime._engine.replay import NOTHING, Replay, Route
@@ -19,7 +20,6 @@ from durable_flow.runtime._engine.waits.later_waits import LaterWaits
 from durable_flow.runtime._engine.waits.read_answers import ReadAnswers
 from durable_flow.runtime._engine.waits.requests import Refusals
 from durable_flow.runtime._engine.waits.side_waits import SideWaits
-from durable_flow.runtime._functions.timeouts import check_timeout
 from durable_flow.runtime._values.wait_types import type_stored
 from durable_flow.runtime.history import _by_hand
 from durable_flow.runtime.history._sagas import TIMED_OUT
@@ -101,25 +101,10 @@ class Waits:
             longer. A deadline past the year 9999 is a `ValueError` before anything is recorded.
             A `datetime` is the deadline itself, and needs a time zone.
         """
-        end = self._check_end(key, duration)
+        end = check_end(self._workflow, key, duration)
         self._records.adopt(keys.SLEEP, key)
         route = self._replay.reserve(key, duration)
         await self._replay.in_order(key, self._sleep(key, route, end))
-
-    def _check_end(self, key: str, end: object) -> timedelta | datetime:
-        if isinstance(end, timedelta):
-            return max(end, timedelta(0))
-        if isinstance(end, datetime):
-            try:
-                return keys.check_moment(end, "the time")
-            except ValueError as refused:  # which no further attempt would change
-                raise Misconfigured(
-                    f"sleep {key!r} of workflow {self._workflow!r}: {refused}"
-                ) from None
-        raise Misconfigured(
-            f"run.sleep({key!r}, {end!r}) takes a timedelta: write timedelta(seconds=...), or pass "
-            "a datetime with a time zone"
-        )
 
     async def _sleep(self, key: str, route: Route, end: timedelta | datetime) -> None:
         if route is Route.VIA_GATE:
@@ -149,13 +134,7 @@ class Waits:
         if record not in self._records:
             await self._replay.before_write(call)
             await self._replay.required.admit(call)
-            try:
-                due = end if isinstance(end, datetime) else self._records.claim.now() + end
-            except OverflowError:
-                raise ValueError(
-                    f"{call.key!r} of workflow {self._workflow!r} would last {end}, which "
-                    "ends outside the years 1 to 9999"
-                ) from None
+            due = deadline_of(self._workflow, call.key, end, self._records.claim.now())
             await self._records.record(record, due.isoformat())
         elif self._records.events is not None:
             self._records.events.emit_replayed(record)
@@ -221,12 +200,7 @@ class Waits:
         Reason for RUN-AWAIT-DEFAULT: A default of the wrong type fails immediately, not after days
         of waiting.
         """
-        if (timeout is None) is not (default is NOTHING):
-            raise TypeError(
-                f"run.awaiting({key!r}, ...) takes timeout and default together, or neither"
-            )
-        if timeout is not None:
-            timeout = check_timeout(timeout, f"the timeout of {key!r}")
+        timeout = check_timeout_of_wait(key, timeout, has_default=default is not NOTHING)
         name = self.name_for(key, returns, timeout)
         return await self.await_named(name, returns, timeout, default, read_as=returns)
 

@@ -4,14 +4,13 @@ from collections.abc import Container
 from typing import Literal, NamedTuple, TypeAlias
 
 from durable_core import keys
-from durable_core.engines.records import History, read_attempt
+from durable_core.engines.records import IN_HANDLER, History, read_attempt
 from durable_flow.runtime.history._cancellation import (
     IN_SHIELD,
     cancellation_point,
     has_raised_cancelled,
 )
 from durable_flow.runtime.history._reads import is_empty_read
-from durable_flow.runtime.history._refusals import IN_HANDLER
 from durable_flow.runtime.history._sagas import AT_FINISH, ENTERED
 from durable_flow.runtime.history._times import moment_at
 

@@ -4,10 +4,9 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from durable_core import keys
-from durable_flow.runtime.history._later_waits import signal_of
+from durable_core.engines.records import LateSignal, signal_of
 from durable_flow.runtime.history.signals import (
     Signal,
-    _LateSignal,
     _untaken_signals,
     carrier,
     is_signal,
@@ -34,7 +33,7 @@ def keep_pending_signals(
         signals = by_entry[entry]
         if not signals:
             del copied[entry]
-        elif isinstance(signals[0], _LateSignal):
+        elif isinstance(signals[0], LateSignal):
             copied[entry] = signals[0].as_entry(None)  # a fork is in its first iteration
         else:
             copied[entry] = carrier(signals)

@@ -1,4 +1,4 @@
-"""Passes the reasons of a turn's failures through the store's codec, which may encrypt.
+"""What a worker stores of a failure under a custom codec, which may encrypt.
 
 Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
 """
@@ -6,12 +6,17 @@ Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
 from collections.abc import Mapping
 from typing import cast
 
+from durable_core._failure_report import leaves
 from durable_core.contract import Checkpointer, Pass
-from durable_core.engines.failures import leaves
 from durable_core.errors import Held
+from durable_core.history._formats import History
+from durable_core.history._retries import Attempt, last_attempt
 from durable_core.history.sealing import CODEC_NOTE, Sealer
-from durable_flow.runtime.history import Attempt, History, last_attempt
-from durable_flow.runtime.history._held import label_of_held
+
+
+def label_of_held(error: Held) -> str:
+    """Returns the beginning of the error's reason, which has names but no values."""
+    return f"{type(error).__name__}: workflow {error.workflow!r} is held at {error.key!r}: "
 
 
 def kind_of(error: BaseException) -> str:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Container, Iterator
 from itertools import count, takewhile
 
-from durable_core.engines.records import History
+from durable_core.history._formats import History
 from durable_core.keys import MAX_BYTES
 
 _LATER = re.compile(r"(.+) \(durable:wait \d+\)", re.DOTALL)

@@ -1,0 +1,91 @@
+"""The task of a workflow function, which sees the function's gathers and timeouts.
+
+asyncio has no interface for either, so this module relies on two details of it. The future of a
+gather has its tasks in `_children`, and a timeout asks its task for `cancelling()` as it begins.
+Tests: `test_refusals.py`.
+"""
+
+import asyncio
+import inspect
+import math
+from collections.abc import Awaitable, Callable, Generator, Sequence
+from functools import partial
+from types import coroutine
+from typing import cast, override
+
+from durable_core._engine.calls import Call, Request
+
+type Gathered = dict[asyncio.Task[object], Request]
+"""The calls of a gather, in the order of its arguments."""
+
+type RunGather = Callable[[asyncio.Future[object], Gathered], Awaitable[None]]
+
+
+class FunctionTask[T](asyncio.Task[T]):
+    """Notes the timeouts that begin in this task, such as `asyncio.timeout` and `wait_for`."""
+
+    _scopes: tuple[object, ...] = ()
+
+    @override
+    def cancelling(self) -> int:
+        frame = inspect.currentframe()
+        if frame is not None and frame.f_back is not None:
+            self._scopes = (*filter(_is_open, self._scopes), frame.f_back.f_locals.get("self"))
+        return super().cancelling()
+
+    @property
+    def is_in_timeout(self) -> bool:
+        """Whether a timer may cancel what the task awaits next."""
+        return any(map(_has_deadline, filter(_is_open, self._scopes)))
+
+
+def _is_open(scope: object) -> bool:
+    if not isinstance(scope, asyncio.Timeout):
+        return getattr(scope, "_active", False) is True  # as a cancel scope of anyio
+    try:
+        scope.reschedule(scope.when())
+    except RuntimeError:  # its block has ended
+        return False
+    return True
+
+
+def _has_deadline(scope: object) -> bool:
+    if isinstance(scope, asyncio.Timeout):
+        return scope.when() is not None
+    return getattr(scope, "deadline", math.inf) != math.inf
+
+
+@coroutine
+def watch_gathers[T](function: Awaitable[T], run_gather: RunGather) -> Generator[object, None, T]:
+    """Awaits the function, and leaves each gather over bare calls to `run_gather`."""
+    running = function.__await__()
+    resume: Callable[[], object] = running.__next__
+    while True:
+        try:
+            awaited = resume()
+        except StopIteration as end:
+            return cast("T", end.value)  # what the function has returned
+        try:
+            if isinstance(awaited, asyncio.Future) and (calls := _find_calls(awaited)):
+                yield from run_gather(awaited, calls).__await__()
+            else:
+                yield awaited
+        except BaseException as error:
+            resume = partial(running.throw, error)
+        else:
+            resume = running.__next__
+
+
+def _find_calls(awaited: object) -> Gathered:
+    """Returns the calls of a gather, or none if it has anything else too.
+
+    If asyncio renames the attribute, every gather is refused, and none goes wrong.
+    """
+    children: Sequence[asyncio.Task[object]] = getattr(awaited, "_children", ())
+    calls: Gathered = {}
+    for task in children:
+        call = getattr(task, "get_coro", object)()  # a gather may have a plain future
+        if not isinstance(call, Call):
+            return {}
+        calls[task] = call.request
+    return calls

@@ -1,0 +1,222 @@
+"""A worker's turn: one pass under heartbeats, and then one call that tells the store its end."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from datetime import timedelta
+from functools import partial
+
+from durable_core import keys
+from durable_core._backoff import SOON, Retry, report_if_stuck
+from durable_core._details import details_of
+from durable_core._engine.active_pass import ActivePass
+from durable_core._engine.failures import is_worth_retrying
+from durable_core._engine.foreign import ForeignHistory
+from durable_core._engine.records import Halted, Records
+from durable_core._failure_report import MAX_REASON, reason_of, trace_of
+from durable_core._log import log
+from durable_core._steps.storing import store_details
+from durable_core.contract import Catalog, Durable, Failed, Finished, Turn, Wait, offers
+from durable_core.engines.claim import Claim
+from durable_core.errors import Fenced, GiveUp, HistoryLeft, Unread
+from durable_core.history._details import as_field, as_noted, details_key
+from durable_core.history._formats import count_numbered
+from durable_core.history._reasons import kind_of, note_codec, observable, seal_failure, seal_retry
+from durable_core.history._retries import last_attempt
+from durable_core.history.sealing import CODEC_NOTE, Sealer
+
+type Execute[E] = Callable[[ActivePass[E]], Awaitable[Finished[object] | list[Wait]]]
+
+_MOST_LAPSES = 20
+_PUT_OFF = timedelta(seconds=10)  # for a workflow that needs another worker, or other code
+
+
+class ActiveTurn[E]:
+    """Ends a turn in every case, unless the store is unavailable: then its lease expires."""
+
+    def __init__(
+        self, store: Durable[E], sealer: Sealer, retry: Retry, turn: Turn, claim: Claim
+    ) -> None:
+        self._store = store
+        self._sealer = sealer
+        self._retry = retry
+        self._turn = turn  # each heartbeat replaces it
+        self._claim = claim
+        self._workflow = turn.holder.workflow
+        self._catalog = store if offers(store, Catalog) else None
+        self._records = Records(store.checkpointer, claim)
+        self._active: ActivePass[E] | None = None
+        self._earlier_failures = max(0, turn.delivery.attempt - turn.delivery.lapses - 1)
+
+    async def take(self, execute: Execute[E] | None) -> None:
+        """Runs a pass with `execute`, which is `None` if the worker has no function for the id."""
+        try:
+            await self._run_and_end(execute)
+        except (Exception, Fenced) as error:
+            log.warning(
+                "%s: the store missed the end of a pass (%s), so it runs again after its lease",
+                self._workflow,
+                kind_of(error),
+            )
+
+    async def _run_and_end(self, execute: Execute[E] | None) -> None:
+        if execute is None:
+            return await self._put_off("this worker has no function for it")
+        try:
+            ended = await self._keep_claim_during(asyncio.create_task(self._run_pass(execute)))
+            await (self._finish(ended.value) if isinstance(ended, Finished) else self._pause(ended))
+        except asyncio.CancelledError:  # the worker stops
+            await self._store.hand_back(self._turn, timedelta(0))
+            raise
+        except Unread:  # a message has just come, which the function may want
+            await self._store.hand_back(self._turn, timedelta(0))
+        except Fenced:
+            await self._store.hand_back(self._turn, SOON)
+        except (ForeignHistory, HistoryLeft, _OtherCodec) as error:
+            await self._put_off(seal_failure(self._sealer, reason_of(error), error))
+        except BaseException as error:
+            await self._fail(error)
+
+    # The pass
+
+    async def _run_pass(self, execute: Execute[E]) -> Finished[object] | list[Wait]:
+        if self._turn.delivery.lapses >= _MOST_LAPSES:
+            raise GiveUp(f"its worker has died {_MOST_LAPSES} times in a row")
+        await self._load()
+        if self._earlier_failures and await self._is_woken_early():
+            self._earlier_failures -= 1
+        self._active = ActivePass(self._records, self._will_retry, self._catalog)
+        return await execute(self._active)
+
+    async def _load(self) -> None:
+        checkpointer, holder = self._store.checkpointer, self._turn.holder
+        loaded = self._turn.records
+        if loaded is None:
+            loaded = await self._claim.insist(None, partial(checkpointer.load, self._workflow))
+        if loaded.get(CODEC_NOTE) is not None:
+            raise _OtherCodec("it was written with another codec than this worker's")
+        self._records.add(loaded)
+        if self._sealer.has_custom_codec:
+            note = partial(note_codec, self._sealer, checkpointer, holder, loaded)
+            await self._claim.insist(CODEC_NOTE, note)
+
+    async def _is_woken_early(self) -> bool:
+        """A signal or a message ends a backoff, and must not use up an attempt by that."""
+        if self._catalog is None:
+            return False
+        failure = await self._claim.insist(None, partial(self._catalog.failure, self._workflow))
+        backoff = self._retry.again_in(self._earlier_failures)
+        if failure is None or backoff is None:
+            return False
+        return self._turn.holder.at < failure.at + backoff / 2  # jitter takes up to half
+
+    async def _keep_claim_during[T](self, work: asyncio.Task[T]) -> T:
+        """Sends heartbeats until the work has ended, so that none overlaps the end of the turn."""
+        interval = self._claim.alive.total_seconds() / 3
+        try:
+            while True:
+                await asyncio.wait([work], timeout=interval)
+                if work.done():
+                    return work.result()
+                if not await self._send_heartbeat(interval) and not work.done():
+                    # This counts as a failure, or a step that hangs would be repeated forever.
+                    raise TimeoutError("the pass has lost its claim, or spent its budget")
+        finally:
+            if work.cancel():
+                await asyncio.wait([work], timeout=interval)
+
+    async def _send_heartbeat(self, patience: float) -> bool:
+        """Returns whether the claim may still hold."""
+        sent = self._claim.monotonic()
+        with suppress(Exception):  # the store is unavailable, and the claim lasts for a while
+            async with asyncio.timeout(patience):
+                renewed = await self._store.renew(self._turn)
+            if renewed is None:
+                return False
+            self._turn = renewed
+            self._claim.confirm(sent)
+        return self._claim.window_left > 0
+
+    # Its end
+
+    async def _finish(self, value: object) -> None:
+        finish = partial(self._store.finish, self._turn, value, seen=self._records.last_entry)
+        await self._claim.insist(keys.OUTCOME, finish)
+
+    async def _pause(self, waits: Sequence[Wait]) -> None:
+        due = min((wait.due for wait in waits if wait.due is not None), default=None)
+        reason = self._describe_backoff(waits)
+        pause = partial(self._store.pause, self._turn, due, waiting=waits, reason=reason)
+        await self._claim.insist(None, pause)
+
+    def _describe_backoff(self, waits: Sequence[Wait]) -> str | None:
+        values = self._records.values
+        for wait in waits:
+            attempt = last_attempt(values, wait.key)
+            if attempt is not None and attempt.due is not None:
+                reason = f"step {wait.key!r}: {attempt.kind}: {attempt.message}"
+                return seal_retry(self._sealer, reason, values, wait.key)
+        return None
+
+    async def _put_off(self, reason: str) -> None:
+        """Leaves the workflow to another worker, without limit. It keeps its attempts."""
+        log.error("%s is put off: %s", self._workflow, reason)
+        attempt = self._earlier_failures + 1
+        fail = partial(self._store.fail, self._turn, reason, _PUT_OFF, attempt=attempt)
+        await self._claim.insist(None, fail)
+
+    async def _fail(self, error: BaseException) -> None:
+        failures = self._count_failures()
+        reason = reason_of(error)
+        again_in = self._find_backoff(error)
+        advice = "" if self._active is None else self._active.failures.why_final(error)
+        if again_in is not None and advice:
+            reason = f"{reason[: MAX_REASON - len(advice) - 2]}. {advice}"
+            again_in = None
+        if again_in is not None:
+            report_if_stuck(self._retry, self._workflow, "the workflow", failures, kind_of(error))
+        elif self._active is not None:
+            with suppress(Fenced, Halted):  # the store decides below whether the pass still counts
+                await self._active.failures.prepare_revival()
+                await self._record_details(reason, error)
+
+        trace = self._sealer.seal(trace_of(error))
+        self._log_failure(reason, error, again_in)
+        reason = seal_failure(self._sealer, reason, error)
+        fail = partial(self._store.fail, self._turn, reason, again_in)
+        await self._claim.insist(None, partial(fail, trace=trace, attempt=failures + 1))
+
+    def _log_failure(self, reason: str, error: BaseException, again_in: timedelta | None) -> None:
+        log.error(
+            "%s has failed %s: %s",
+            self._workflow,
+            "permanently"
+            if again_in is None
+            else f"and is retried in {again_in.total_seconds():.0f} s",
+            observable(self._sealer, reason, error),
+            exc_info=None if self._sealer.hides_values else error,
+        )
+
+    async def _record_details(self, reason: str, error: BaseException) -> None:
+        """A store keeps only the reason of a failed workflow, so its details get a record."""
+        values = self._records.values
+        details = store_details(self._store.checkpointer, self._workflow, error)
+        if details != details_of(as_noted(values, Failed(reason))):
+            key = details_key(count_numbered(values, keys.DETAILS) + 1)
+            await self._records.record_own(key, {"reason": reason} | as_field(details))
+
+    def _count_failures(self) -> int:
+        """Counts the failures in a row with this one. Any new record begins the count anew."""
+        return 1 if self._records.has_written else self._earlier_failures + 1
+
+    def _find_backoff(self, error: BaseException) -> timedelta | None:
+        if not is_worth_retrying(error):
+            return None
+        return self._retry.again_in(self._count_failures(), error)
+
+    def _will_retry(self, error: BaseException) -> bool:
+        return self._find_backoff(error) is not None
+
+
+class _OtherCodec(Exception):
+    """This worker would misread the records."""
