@@ -9,6 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from durable_conformance.servers.fixtures import (  # noqa: F401 - fixtures
+    own_redis,
+    postgres_database,
+    shared_postgres,
+)
+
 ROOT = Path(__file__).parents[2]
 HOW_TO = ROOT / "docs" / "how-to" / "writing-a-store.md"
 EXAMPLE = ROOT / "docs" / "how-to" / "example_store"
@@ -30,6 +36,13 @@ def ran(
     )
 
 
+def build(name: str, folder: Path) -> Path:
+    """Build the wheel of a distribution into a folder, and return its path."""
+    command = ["uv", "build", "--quiet", "--wheel", "--package", name, "--out-dir", folder]
+    subprocess.run(command, cwd=ROOT, check=True)
+    return next(folder.glob(f"{name.replace('-', '_')}-*.whl"))
+
+
 @pytest.fixture(scope="module")
 def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Give the Python of an environment into which pip put the wheels of core, durable-split and
@@ -37,11 +50,7 @@ def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """
     room = tmp_path_factory.mktemp("wheels")
     for name in ("durable-core", "durable-split", "durable-conformance"):
-        subprocess.run(
-            ["uv", "build", "--quiet", "--wheel", "--package", name, "--out-dir", room / "dist"],
-            cwd=ROOT,
-            check=True,
-        )
+        build(name, room / "dist")
     subprocess.run([sys.executable, "-m", "venv", room / "env"], check=True)
     made = room / "env" / "bin" / "python"
     subprocess.run(
@@ -116,3 +125,31 @@ def test_the_other_doors_say_the_same(python: Path, tmp_path: Path) -> None:
         within=tmp_path / "mine",
     )
     assert done.stdout.split() == ["0"], done.stderr
+
+
+@pytest.fixture(params=["sqlite", "postgres", "redis"])
+def store(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[str, str]:
+    """Give the requirement for the wheel of a store, and the URL of an empty one."""
+    wheel = build(f"durable-{request.param}", tmp_path / "dist")
+    match request.param:
+        case "postgres":
+            return f"{wheel}[binary]", request.getfixturevalue("postgres_database")
+        case "redis":
+            return str(wheel), request.getfixturevalue("own_redis").url
+        case _:
+            return str(wheel), f"sqlite:///{tmp_path}/store.db"
+
+
+def test_core_and_one_store_run_a_workflow_without_flow(
+    store: tuple[str, str], tmp_path: Path
+) -> None:
+    """The program fails if it finds flow."""
+    requirement, url = store
+    core, python = build("durable-core", tmp_path / "dist"), tmp_path / "env" / "bin" / "python"
+    for command in (
+        ["venv", "--python", sys.executable, tmp_path / "env"],
+        ["pip", "install", "--python", python, core, requirement],
+    ):
+        subprocess.run(["uv", "--quiet", *command], cwd=tmp_path, check=True)
+    done = ran(python, "-P", ROOT / ".ci" / "core_alone.py", url, within=tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
