@@ -43,7 +43,7 @@ def skipped_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
                 yield Mistake(
                     scope,
                     handler,
-                    "`cancel` skips this cleanup, because it raises `durable_core.Cancelled`: "
+                    "`cancel` skips this cleanup, because it raises `durable_flow.Cancelled`: "
                     "catch that too",
                 )
 
@@ -122,6 +122,8 @@ WORK = Search(_does_work)
 
 def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
     """A call in `finally` at which a cancellation ends the cleanup, with work left."""
+    if program.serves_only_core(scope):  # which has no cancellation, and refuses the remedy
+        return
     if program.is_always_under(is_shielded, scope):
         return
     for node in durable_tries(program, scope):

@@ -4,6 +4,7 @@ import ast
 from collections.abc import Iterator
 
 from durable_console._check.program import Mistake, Program
+from durable_console._check.rules.awaitables import awaitables_in, makes_coroutine
 from durable_console._check.scopes import Scope
 from durable_console._check.syntax import (
     COMPREHENSIONS,
@@ -152,80 +153,13 @@ def _variables(*nodes: ast.AST) -> set[str]:
 def as_completed(program: Program, scope: Scope) -> Iterator[Mistake]:
     """Coroutines for `asyncio.as_completed`, which starts them in the order of a set."""
     for call in scope.calls:
-        is_completion = program.name(scope, call.func) == "asyncio.as_completed"
-        if is_completion and any(_has_coroutine(program, scope, one) for one in call.args[:1]):
+        if program.name(scope, call.func) != "asyncio.as_completed":
+            continue
+        given = awaitables_in(program, scope, *call.args[:1])
+        if any(makes_coroutine(program, *one) for one in given):
             yield Mistake(
                 scope,
                 call,
                 "`asyncio.as_completed` would start these coroutines in a random order, so the "
                 "workflow fails: pass tasks, from `asyncio.create_task`",
             )
-
-
-def _has_coroutine(program: Program, scope: Scope, given: ast.expr) -> bool:
-    """Returns whether a collection visibly has a coroutine that is not a call of the run."""
-    match given:
-        case ast.Call(ast.Attribute(collection, "values"), []):
-            return _has_coroutine(program, scope, collection)
-        case ast.Name():
-            sources = list(_contents_of(scope, given))
-        case _:
-            sources = [(scope, given)]
-    return any(
-        _is_async(program, owner, function)
-        for owner, source in sources
-        for function in _makers_of_items(source)
-    )
-
-
-def _contents_of(scope: Scope, variable: ast.Name) -> Iterator[tuple[Scope, ast.expr]]:
-    """Yields the collections that a variable is assigned, and what is added to them."""
-    origins = list(scope.origins(variable))
-    for owner, node in origins:
-        binding = owner.parents.get(node)
-        if isinstance(binding, (ast.Assign, ast.AnnAssign)) and binding.value:
-            yield owner, binding.value
-    for call in scope.calls:
-        match call:
-            case ast.Call(ast.Attribute(ast.Name(variable.id) as target, method), [added]):
-                is_same = any(origin in origins for origin in scope.origins(target))
-                if is_same and method in ("append", "add", "extend"):
-                    yield scope, added if method == "extend" else ast.List([added])
-            case _:
-                pass
-
-
-def _makers_of_items(items: ast.expr) -> list[ast.expr]:
-    """Returns the functions whose results are the items of a collection, or a dict's values."""
-    match items:
-        case ast.List(elements) | ast.Tuple(elements) | ast.Set(elements) | ast.Dict(_, elements):
-            return [maker for element in elements for maker in _makers_of(element)]
-        case ast.ListComp(item) | ast.SetComp(item) | ast.GeneratorExp(item):
-            return _makers_of(item)
-        case ast.DictComp(_, ast.expr() as item):
-            return _makers_of(item)
-        case ast.BinOp(left, ast.Add(), right):
-            return _makers_of_items(left) + _makers_of_items(right)
-        case ast.Call(ast.Name("list" | "tuple" | "set"), [collection]):
-            return _makers_of_items(collection)
-        case ast.Call(ast.Name("map"), [function, *_]):
-            return [function]
-        case _:
-            return []
-
-
-def _makers_of(item: ast.expr) -> list[ast.expr]:
-    match item:
-        case ast.Call(function):
-            return [function]
-        case ast.Starred(collection):  # also in a comprehension
-            return _makers_of_items(collection)
-        case _:
-            return []
-
-
-def _is_async(program: Program, scope: Scope, function: ast.expr) -> bool:
-    if program.name(scope, function) in ("asyncio.wait_for", "asyncio.sleep", "asyncio.to_thread"):
-        return True
-    found = program.function(scope, function)
-    return found is not None and isinstance(found.node, ast.AsyncFunctionDef)

@@ -77,6 +77,8 @@ def _is_protected(program: Program, scope: Scope, call: ast.Call) -> bool:
 def _gathers_exceptions(program: Program, scope: Scope, call: ast.Call) -> bool:
     if program.name(scope, call.func) != "asyncio.gather":
         return False
+    if program.serves_only_core(scope):  # which has no cancellation, and refuses the remedy
+        return False
     if not is_literal(option(call, "return_exceptions"), bool):
         return False
     if not _is_dropped(scope, call):
