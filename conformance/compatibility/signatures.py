@@ -3,27 +3,45 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 import griffe
 
 from conformance.repository.public_names import Reference, Source
 
 # These admit later cores, so what they take from core has to stay.
-_PINNED = ("sqlite", "postgres", "redis", "split", "conformance", "ai")
+STORES = ("sqlite", "postgres", "redis", "split")
+LIBRARIES = ("conformance", "ai")
 
 
-def promised_names(release: Reference, tree: Path) -> set[str]:
-    """Returns the dotted paths that a release's reference has, or its pinned packages use."""
+class Promise(NamedTuple):
+    """The dotted path of a name in a release, and the one under which a program finds it now."""
+
+    released: str
+    current: str
+
+
+def documented_names(release: Reference, upgrade: Callable[[str], str] = str) -> set[Promise]:
+    """Returns the names in a release's reference, whose import statements get an upgrade step."""
     places = set(release.documented())
     # A class without a page promises nothing, not even what it inherits from one that has a page.
     places = {place for place in places if _owner(place) in places}
-    names = {place.replace(":", ".").rstrip(".") for place in places}
-    for name in _PINNED:
-        for file in tree.glob(f"packages/durable-{name}/src/**/*.py"):
-            names.update(_taken_from_core(file))
-    return {name for name in names if _find(release.source, name) is not None}
+    promises: set[Promise] = set()
+    for place in places:
+        module, _, name = place.partition(":")
+        _, moved, _ = upgrade(f"from {module} import").split()
+        promises.add(Promise(f"{module}.{name}".rstrip("."), f"{moved}.{name}".rstrip(".")))
+    return promises
+
+
+def pinned_names(tree: Path, packages: Iterable[str]) -> set[Promise]:
+    """Returns the names that these packages of a release take from core."""
+    files = (
+        file for name in packages for file in tree.glob(f"packages/durable-{name}/src/**/*.py")
+    )
+    return {Promise(name, name) for file in files for name in _taken_from_core(file)}
 
 
 def _owner(place: str) -> str:
@@ -50,11 +68,13 @@ def _taken_from_core(file: Path) -> Iterator[str]:
                 pass
 
 
-def breaks(names: Iterable[str], release: Source, current: Source) -> Iterator[str]:
+def breaks(promises: Iterable[Promise], release: Source, current: Source) -> Iterator[str]:
     """Yields `name: what has happened to it` for each change that can break a program."""
-    for name in sorted(names):
-        old, new = _find(release, name), _find(current, name)
-        if old is None or new is None:
+    for name, moved in sorted(promises):
+        old, new = _find(release, name), _find(current, moved)
+        if old is None:
+            continue
+        if new is None:
             yield f"{name}: is gone"
             continue
         for breakage in griffe.find_breaking_changes(_alone(old), _alone(new)):

@@ -9,7 +9,14 @@ import pytest
 from conformance.compatibility import interfaces
 from conformance.compatibility.cases import each_supported
 from conformance.compatibility.releases import ROOT
-from conformance.compatibility.signatures import breaks, promised_names
+from conformance.compatibility.signatures import (
+    LIBRARIES,
+    STORES,
+    breaks,
+    documented_names,
+    pinned_names,
+)
+from conformance.compatibility.upgrade_step import needs_step, upgrade
 from conformance.repository.public_names import Reference, Source
 
 # By the release that they concern. Each has an upgrade step in the changelog.
@@ -17,7 +24,7 @@ ACCEPTED = {
     # The default was `False`. A call without the option is now held if it abandons its child.
     "0.16.0.dev0": [
         f"{module}.Run.{method}: parameter default was changed (cancellable)"
-        for module in ("durable_core", "durable_flow.runtime.run", "durable_flow")
+        for module in ("durable_core", "durable_core.run", "durable_flow")
         for method in ("child", "children")
     ],
 }
@@ -26,10 +33,14 @@ ACCEPTED = {
 @pytest.mark.slow
 @each_supported
 def test_the_promised_names_keep_their_signatures(checkout, release):
-    tree = checkout(release).tree
-    reference = Reference(tree)
-    names = promised_names(reference, tree)
-    assert {"durable_flow.Run.step", "durable_core.contract.Checkpointer.record"} <= names
+    released = checkout(release)
+    reference = Reference(released.tree)
+    if needs_step(released):
+        names = documented_names(reference, upgrade) | pinned_names(released.tree, STORES)
+    else:
+        names = documented_names(reference) | pinned_names(released.tree, STORES + LIBRARIES)
+    unmoved = {name.released for name in names if name.current == name.released}
+    assert {"durable_flow.Run.step", "durable_core.contract.Checkpointer.record"} <= unmoved
     assert list(breaks(names, reference.source, Source(ROOT))) == ACCEPTED.get(release.version, [])
 
 
@@ -96,5 +107,6 @@ def test_what_counts_as_a_break(tmp_path, old, new, expected):
     before = tree_with(tmp_path / "before", SHOP)
     after = tree_with(tmp_path / "after", SHOP.replace(old, new))
     release = Reference(before)
-    found = list(breaks(promised_names(release, before), release.source, Source(after)))
+    names = documented_names(release) | pinned_names(before, STORES)
+    found = list(breaks(names, release.source, Source(after)))
     assert found == ([f"durable_core.{expected}"] if expected else [])

@@ -1,0 +1,49 @@
+"""The replacement of text with which a program of release 0.16 gets the full engine again."""
+
+import re
+import shutil
+from pathlib import Path
+
+from conformance.compatibility.releases import Checkout, whole_or_not_at_all
+
+# It skips the logger's name, and the modules that stay in core. Five of those are attributes of
+# the runtime too, so that `durable_core.errors.Fenced` can follow `import durable_core`.
+_PATTERN = (
+    r"\bdurable_core(?=[\s.,;)])"
+    r"(?!\.(backend|frozen|simulation|history\.sealing|(codec|contract|errors|keys|parsing)[^.]))"
+)
+_RUNTIME = "durable_flow.runtime"
+
+COMMAND = f"perl -pi -e 's/{_PATTERN}/{_RUNTIME}/g' $(git ls-files '*.py')"
+
+# A store needs no step.
+EXAMPLE_STORE = "docs/how-to/example_store"
+
+
+def upgrade(program: str) -> str:
+    """Returns what `COMMAND` makes of a text."""
+    return re.sub(_PATTERN, _RUNTIME, program)
+
+
+def needs_step(released: Checkout) -> bool:
+    """Returns whether a release has the full engine in core."""
+    return not (released.tree / "packages/durable-flow/src/durable_flow/runtime").exists()
+
+
+def upgraded(released: Checkout) -> Checkout:
+    """Returns a copy of a release after the step, which also reaches the code in its pages."""
+    if not needs_step(released):
+        return released
+    folder = released.tree.with_name("upgraded")
+    copy = Checkout(folder / "tree", folder / "installed")
+    if not copy.tree.exists():
+        with whole_or_not_at_all(copy.tree) as draft:
+            shutil.copytree(released.tree, draft, ignore=shutil.ignore_patterns("__pycache__"))
+            _upgrade_files(draft)
+    return copy
+
+
+def _upgrade_files(tree: Path) -> None:
+    for file in (*tree.rglob("*.py"), *tree.rglob("*.md")):
+        if not file.is_relative_to(tree / EXAMPLE_STORE):
+            file.write_text(upgrade(file.read_text("utf-8")), "utf-8")
