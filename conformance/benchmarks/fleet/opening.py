@@ -23,9 +23,20 @@ began = time.monotonic()
 asyncio.run(main(*sys.argv[1:]))
 print(time.monotonic() - began)
 """
-_DURABLE = """
+_CORE = """
     async with open(url) as store:
         await start(store, f"job/{key}")
+"""
+_DECLARED_WORKFLOW = """
+import durable_postgres
+from durable_flow import Run, open, workflow
+
+@workflow
+async def job(run: Run) -> None: ...
+"""
+_FLOW = """
+    async with open(url) as store:
+        await job.start(store, key)
 """
 # With one connection, which favours it: its pool has four by default.
 _PROCRASTINATE = """
