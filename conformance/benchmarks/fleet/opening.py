@@ -55,14 +55,8 @@ class Client(NamedTuple):
 
 
 CLIENTS = {
-    "durable_core": Client(
-        "import durable_postgres; from durable_core import open, start", _DURABLE
-    ),
-    "durable_flow": Client(
-        "import durable_postgres; from durable_flow.runtime import open, start; "
-        "from durable_flow import workflow",
-        _DURABLE,
-    ),
+    "durable_core": Client("import durable_postgres; from durable_core import open, start", _CORE),
+    "durable_flow": Client(_DECLARED_WORKFLOW, _FLOW),
     "procrastinate": Client("from procrastinate import App, PsycopgConnector", _PROCRASTINATE),
 }
 
