@@ -14,6 +14,9 @@ from durable_core.parsing import parsed
 from durable_flow._timeline.status import ended_at, has_record, read_status
 from durable_flow.runs._cursor import write_cursor
 from durable_flow.runs._info import AnyRun, RunInfo, RunStatus, Values
+
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_flow.runtime import client as client
 from durable_flow.runtime.client._result import unparsed
 from durable_flow.runtime.history import parent_of
 from durable_flow.runtime.history._cancellation import CANCELLED_MENTION

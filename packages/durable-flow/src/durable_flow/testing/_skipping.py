@@ -15,7 +15,7 @@ from durable_core.keys import MAX_DURATION
 from durable_flow.runtime import Run, Worker, result
 from durable_flow.runtime.history.starts import start_note
 from durable_flow.runtime.history.waiters import AWAITED_END, awaited_by
-from durable_flow.runtime.worker._routing import is_postponed
+from durable_flow.runtime.worker._controls import is_postponed
 from durable_flow.testing._entities import asked_line, failed_request_of, is_line, is_request
 
 _Function: TypeAlias = Callable[[Run[MemoryEffect]], Awaitable[object]]

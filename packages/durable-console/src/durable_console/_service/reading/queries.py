@@ -34,6 +34,9 @@ from durable_core.errors import Misconfigured
 from durable_flow._history.limits import period_of, without_suffix
 from durable_flow._timeline.entities import is_idle_line
 from durable_flow.inputs import parse_answer, parse_time
+
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_flow.runtime import client as client
 from durable_flow.runtime import result, status
 from durable_flow.runtime.client._result import unparsed
 

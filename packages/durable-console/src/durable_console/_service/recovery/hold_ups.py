@@ -6,6 +6,9 @@ from collections.abc import Mapping
 
 from durable_core import keys
 from durable_core.contract import Written
+
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_flow.runtime import history as history
 from durable_flow.runtime.history._cancellation import HoldUp
 from durable_flow.runtime.history.reader._inspection import Inspection
 

@@ -1,6 +1,5 @@
 """Warnings about what a workflow function has done in a pass. A process logs each only once."""
 
-# The package comes before its modules, or two threads that import them can deadlock.
 from durable_core.engines.failures import is_first, log
 from durable_core.errors import Swallowed
 from durable_core.keys import is_reserved

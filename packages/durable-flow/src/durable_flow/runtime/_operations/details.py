@@ -1,6 +1,5 @@
 """Takes the details of a failure to a store, and back. [RUN-DETAILS]"""
 
-# The package comes before its modules, or two threads that import them can deadlock.
 from durable_core.contract import Durable, Failed, RecordSearch, T, offers
 from durable_core.engines.failures import (
     details_of,

@@ -1,4 +1,4 @@
-"""What the worker command and the console need of a `Worker`, beyond its public interface.
+"""What the rest of flow and the console need of a `Worker`, beyond its public interface.
 
 They import no other private module of this package. The package loads those, so a thread that began
 with one of them could deadlock with a thread that began with the package.
@@ -12,6 +12,7 @@ from durable_flow.runtime.worker._left_threads import LeftThreads
 from durable_flow.runtime.worker._loop import Loop, TakesTurns
 from durable_flow.runtime.worker._os_signals import reset_in_forks
 from durable_flow.runtime.worker._queues import ServedQueue, queue_names, views_of
+from durable_flow.runtime.worker._routing import is_postponed
 from durable_flow.runtime.worker._running import label_of
 from durable_flow.runtime.worker._settings import queue_of_pass
 from durable_flow.runtime.worker._startup import default_worker_name
@@ -23,6 +24,7 @@ __all__ = [
     "default_worker_name",
     "delivery_of",
     "end_for_restart",
+    "is_postponed",
     "label_of",
     "left_threads_of",
     "queue_names",

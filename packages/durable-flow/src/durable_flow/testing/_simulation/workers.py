@@ -15,7 +15,7 @@ from durable_core import keys
 from durable_core.contract import Listed, Pass, Turn, Wait
 from durable_core.errors import Misconfigured
 from durable_flow.runtime import Worker
-from durable_flow.runtime.worker._routing import is_postponed
+from durable_flow.runtime.worker._controls import is_postponed
 from durable_flow.testing._entities import (
     asked_line,
     failed_request_of,
