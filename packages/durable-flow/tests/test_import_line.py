@@ -57,7 +57,8 @@ def test_twin_importing_the_package_loads_no_other_module():
     program = "import sys, durable_flow; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     own = {name for name in loaded if name.startswith("durable")}
-    assert own == {"durable_flow", "durable_flow._former_paths"}  # which stored pickles need
+    for_pickles = {"durable_flow._former_paths", "durable_core.client.answer_types"}
+    assert own == {"durable_flow", *for_pickles}
 
 
 @pytest.mark.parametrize("target", ["durable_flow.runtime.serve", "durable_flow.serve"])

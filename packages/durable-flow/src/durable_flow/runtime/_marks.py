@@ -10,7 +10,7 @@ The marks that both engines use are in `durable_core._marks`, whose rules hold h
 | `_durable_grouped` | the attempt that takes a `GiveUp` out of a group; a saga | the worker's log |
 | `_durable_fallbacks` | a saga | the search for cleanups that a cancellation has cut off |
 
-Test: `test_only_one_module_knows_the_marks`.
+Test: `test_no_other_module_knows_the_marks`.
 """
 
 from collections.abc import Collection
