@@ -133,8 +133,19 @@ class Source:
         return found
 
     def is_declared_private(self, definition: Definition) -> bool:
-        """Returns whether a member's class says that only its documented members are public."""
-        owner = self.find(definition.path.rpartition(".")[0]) if definition.name else None
+        """Returns whether a member's class says that only its documented members are public.
+
+        For an inherited member, it is enough that each public class which has it says so.
+        """
+        if not definition.name:
+            return False
+        paths = [place.replace(":", ".") for place in self.places.get(definition, ())]
+        in_each_place = bool(paths) and all(map(self._is_in_closed_class, paths))
+        return in_each_place or self._is_in_closed_class(definition.path)
+
+    def _is_in_closed_class(self, path: str) -> bool:
+        found = self.find(path.rpartition(".")[0])
+        owner = None if found is None else _target(found)
         if not isinstance(owner, griffe.Class) or owner.docstring is None:
             return False
         return REST_IS_PRIVATE in " ".join(owner.docstring.value.split())
