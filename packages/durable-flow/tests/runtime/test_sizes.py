@@ -24,8 +24,9 @@ from durable_core import (
     TooLarge,
     set_limits,
 )
-from durable_core.backend import sizes, thresholds
+from durable_core.backend import sizes
 from durable_core.codec import Coding, JsonCodec
+from durable_core.engines.stores import thresholds
 from durable_flow.runtime import Again, Worker, answer, cancel, result, revive, send, signal, start
 from probe import Effect
 

@@ -157,7 +157,7 @@ def _(real, request):
     return real(request).partition("/")[0]
 
 
-@breaks("RUN-ENTITY-LINE", "durable_core.backend.thresholds:copying", "copies have a size limit")
+@breaks("RUN-ENTITY-LINE", "durable_core.backend._thresholds:copying", "copies have a size limit")
 def _(*_):
     return nullcontext()
 

@@ -9,7 +9,7 @@ from durable_core._engine.records import Records
 from durable_core._steps.storing import as_stored
 from durable_core._steps.wait_checks import NAMED_TYPES, check_end, check_timeout, deadline_of
 from durable_core._values.copies import copy_of
-from durable_core.backend import thresholds
+from durable_core.backend import _thresholds as thresholds
 from durable_core.codec import is_same_value
 from durable_core.contract import Entry, Wait
 from durable_core.history._later_waits import ended_waits, signal_of

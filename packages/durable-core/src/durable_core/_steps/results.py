@@ -22,7 +22,7 @@ from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import planned_form
 from durable_core._values.readers import declared_type, form_of
 from durable_core._values.verification import warn_of_losses
-from durable_core.backend import thresholds
+from durable_core.backend import _thresholds as thresholds
 from durable_core.contract import Checkpointer, Recorded
 from durable_core.engines.claim import Claim
 from durable_core.errors import NotEncodable, NotParsed, shortened

@@ -5,7 +5,7 @@ from durable_core._log import log
 from durable_core._values.plain_form import is_plain, plain
 from durable_core._values.plans import planned_instance, planned_list
 from durable_core._values.verification import verify, verify_planned_list
-from durable_core.backend import thresholds
+from durable_core.backend import _thresholds as thresholds
 from durable_core.codec import JsonCodec, as_sent, coding_of
 from durable_core.contract import Checkpointer
 from durable_core.errors import NotEncodable, TooLarge

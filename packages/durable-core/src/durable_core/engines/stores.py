@@ -2,6 +2,7 @@
 
 lazy from durable_core._engine.foreign import context_sources
 lazy from durable_core._signalling import deliver_signal, keep_late, position_of
+lazy from durable_core.backend import _thresholds as thresholds
 lazy from durable_core.backend._callers import (
     DjangoConnection,
     django_transaction,
@@ -12,6 +13,7 @@ lazy from durable_core.backend._joined import can_read, can_schedule, is_joined
 lazy from durable_core.backend._lookups import listed_in, look_up, monotonic_of
 lazy from durable_core.backend._reading import only_reading, waived_refusals
 lazy from durable_core.backend._schemes import ENTRY_POINTS, STORES
+lazy from durable_core.backend._thresholds import copying, least_size
 lazy from durable_core.backend._wrappers import (
     agrees_with_load,
     files,
@@ -19,8 +21,8 @@ lazy from durable_core.backend._wrappers import (
     prefers,
     starts_only_once,
 )
-lazy from durable_core.backend.crossings import on_behalf_of_step
-lazy from durable_core.backend.footing import log_loss
+lazy from durable_core.backend.crossings import _on_behalf_of_step as on_behalf_of_step  # pyright: ignore[reportPrivateUsage]
+lazy from durable_core.backend.footing import _log_loss as log_loss  # pyright: ignore[reportPrivateUsage]
 
 __all__ = [
     "ENTRY_POINTS",
@@ -30,12 +32,14 @@ __all__ = [
     "can_read",
     "can_schedule",
     "context_sources",
+    "copying",
     "deliver_signal",
     "django_transaction",
     "excerpts_of",
     "files",
     "is_joined",
     "keep_late",
+    "least_size",
     "listed_in",
     "listen_to_statements",
     "load_at_least",
@@ -48,5 +52,6 @@ __all__ = [
     "position_of",
     "prefers",
     "starts_only_once",
+    "thresholds",
     "waived_refusals",
 ]

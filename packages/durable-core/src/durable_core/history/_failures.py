@@ -9,7 +9,7 @@ from durable_core._backoff import Retry
 from durable_core._details import Details, attach_details
 from durable_core._failure_report import message_of
 from durable_core._marks import mark_step
-from durable_core.backend import thresholds
+from durable_core.backend import _thresholds as thresholds
 from durable_core.errors import StepFailed, TooLarge
 from durable_core.history._details import details_in
 from durable_core.history._exception_form import form_of_exception, rebuild

@@ -31,9 +31,8 @@ from functools import partial
 from typing import cast
 
 from durable_core import keys
-from durable_core.backend.thresholds import copying
 from durable_core.contract import RecordSearch, Wait
-from durable_core.engines.stores import agrees_with_load, load_at_least
+from durable_core.engines.stores import agrees_with_load, copying, load_at_least
 from durable_core.errors import NotEncodable
 from durable_flow._history.entities import Line, Memory, Saved, Turn, due_at, pending_timers
 from durable_flow.entities._declaration import Declaration

@@ -13,9 +13,8 @@ from datetime import datetime
 from typing import Never, cast
 
 from durable_core import Retry, keys
-from durable_core.backend.thresholds import copying
 from durable_core.contract import Durable
-from durable_core.engines.stores import load_at_least
+from durable_core.engines.stores import copying, load_at_least
 from durable_core.errors import DuplicateStep, Misconfigured
 from durable_flow._carry import starts_carry
 from durable_flow._history.answers import begun_name, question_of

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from typing import cast
 
 from durable_core import Store, keys
-from durable_core.backend.thresholds import copying
 from durable_core.contract import Start, Tags, offers
+from durable_core.engines.stores import copying
 from durable_core.errors import Misconfigured
 from durable_flow._history.reruns import rerun_message
 from durable_flow._history.withdrawals import why_not_rerun

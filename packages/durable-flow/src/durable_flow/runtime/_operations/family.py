@@ -19,9 +19,9 @@ from collections.abc import Container
 from typing import cast
 
 from durable_core import keys
-from durable_core.backend import thresholds
 from durable_core.contract import Durable, Failed, Recorded
 from durable_core.engines.failures import attach_details, details_of
+from durable_core.engines.stores import thresholds
 from durable_core.errors import NotAsked, NotParsed
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime import history

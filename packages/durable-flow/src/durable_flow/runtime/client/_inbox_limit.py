@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from itertools import islice
 
 from durable_core import keys
-from durable_core.backend import sizes, thresholds
+from durable_core.backend import sizes
 from durable_core.contract import Catalog, JoinedReader, offers
 from durable_core.engines.records import ended_waits, wait_names
-from durable_core.engines.stores import can_read, excerpts_of, look_up
+from durable_core.engines.stores import can_read, excerpts_of, look_up, thresholds
 from durable_flow.runtime._operations.size_limits import (
     count_unread,
     count_unread_signals,

@@ -5,10 +5,10 @@ from contextlib import nullcontext
 from datetime import datetime, timedelta
 from typing import TypeAlias, assert_never, cast
 
-from durable_core.backend import thresholds
 from durable_core.contract import Delivery, Durable, Turn, Value, Wait
 from durable_core.engines.records import observable, seal_failure
 from durable_core.engines.steps import SOON, AgainWithCopy
+from durable_core.engines.stores import thresholds
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime._introspection.owners import RUNTIME
 from durable_flow.runtime.events import GaveUp, PutBack, Retried, log, notify

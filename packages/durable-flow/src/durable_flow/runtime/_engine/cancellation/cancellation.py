@@ -10,9 +10,9 @@ from datetime import datetime
 from functools import cached_property, partial
 
 from durable_core import keys
-from durable_core.backend import thresholds
 from durable_core.contract import Durable, Finished, Wait
 from durable_core.engines.failures import leaves, log, step_of
+from durable_core.engines.stores import thresholds
 from durable_core.errors import Cancelled, NotParsed, StepFailed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.cancellation import arrival

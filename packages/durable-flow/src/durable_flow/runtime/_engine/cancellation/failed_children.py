@@ -28,10 +28,9 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 
 from durable_core import keys
-from durable_core.backend import thresholds
 from durable_core.contract import Catalog, Durable, Finished, Listed, offers
 from durable_core.engines.failures import log
-from durable_core.engines.stores import listed_in
+from durable_core.engines.stores import listed_in, thresholds
 from durable_core.errors import NotParsed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.records.records import Records

@@ -10,7 +10,6 @@ from functools import partial
 from typing import cast
 
 from durable_core import keys
-from durable_core.backend import thresholds
 from durable_core.codec import first_by_value
 from durable_core.contract import (
     Checkpointer,
@@ -27,7 +26,7 @@ from durable_core.contract import (
 from durable_core.engines.failures import log
 from durable_core.engines.records import step_failed
 from durable_core.engines.steps import plain_form_in
-from durable_core.engines.stores import prefers, starts_only_once
+from durable_core.engines.stores import prefers, starts_only_once, thresholds
 from durable_core.errors import Fenced, Misconfigured, NotEncodable, StepFailed
 from durable_core.history.sealing import Sealer
 from durable_core.parsing import Parser, check_parser

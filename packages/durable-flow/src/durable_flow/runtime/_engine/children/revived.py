@@ -39,10 +39,9 @@ from functools import partial
 from typing import cast
 
 from durable_core import keys
-from durable_core.backend import thresholds
 from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, T, Written, offers
 from durable_core.engines.records import details_in
-from durable_core.engines.stores import listed_in, load_at_least
+from durable_core.engines.stores import listed_in, load_at_least, thresholds
 from durable_core.errors import NotParsed
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime import history

@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import Never
 
-from durable_core.backend import thresholds
 from durable_core.contract import Recorded
+from durable_core.engines.stores import thresholds
 from durable_core.errors import Misconfigured, NotParsed
 from durable_flow.runtime._engine.passes import ActivePass
 from durable_flow.runtime._engine.replay import Route

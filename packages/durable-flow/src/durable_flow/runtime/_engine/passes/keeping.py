@@ -23,10 +23,11 @@ from datetime import timedelta
 from typing import Protocol
 
 from durable_core import keys
-from durable_core.backend import sizes, thresholds
+from durable_core.backend import sizes
 from durable_core.codec import is_same_value
 from durable_core.contract import Pass, Wait
 from durable_core.engines.records import next_wait
+from durable_core.engines.stores import thresholds
 from durable_core.errors import NotParsed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.passes.continuity import Continuity

@@ -14,7 +14,7 @@ from itertools import islice, takewhile
 from typing import Self
 
 from durable_core import keys
-from durable_core.backend import thresholds
+from durable_core.engines.stores import thresholds
 from durable_core.engines.values import is_json
 from durable_flow.runtime._engine.records.memory import memory_of
 from durable_flow.runtime.history.signals import is_signal

@@ -10,7 +10,7 @@ from functools import partial
 from itertools import chain, filterfalse, islice, takewhile
 from typing import TYPE_CHECKING, Generic
 
-from durable_core.backend import sizes, thresholds
+from durable_core.backend import sizes
 from durable_core.backend.crossings import on_behalf_of
 from durable_core.codec import Decoded, first_by_value
 from durable_core.contract import Checkpointer, E_contra, Failed, Pass, Recorded
@@ -25,7 +25,7 @@ from durable_core.engines.records import (
     too_large,
 )
 from durable_core.engines.steps import as_stored, store_details
-from durable_core.engines.stores import on_behalf_of_step
+from durable_core.engines.stores import on_behalf_of_step, thresholds
 from durable_core.engines.values import copy_of
 from durable_core.errors import Fenced, NotEncodable, StepFailed, TooLarge
 from durable_core.keys import (

@@ -13,8 +13,9 @@ from itertools import islice
 from typing import Generic
 
 from durable_core import keys
-from durable_core.backend import sizes, thresholds
+from durable_core.backend import sizes
 from durable_core.contract import T
+from durable_core.engines.stores import thresholds
 from durable_core.errors import Misconfigured
 from durable_flow.runtime._engine.records.records import Records
 

@@ -9,10 +9,10 @@ from collections.abc import Collection, Iterable
 from itertools import count
 
 from durable_core import keys
-from durable_core.backend import thresholds
 from durable_core.codec import is_same_value
 from durable_core.engines.failures import log
 from durable_core.engines.records import ended_waits, first_readable
+from durable_core.engines.stores import thresholds
 from durable_core.parsing import Parser
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._operations.waiters import signals_to_keep

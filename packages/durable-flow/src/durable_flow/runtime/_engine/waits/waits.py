@@ -4,11 +4,11 @@ from datetime import datetime, timedelta
 from functools import cached_property, partial
 
 from durable_core import keys
-from durable_core.backend import thresholds
 from durable_core.codec import is_same_value
 from durable_core.contract import Entry, Recorded, T, Wait
 from durable_core.engines.failures import mark_step
 from durable_core.engines.steps import check_end, check_timeout, check_timeout_of_wait, deadline_of
+from durable_core.engines.stores import thresholds
 from durable_core.engines.values import copy_of, moment
 from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, as_declared, check_parser, optional, parsed

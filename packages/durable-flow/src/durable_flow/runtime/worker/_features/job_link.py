@@ -25,7 +25,6 @@ from datetime import datetime, timedelta
 from typing import Protocol, cast
 
 from durable_core import keys
-from durable_core.backend import thresholds
 from durable_core.contract import (
     Catalog,
     Durable,
@@ -39,7 +38,7 @@ from durable_core.contract import (
 )
 from durable_core.engines.failures import log, trace_of
 from durable_core.engines.records import as_noted
-from durable_core.engines.stores import prefers
+from durable_core.engines.stores import prefers, thresholds
 from durable_core.errors import GiveUp, Misconfigured, SchemaMismatch, StepFailed
 from durable_flow.runtime.client import status
 from durable_flow.runtime.history import History, read_outcome
