@@ -32,7 +32,10 @@ from durable_core.parsing import as_declared
 class Destination(Protocol):
     """Where a result goes: usually the records of a pass."""
 
-    claim: Claim
+    @property
+    def claim(self) -> Claim:
+        """Under which the result is written."""
+        ...
 
     @property
     def checkpointer(self) -> Checkpointer:

@@ -18,7 +18,7 @@ from durable_flow.runtime import history as history
 from durable_flow.runtime.history._records import FOR_ENGINE
 from durable_flow.runtime.history.messages import message_in
 from durable_flow.runtime.history.signals import Signal, is_signal, signals_in
-from durable_flow.runtime.history.signals import _untaken_signals as untaken_signals
+from durable_flow.runtime.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
 
 def signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:

@@ -72,7 +72,7 @@ from durable_flow.runtime.history._deadlines import (
 )
 from durable_flow.runtime.history._format1 import has_unknown_waits
 from durable_flow.runtime.history._records import CANCEL_MARK
-from durable_flow.runtime.history.signals import Signal, _texts_of, signals_in
+from durable_flow.runtime.history.signals import Signal, _texts_of, signals_in  # pyright: ignore[reportPrivateUsage]
 from durable_flow.runtime.history.starts import start_note
 
 _MAX_PROBLEMS = 5

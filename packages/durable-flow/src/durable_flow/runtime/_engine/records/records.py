@@ -63,7 +63,7 @@ from durable_flow.runtime.history._lost_attempts import LOST
 from durable_flow.runtime.history._records import NEXT_CONTEXT, format_1_keys
 from durable_flow.runtime.history._results import VALUE_PREFIXES
 from durable_flow.runtime.history._sagas import AT_FINISH, ENTERED
-from durable_flow.runtime.history.signals import _SignalIndex, holds_signals, unread_signals
+from durable_flow.runtime.history.signals import _SignalIndex, holds_signals, unread_signals  # pyright: ignore[reportPrivateUsage]
 
 if TYPE_CHECKING:
     # For pyright, a `cached_property` does not satisfy a property of `Notes`.

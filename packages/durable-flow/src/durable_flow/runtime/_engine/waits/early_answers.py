@@ -22,7 +22,7 @@ from durable_flow.runtime.history._forks import copied_from_pass
 from durable_flow.runtime.history._records import FOR_ENGINE, NEXT_CONTEXT
 from durable_flow.runtime.history.signals import (
     Signal,
-    _untaken_signals,
+    _untaken_signals,  # pyright: ignore[reportPrivateUsage]
     carrier,
     holds_signals,
     signals_at,

@@ -7,7 +7,7 @@ from durable_core import keys
 from durable_core.engines.records import LateSignal, signal_of
 from durable_flow.runtime.history.signals import (
     Signal,
-    _untaken_signals,
+    _untaken_signals,  # pyright: ignore[reportPrivateUsage]
     carrier,
     is_signal,
     signals_in,
