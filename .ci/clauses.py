@@ -125,7 +125,8 @@ class Clauses(griffe.Extension):  # type: ignore[misc, unused-ignore]
             spell_out_private_names(obj)
         text = obj.docstring.value
         is_guarantee = obj.path in GUARANTEES
-        is_exported = not obj.is_module and f"durable_core.{obj.name}" in API
+        exports = f"durable_core.{obj.name}", f"durable_flow.runtime.{obj.name}"
+        is_exported = not obj.is_module and not API.isdisjoint(exports)
         if is_guarantee and obj.path not in API and not is_exported:
             obj.docstring.value = only_clauses(text)
         else:
