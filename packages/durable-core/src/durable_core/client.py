@@ -108,7 +108,8 @@ async def signal(
         return await _keep(store, workflow, Signal(key, value, True), signal_id(key, once))
     signals = _list_signals(records, key)
     if key in records:
-        kept = await keep_late(store, workflow, key, value, records, signals, wait and wait.key)
+        awaited = None if wait is None else wait.key
+        kept = await keep_late(store, workflow, key, value, records, signals, awaited)
     else:
         # Repeats get the same id, and so do rivals at the same moment: the store keeps one of them.
         earlier = [one.value for one in signals]

@@ -197,20 +197,19 @@ async def serve(
             print(await result(store, "order/42", wait=timedelta(seconds=10)))
         ```
     """
-    match functions:
-        case [function] if callable(function):
-            named = {**_by_name([function]), "": function}
-        case [collection]:
-            named = _by_name(collection)
-        case _:
-            named = _by_name(cast("Functions[Never]", functions))  # which checks each of them
+    is_collection = len(functions) == 1 and not callable(functions[0])
+    given = cast("Functions[Never]", functions[0] if is_collection else functions)  # checked next
+    named = dict(_by_name(given))
+    if len(functions) == 1 and not is_collection:
+        (named[""],) = named.values()
     async with open(url, **options) as store, Worker(store).running(named):
         yield store
 
 
-def _by_name[E](functions: Functions[E]) -> Named[E]:
-    if callable(functions):
-        check_function(functions)
+def _by_name[F](functions: Mapping[str, F] | Sequence[F]) -> Mapping[str, F]:
+    given: object = functions
+    if callable(given):
+        check_function(given)
         raise Misconfigured("a worker takes a list of functions, even of one, or a dict by name")
     if isinstance(functions, Mapping):
         named = dict(functions)
@@ -224,7 +223,7 @@ def _by_name[E](functions: Functions[E]) -> Named[E]:
     return named
 
 
-def _find_function[E](workflow: str, named: Named[E]) -> WorkflowFunction[E, object] | None:
+def _find_function[F](workflow: str, named: Mapping[str, F]) -> F | None:
     if workflow.startswith(keys.OWN_WORKFLOWS):  # the id of a schedule has no slash either
         return None
     name, slash, _ = workflow.partition("/")

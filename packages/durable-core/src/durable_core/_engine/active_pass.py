@@ -89,8 +89,7 @@ class ActivePass[E]:
         raise error
 
     async def _run_to_end[T](self, function: Callable[[], Awaitable[T]]) -> asyncio.Task[T]:
-        task = FunctionTask(self._call_function(function))
-        self._task = task
+        task = self._task = FunctionTask(self._call_function(function))
         try:
             await asyncio.wait([task])
             self._refuse_own_tasks()

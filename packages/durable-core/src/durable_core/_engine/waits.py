@@ -126,7 +126,7 @@ def _find_signals[E](records: Records[E], name: str) -> list[Signal]:
     return signals[taken:]
 
 
-def _name_type(returns: object) -> str:
+def _name_type(returns: Parser[object]) -> str:
     return next((name for name, kind in NAMED_TYPES.items() if kind is returns), "")
 
 

@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 from durable_core import keys
 from durable_core.errors import Misconfigured
 
-NAMED_TYPES: dict[str, type] = {kind.__name__: kind for kind in (bool, int, float, str)}
+NAMED_TYPES: dict[str, type[object]] = {kind.__name__: kind for kind in (bool, int, float, str)}
 """The types that a wait tells the store, so that a sender of another value is refused."""
 
 

@@ -18,7 +18,7 @@ from durable_flow.runtime._operations.size_limits import (
     last_read,
     limits_of,
 )
-from durable_flow.runtime.history.signals import _texts_of, signals_in  # pyright: ignore[reportPrivateUsage]
+from durable_flow.runtime.history.signals import signals_in, texts_of  # pyright: ignore[reportPrivateUsage]
 
 _ALL = 2**31 - 1  # records
 _FEW = 32  # records among which the last read of a workflow that keeps up usually is
@@ -57,13 +57,13 @@ async def _signals_and_answers(client: object, workflow: str) -> Mapping[str, ob
     excerpts = excerpts_of(getattr(client, "checkpointer", None))
     if excerpts is None:
         return await last_records(client, workflow)
-    inbox = await excerpts.excerpt(workflow, [keys.LIFE], mentioning=_texts_of(None))
+    inbox = await excerpts.excerpt(workflow, [keys.LIFE], mentioning=texts_of(None))
     waits = {signal.key for signal in signals_in(inbox)}
     wanted = [keys.LIFE, *(keys.UNTIL + wait for wait in waits)]
     number = 2  # of the waits for each signal
     while True:
         names = [name for key in waits for name in islice(wait_names(key), number)]
-        records = await excerpts.excerpt(workflow, wanted + names, mentioning=_texts_of(None))
+        records = await excerpts.excerpt(workflow, wanted + names, mentioning=texts_of(None))
         if all(len(ended_waits(records, key)) < number for key in waits):
             return records
         number *= 8

@@ -72,7 +72,7 @@ from durable_flow.runtime.history._deadlines import (
 )
 from durable_flow.runtime.history._format1 import has_unknown_waits
 from durable_flow.runtime.history._records import CANCEL_MARK
-from durable_flow.runtime.history.signals import Signal, _texts_of, signals_in  # pyright: ignore[reportPrivateUsage]
+from durable_flow.runtime.history.signals import Signal, signals_in, texts_of
 from durable_flow.runtime.history.starts import start_note
 
 _MAX_PROBLEMS = 5
@@ -427,7 +427,7 @@ async def _load_waits(durable: Durable, workflow: str, key: str) -> Mapping[str,
     Of a cancelled workflow it also returns the cancellations, and the messages with `start=`.
     """
     load = partial(load_at_least, durable.checkpointer, workflow)
-    texts = [*_texts_of(key), CANCEL_MARK]
+    texts = [*texts_of(key), CANCEL_MARK]
     number = 2
     while True:
         names = list(islice(wait_names(key), number))

@@ -58,7 +58,7 @@ def carrier(
     return {_CARRIER: messages, "spent": [signal.origin for signal in spent], "life": life}
 
 
-def _texts_of(key: str | None) -> tuple[str, ...]:  # pyright: ignore[reportUnusedFunction]
+def texts_of(key: str | None) -> tuple[str, ...]:
     """Returns the texts to search an inbox for, to find the signals for a key, or with `None` all.
 
     Each carrier counts, since a carrier may withdraw a signal without naming the signal's key.
