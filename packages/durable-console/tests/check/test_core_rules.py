@@ -240,7 +240,6 @@ REFUSED = {
         +await run.sleep("pause", DAY)
     """,
 }
-MISCONFIGURED = "Saga", "Inbox", "result_of"  # which check that they are given flow's `Run`
 UNRETRIED = {
     "example": EXAMPLES["DUR402"],
     "helpers": """
@@ -260,14 +259,6 @@ UNRETRIED = {
          finally:
         -    await run.step("unlock", unlock)
         +    print("leaving")
-    """,
-    "a handler that raises again": """
-         try:
-             await run.step("pay back", pay_back)
-        -except Exception:
-        +except SoldOut:
-             await run.step("unlock", unlock)
-             raise
     """,
     "a handler that goes on": """
          try:
@@ -324,7 +315,7 @@ async def test_core_refuses_what_is_reported(tmp_path, name):
     assert codes(path) == ["DUR401"]
     outcome, _ = await outcome_on(durable_core, path)
     assert isinstance(outcome, Failed)
-    assert outcome.reason.startswith("Misconfigured" if name in MISCONFIGURED else "NeedsFlow")
+    assert outcome.reason.startswith("NeedsFlow")
 
 
 @pytest.mark.parametrize("name", REFUSED)

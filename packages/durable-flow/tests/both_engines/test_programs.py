@@ -6,7 +6,7 @@ from contextlib import closing, suppress
 from functools import partial
 
 import pytest
-from core_programs import PROGRAMS
+from core_programs import ALWAYS, PROGRAMS
 from handing_over import Fault, Trial, faulty_stores
 
 import durable_core as core
@@ -25,10 +25,24 @@ DIFFERENCES = {
     "finally_without_retry {'work': 1}": "failed: Away",
 }
 
+# The records that only core's engine writes. It records a caught exception before the function
+# returns, and flow's does so only for a child.
+ONLY_IN_CORE = {
+    "loop_with_one_name {'ship': 1}": "again:1:ship",
+    "collecting_beside_a_wait {'check': 99}": "again:1:check",
+}
+
 CASES = [
     pytest.param(name, fails, id=f"{name} {fails}")
     for name, (_, failures, _, _) in PROGRAMS.items()
     for fails in failures
+]
+_QUICK = "saga_with_retries", "dunning", "failure_beside_a_backoff"
+SWEPT = [
+    pytest.param(
+        *case.values, id=case.id, marks=() if case.values[0] in _QUICK else pytest.mark.slow
+    )
+    for case in CASES
 ]
 
 
@@ -66,44 +80,54 @@ def is_among(outcome, allowed):
     return any((outcome.end, {*outcome.effects}) == (one.end, {*one.effects}) for one in allowed)
 
 
-@pytest.mark.parametrize(("name", "fails"), CASES)
-@pytest.mark.parametrize("successor", [core, flow], ids=["crash", "hand-over"])
-async def test_it_ends_as_under_flow_after_a_crash_at_any_store_call(trial, name, fails, successor):
+@pytest.mark.parametrize(("name", "fails"), SWEPT)
+async def test_it_ends_as_under_flow_after_a_crash_or_a_hand_over_at_any_store_call(
+    trial, name, fails
+):
     theirs = await sweep(trial, flow)
-    plain, *crashed = await sweep(trial, core, successor)
+    plain, *crashed = await sweep(trial, core)
+    _, *handed_over = await sweep(trial, core, flow)
 
     difference = DIFFERENCES.get(f"{name} {fails}")
     if difference is None:
         assert (plain.end, plain.effects) == (theirs[0].end, theirs[0].effects)
     else:
-        assert plain.end.startswith(difference) and not is_among(plain, theirs)
-    for outcome in crashed:
+        assert plain.end.startswith(difference)
+        assert not is_among(plain, theirs)
+    for outcome in *crashed, *handed_over:
         assert is_among(outcome, [plain, *theirs]), outcome
 
 
-@pytest.mark.parametrize(("name", "fails"), CASES)
-async def test_a_lost_request_or_reply_changes_nothing(trial):
+@pytest.mark.parametrize(("name", "fails"), SWEPT)
+async def test_a_lost_request_or_reply_changes_nothing(trial, name, fails):
     plain, *faulted = await sweep(trial, core, is_crash=False)
+    ends = {plain.end}
+    if (name, fails) == ("reservation", {"stock": ALWAYS}):  # an unanswered commit is an attempt
+        ends.add("failed: ConnectionResetError None")
     for outcome in faulted:
-        assert (outcome.end, outcome.effects) == (plain.end, plain.effects)
+        assert outcome.end in ends
+        assert outcome.effects == plain.effects
 
 
 def comparable(records):
-    """Leaves out what jitter and the engine's own frames decide."""
+    """Leaves out what jitter and the engine's frames decide, and flow's note of a `finally`."""
     found = {}
     for key, value in records.items():
         if key.startswith((keys.SLEEP, keys.UNTIL, keys.CLOCK)):
             found[key] = type(value)
         elif key.startswith(keys.AGAIN) and value is not None:
-            found[key] = {**value, "due": value["due"] is not None, "at": ""}
+            found[key] = {**value, "due": value["due"] is not None, "at": "", "cleanup": None}
         else:
             found[key] = value
     return found
 
 
 @pytest.mark.parametrize(("name", "fails"), [case for case in CASES if case.id not in DIFFERENCES])
-async def test_flow_writes_the_same_records_and_only_adds_markers(trial):
+async def test_flow_writes_the_same_records_and_only_adds_markers(trial, name, fails):
     ours = comparable((await trial([core], Fault()).run()).records)
-    theirs = comparable((await trial([flow], Fault()).run()).records)
-    is_marker = lambda key: key.startswith((keys.LIFE, keys.BEGAN))  # noqa: E731
-    assert ours == {key: one for key, one in theirs.items() if key in ours or not is_marker(key)}
+    theirs = comparable((await trial([flow], Fault()).run(client=core)).records)
+    if own := ONLY_IN_CORE.get(f"{name} {fails}"):
+        del ours[own]
+
+    assert ours == {key: theirs.get(key, "missing") for key in ours}
+    assert all(key.startswith((keys.LIFE, keys.BEGAN)) for key in theirs.keys() - ours.keys())

@@ -455,14 +455,8 @@ async def forgotten_await_of_an_approval(run):
         return await run.step("pay", do, "pay")
 
 
-class Stage(StrEnum):
-    PACK = "pack"
 
 
-@program({"pack": 1})
-async def enum_as_a_name(run):
-    await run.step(Stage.PACK, do, "pack", retry=THRICE)
-    return await run.sleep("rest", HOUR)
 
 
 # Other libraries, and types

@@ -101,12 +101,12 @@ class Trial:
         self.began = self.clock.now()
         self.world = World(dict(fails), **surroundings)
 
-    async def run(self):
+    async def run(self, client=None):
         world.set(self.world)
         engine = self.engines[0]
-        await engine.start(self.store, WORKFLOW, self.given)
+        await (client or engine).start(self.store, WORKFLOW, self.given)
         for _ in range(_MOST_TURNS):
-            await self._let_events_happen(engine)
+            await self._let_events_happen(client or engine)
             if not await self._settle(engine):
                 engine = self.engines[-1]
                 self.clock.advance(2 * self.store.scheduler.lease)

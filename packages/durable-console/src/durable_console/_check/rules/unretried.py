@@ -41,34 +41,27 @@ _STEP = Search(_is_step)
 
 
 def unretried_step(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """A step without `retry=`, whose exception is followed by a step on its way out."""
+    """A step without `retry=`, whose exception passes through a `finally` with a step."""
     if scope not in program.on_core:
         return
     for call in scope.calls:
         step = program.find(_UNRETRIED, scope, call)
         if not step or not _lets_errors_out(program, scope, call):
             continue
-        if clause := _cleanup_after(program, scope, call):
+        if _has_cleanup(program, scope, call):
             yield Mistake(
                 scope,
                 call,
                 f"the first exception of this step{step.place_from(call)} fails the workflow "
-                f"permanently, because a step in `{clause}` follows it: give it `retry=`",
+                "permanently, because a step in `finally` follows it: give it `retry=`",
             )
 
 
-def _cleanup_after(program: Program, scope: Scope, call: ast.Call) -> str | None:
-    """Returns the kind of the nearest clause that runs a step after any exception of a call."""
-
-    def has_step(block: list[ast.stmt]) -> bool:
-        return any(program.find(_STEP, scope, one) for one in calls_in(*block))
-
+def _has_cleanup(program: Program, scope: Scope, call: ast.Call) -> bool:
+    """Returns whether a `finally` around a call has a step."""
     for node, child in scope.around(call):
-        if not isinstance(node, TRIES):
-            continue
-        for handler in node.handlers if child in node.body else ():
-            if caught_by(program, scope, handler) & _CATCH_ALL and has_step(handler.body):
-                return "except"
-        if child in (*node.body, *node.orelse) and has_step(node.finalbody):
-            return "finally"
-    return None
+        if isinstance(node, TRIES) and child in (*node.body, *node.orelse):
+            cleanup = calls_in(*node.finalbody)
+            if any(program.find(_STEP, scope, one) for one in cleanup):
+                return True
+    return False

@@ -1,0 +1,177 @@
+"""What the worker takes, how it ends a turn, and how it stops."""
+
+import asyncio
+import base64
+import json
+import logging
+from datetime import timedelta
+from functools import partial
+
+import pytest
+
+from durable_conformance.memory import MemoryDurable
+from durable_core import Finished, Retry, Worker, result, send, serve, start
+from durable_core.errors import Misconfigured
+
+DAY = timedelta(days=1)
+PATIENCE = timedelta(minutes=1)
+
+
+async def greet(run):
+    return f"hello {await run.input(str)}"
+
+
+@pytest.mark.parametrize(
+    ("functions", "workflow"),
+    [((greet,), "greet/1"), ((greet,), "42"), (([greet],), "greet/1"), (({"hi": greet},), "hi/1")],
+)
+async def test_serve_runs_an_id_with_the_function_of_its_name(tmp_path, functions, workflow):
+    async with serve(f"sqlite:///{tmp_path}/shop.db", *functions) as store:
+        await start(store, workflow, "Ada")
+        assert await result(store, workflow, str, wait=PATIENCE) == Finished("hello Ada")
+
+
+@pytest.mark.parametrize("functions", [greet, [], [greet, greet], [partial(greet)], [print]])
+async def test_functions_without_names_of_their_own_are_refused(shop, functions):
+    with pytest.raises(Misconfigured):
+        await Worker(shop.store).settle(functions)
+
+
+@pytest.mark.parametrize(
+    "options", [{"limit": 0}, {"retry": 3}, {"budget": timedelta(seconds=1)}, {"grace": 5}]
+)
+async def test_a_wrong_option_is_refused(shop, options):
+    with pytest.raises((TypeError, ValueError)):
+        Worker(shop.store, **options)
+
+
+@pytest.mark.parametrize("workflow", ["refund/1", "schedule:report"])
+async def test_a_workflow_without_a_function_is_left_to_other_workers(shop, workflow):
+    await start(shop.store, workflow)
+    for _ in range(2):
+        shop.clock.advance(DAY)
+        await Worker(shop.store, retry=Retry(attempts=1)).settle({"": greet})
+    (listed,) = await shop.store.workflows()
+    assert listed.state != "failed"
+    assert listed.reason == "this worker has no function for it"
+
+
+async def fail(run):
+    raise ConnectionError("the secret service is down")
+
+
+async def test_a_workflow_fails_after_its_last_attempt(shop):
+    twice = Retry(attempts=2)
+    assert await shop.settle(fail, retry=twice) is None
+    failed = await shop.settle(fail, after=DAY, retry=twice)
+    assert failed.reason == "ConnectionError: the secret service is down"
+
+
+async def test_messages_use_up_no_attempts(shop):
+    twice = Retry(DAY, DAY, attempts=2)
+    for number in range(3):
+        assert await shop.settle(fail, retry=twice) is None
+        await send(shop.store, shop.id, number)
+
+
+async def test_a_repeated_start_does_not_end_a_backoff(shop):
+    await shop.settle(fail)
+    await start(shop.store, shop.id)
+    assert (await shop.listed()).due > shop.clock.now()
+
+
+async def test_a_workflow_that_keeps_killing_its_worker_fails(shop):
+    await start(shop.store, shop.id)
+    for _ in range(20):
+        await shop.store.begin(timedelta(0), DAY)
+        shop.clock.advance(2 * DAY)
+    assert "its worker has died 20 times" in (await shop.settle(greet)).reason
+
+
+class Hiding:
+    def encode(self, value):
+        return json.dumps({"hidden": base64.b64encode(json.dumps(value).encode()).decode()})
+
+    def decode(self, encoded):
+        return json.loads(base64.b64decode(json.loads(encoded)["hidden"]))
+
+
+async def test_a_codec_that_hides_values_hides_reasons(shop_with, caplog):
+    shop = shop_with(codec=Hiding())
+    assert "secret" in (await shop.settle(fail, retry=Retry(attempts=1))).reason
+    without_codec = MemoryDurable(memory=shop.store.memory)
+    assert "secret" not in repr(await without_codec.failure(shop.id)) + caplog.text
+
+
+async def test_a_worker_without_the_codec_does_not_misread_the_input(shop_with):
+    shop = shop_with(codec=Hiding())
+    await start(shop.store, "greet/1", "Ada")
+    await Worker(MemoryDurable(memory=shop.store.memory)).settle([greet])
+    shop.clock.advance(DAY)
+    await Worker(shop.store).settle([greet])
+    assert await result(shop.store, "greet/1") == Finished("hello Ada")
+
+
+class Slow:
+    """A workflow whose step runs until it is allowed to end."""
+
+    def __init__(self):
+        self.has_begun = asyncio.Event()
+        self.may_end = asyncio.Event()
+        self.running = 0
+
+    async def work(self) -> None:
+        self.running += 1
+        self.has_begun.set()
+        await self.may_end.wait()
+
+    async def order(self, run):
+        await run.step("work", self.work)
+
+
+async def test_a_cancelled_worker_requeues_its_workflows(shop, caplog):
+    slow = Slow()
+    await start(shop.store, shop.id)
+    working = asyncio.create_task(Worker(shop.store).run([slow.order]))
+    await slow.has_begun.wait()
+    working.cancel()
+    await asyncio.wait([working])
+
+    listed = await shop.listed()
+    assert (listed.state, listed.attempt) == ("due", 1)
+    assert not [line for line in caplog.records if line.levelno >= logging.WARNING]
+
+
+async def test_the_end_of_a_block_waits_for_running_workflows(shop):
+    slow = Slow()
+    await start(shop.store, shop.id)
+    async with Worker(shop.store).running([slow.order]):
+        await slow.has_begun.wait()
+        asyncio.get_running_loop().call_soon(slow.may_end.set)
+    assert await result(shop.store, shop.id) == Finished(None)
+
+
+async def test_it_runs_no_more_than_its_limit(shop):
+    slow = Slow()
+    for number in range(3):
+        await start(shop.store, f"order/{number}")
+    async with Worker(shop.store, limit=2, grace=timedelta(0)).running([slow.order]):
+        await slow.has_begun.wait()
+        assert (await shop.store.counts())["running"] == 2
+
+
+async def test_heartbeats_keep_a_step_until_its_budget_is_spent(monkeypatch):
+    lease = timedelta(seconds=0.2)
+    store, slow, renewals = MemoryDurable(lease=lease), Slow(), []
+    renew = store.renew
+
+    async def count_renewal(turn):
+        renewals.append(await renew(turn))
+        return renewals[-1]
+
+    monkeypatch.setattr(store, "renew", count_renewal)
+    await start(store, "order/1")
+    await Worker(store, budget=5 * lease, retry=Retry(attempts=1)).settle([slow.order])
+    assert "spent its budget" in (await result(store, "order/1")).reason
+    assert renewals[-1] is None
+    assert slow.running == 1
