@@ -86,10 +86,6 @@ REFUSED = {
         -await run.step("quote", quote, "van", at_most_once=False)
         +await run.step("quote", quote, "van", retry=None)
     """,
-    "an option of a transaction": """
-        -await run.transact("count", lambda data: 1, int, within=DAY)
-        +await run.transact("count", lambda data: 1, returns=int)
-    """,
     "count_lost": """
         -await run.step("quote", quote, "van", retry=Retry(attempts=3, count_lost=True))
         +await run.step("quote", quote, "van", retry=Retry(attempts=3, count_lost=False))

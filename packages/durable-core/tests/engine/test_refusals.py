@@ -79,10 +79,6 @@ async def option_of_a_step(run, step):
     await step("a", timeout=DAY)
 
 
-async def option_of_a_transaction(run, step):
-    await run.transact("a", len, int, within=DAY)
-
-
 async def counted_losses(run, step):
     await step("a", retry=Retry(count_lost=True))
 
@@ -117,7 +113,6 @@ async def decorator_with_a_loop(run, step):
         task_left_behind,
         call_in_a_step,
         option_of_a_step,
-        option_of_a_transaction,
         counted_losses,
         child,
         decorator_with_a_loop,

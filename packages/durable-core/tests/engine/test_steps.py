@@ -7,7 +7,6 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
 from decimal import Decimal
-from enum import StrEnum
 
 import pytest
 
@@ -68,8 +67,6 @@ async def test_a_context_variable_of_a_step_does_not_reach_the_workflow(shop):
         return user.get()
 
     assert await shop.settle(order) == Finished("nobody")
-
-
 
 
 async def test_a_name_is_not_used_twice(shop):
@@ -302,3 +299,19 @@ async def test_no_handler_runs_while_a_commit_may_still_land(shop, monkeypatch):
         assert await shop.settle(booking(shop)) is None
     assert await shop.settle(booking(shop), after=DAY) == Finished(1)
     assert shop.done == []
+
+
+async def test_a_transaction_keeps_its_claim_for_the_time_of_within(shop, monkeypatch):
+    checkpointer, budgets = shop.store.checkpointer, []
+    extend = checkpointer.extend
+
+    async def note_budget(holder, budget, alive):
+        budgets.append(budget)
+        return await extend(holder, budget, alive)
+
+    async def order(run):
+        return await run.transact("book", book, int, within=DAY)
+
+    monkeypatch.setattr(checkpointer, "extend", note_budget)
+    assert await shop.settle(order) == Finished(1)
+    assert min(budgets) >= DAY

@@ -80,11 +80,11 @@ class Records[E]:
             load = partial(self.checkpointer.load, self.workflow, skip=self._count_loaded)
             self.add(await self.claim.insist(None, load))
 
-    async def prepare_effect(self, step: str) -> None:
+    async def prepare_effect(self, step: str, within: timedelta | None = None) -> None:
         """Makes sure that the pass still has its claim, and that nobody has cancelled it."""
         if self.claim.monotonic() - self._loaded_at > _FRESH:
             await self.refresh()
-        await self.claim.ready(self.checkpointer, step, None)
+        await self.claim.ready(self.checkpointer, step, within)
 
     async def ask_store[T](self, request: Callable[[], Awaitable[T]]) -> T:
         """Repeats a request while the store is unavailable. No error reaches the function."""
