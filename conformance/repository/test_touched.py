@@ -9,7 +9,7 @@ import pytest
 from conformance.repository import touched
 
 CORE, FLOW = "packages/durable-core", "packages/durable-flow"
-RUNTIME = f"{FLOW}/tests/runtime"
+OF_ENGINES = [f"{CORE}/tests", f"{FLOW}/tests/both_engines", f"{FLOW}/tests/runtime"]
 
 
 def selected(*changed):
@@ -25,9 +25,9 @@ def test_an_integration_selects_its_folder_and_not_the_whole_package():
 @pytest.mark.parametrize(
     ("changed", "expected"),
     [
-        (f"{CORE}/src/durable_core/_backoff.py", [f"{CORE}/tests", RUNTIME]),
-        (f"{CORE}/src/durable_core/deleted/module.py", [f"{CORE}/tests", RUNTIME]),
-        (f"{FLOW}/src/durable_flow/runtime/_engine/replay.py", [f"{CORE}/tests", RUNTIME]),
+        (f"{CORE}/src/durable_core/_backoff.py", OF_ENGINES),
+        (f"{CORE}/src/durable_core/deleted/module.py", OF_ENGINES),
+        (f"{FLOW}/src/durable_flow/runtime/_engine/replay.py", OF_ENGINES),
         (f"{FLOW}/tests/saga/conftest.py", [f"{FLOW}/tests/saga"]),
         (f"{FLOW}/tests/support/details_mutants.py", [f"{FLOW}/tests"]),
         (f"{FLOW}/tests/django/project/settings.py", [f"{FLOW}/tests/django"]),

@@ -14,11 +14,13 @@ ROOT = Path(__file__).parents[2]
 _ALL = tuple(map(Path, ["packages", "conformance", "examples", "docs"]))
 _REPOSITORY = Path("conformance/repository")
 _GUIDES = Path("examples/tests")
+_CORE = Path("packages/durable-core/tests")
+_FLOW = Path("packages/durable-flow/tests")
 
 # A package's tests outside its folder: the contract on its store, or the runtime on core's rules
 _ELSEWHERE = {
     "durable-conformance": [Path("conformance/test_memory.py")],
-    "durable-core": [Path("packages/durable-flow/tests/runtime")],
+    "durable-core": [_FLOW / "runtime", _FLOW / "both_engines"],
     "durable-postgres": [Path("conformance/test_postgres.py")],
     "durable-redis": [Path("conformance/test_redis.py")],
     "durable-split": [Path("conformance/test_memory.py")],
@@ -27,13 +29,8 @@ _ELSEWHERE = {
 
 # Parts of flow that nearly every test names, and the folders that are about them
 _OF_PARTS = {
-    "durable_flow.runtime": ["packages/durable-flow/tests/runtime", "packages/durable-core/tests"],
-    "durable_flow.testing": [
-        "packages/durable-flow/tests/testing",
-        "packages/durable-flow/tests/simulation",
-        "packages/durable-flow/tests/django",
-        "examples/tests",
-    ],
+    "durable_flow.runtime": [_FLOW / "runtime", _FLOW / "both_engines", _CORE],
+    "durable_flow.testing": [_FLOW / "testing", _FLOW / "simulation", _FLOW / "django", _GUIDES],
 }
 
 
@@ -70,7 +67,7 @@ def _tests_of(file: Path) -> Iterable[Path]:
 def _tests_of_source(package: str, root_module: str, part: str) -> list[Path]:
     """A public part may have a test folder of its name. Any other part serves the whole package."""
     if folders := _OF_PARTS.get(f"{root_module}.{part}"):
-        return list(map(Path, folders))
+        return folders
     tests = Path("packages", package, "tests")
     elsewhere = _ELSEWHERE.get(package, [])
     if not _find(tests / part, "**/test_*.py"):
