@@ -7,7 +7,6 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import timedelta
 from decimal import Decimal
-from enum import StrEnum
 
 import httpx2
 import pydantic
@@ -453,10 +452,6 @@ async def forgotten_await(run):
 async def forgotten_await_of_an_approval(run):
     if run.awaiting("approved", bool):
         return await run.step("pay", do, "pay")
-
-
-
-
 
 
 # Other libraries, and types

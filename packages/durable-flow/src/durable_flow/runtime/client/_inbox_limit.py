@@ -18,7 +18,7 @@ from durable_flow.runtime._operations.size_limits import (
     last_read,
     limits_of,
 )
-from durable_flow.runtime.history.signals import signals_in, texts_of  # pyright: ignore[reportPrivateUsage]
+from durable_flow.runtime.history.signals import signals_in, texts_of
 
 _ALL = 2**31 - 1  # records
 _FEW = 32  # records among which the last read of a workflow that keeps up usually is

@@ -35,7 +35,7 @@ def hooks_of(run: Run[Never], /) -> Hooks:
     from durable_flow.runtime.hooks._checked import CheckedHooks  # few programs have such a library
 
     if not isinstance(run, Run):  # pyright: ignore[reportUnnecessaryIsInstance]
-        refuse_in_small_engine("hooks_of")
+        refuse_in_small_engine("hooks_of")  # type: ignore[unreachable]
         raise TypeError(
             f"hooks_of() takes the Run of an async def workflow, not {type(run).__name__}"
         )
