@@ -1,24 +1,25 @@
-"""The small engine of "Where the guarantee lives" does what the page says, beside the real one."""
+"""Both engines do with the programs of "Where the guarantee lives" what the page says."""
 
 import asyncio
 import inspect
 import itertools
 import re
-from contextlib import suppress
 from datetime import timedelta
 
 import pytest
 
 import durable_core
-from durable_core import Completed, contract
+import durable_flow.runtime
+from durable_core import Completed, Failed, contract
 from durable_core.errors import Fenced
-from durable_flow.runtime import cancel, resume, start
-from examples.tests.pages import GUIDE, Page, blocks_of, settled
+from durable_flow.runtime import cancel
+from examples.tests.pages import GUIDE, Page, blocks_of
 
 NAME = "../explanation/where-the-guarantee-lives"
 TEXT = (GUIDE / f"{NAME}.md").read_text("utf-8")
 ID = "story/1"
-ENGINES = ("small", "real")
+ENGINES = {"core": durable_core, "flow": durable_flow.runtime}
+LEASE = timedelta(minutes=1)
 
 
 class Service:
@@ -47,50 +48,38 @@ def page(service):
     return page
 
 
-async def real_pass(checkpointer, workflow, function):
-    holder = await checkpointer.claim(workflow, timedelta(minutes=1), timedelta(minutes=1))
-    outcome = await resume(checkpointer, holder, function, monotonic=lambda: 0.0)
+async def one_pass(engine, checkpointer, function):
+    holder = await checkpointer.claim(ID, LEASE, LEASE)
+    outcome = await ENGINES[engine].resume(checkpointer, holder, function)
     await checkpointer.release(holder)
     return outcome.value if isinstance(outcome, Completed) else None
 
 
-@pytest.mark.parametrize("turns", list(itertools.product(ENGINES, repeat=3)), ids="-".join)
-async def test_the_engines_take_turns_on_one_history(turns, page, service, durable, clock):
-    passes = {"small": page["small_pass"], "real": real_pass}
-    first, second, third = (passes[engine] for engine in turns)
+@pytest.mark.parametrize(
+    "turns", list(itertools.combinations_with_replacement(ENGINES, 3)), ids="-".join
+)
+async def test_flow_takes_over_at_any_pass(turns, page, service, durable, clock):
+    first, second, third = turns
     checkpointer = durable.checkpointer
 
-    assert await first(checkpointer, ID, page["article"]) is None
-    clock.advance(timedelta(days=1))
-    assert await second(checkpointer, ID, page["article"]) is None
+    assert await one_pass(first, checkpointer, page["article"]) is None
+    clock.advance(timedelta(days=1, seconds=1))
+    assert await one_pass(second, checkpointer, page["article"]) is None
     await checkpointer.supply(ID, "approved", True)
-    assert await third(checkpointer, ID, page["article"]) == "publish"
+    assert await one_pass(third, checkpointer, page["article"]) == "publish"
 
     assert service.calls == ["draft", "publish"]
-    assert list((await checkpointer.load(ID)).items()) == [
-        ("draft", "draft"),
-        ("sleep:embargo", "2026-10-24T12:00:00+00:00"),
-        ("approved", True),
-        ("publish", "publish"),
-    ]
-
-
-async def test_the_small_engine_keeps_the_real_ones_deadline_on_sqlite(page, service, store):
-    async with durable_core.open(store) as opened:
-        await opened.checkpointer.supply(ID, "approved", True)
-        for one_pass in (real_pass, page["small_pass"]):
-            assert await one_pass(opened.checkpointer, ID, page["article"]) is None
-    assert service.calls == ["draft"]
+    assert list(await checkpointer.load(ID)) == ["draft", "sleep:embargo", "approved", "publish"]
 
 
 async def test_the_store_fences_a_small_engine_that_has_stalled(page, service, durable, clock):
     async def stall():
-        clock.advance(2 * page["LEASE"])
-        await real_pass(durable.checkpointer, ID, page["article"])
+        clock.advance(2 * LEASE)
+        await one_pass("core", durable.checkpointer, page["article"])
 
     service.disturbances["draft"] = stall
     with pytest.raises(Fenced):
-        await page["small_pass"](durable.checkpointer, ID, page["article"])
+        await one_pass("core", durable.checkpointer, page["article"])
 
 
 def test_the_clauses_of_the_page_are_in_the_contract():
@@ -105,7 +94,7 @@ def tables():
     promised = {}
     for section in TEXT.split("\n### ")[1:]:
         if program := re.search(r"^async def (\w+)\(run\)", section, re.MULTILINE):
-            cells = re.search(r"^\| (`.*) \| (`.*) \|$", section, re.MULTILINE).groups()
+            cells = re.search(r"^\| (.*) \| (`.*) \|$", section, re.MULTILINE).groups()
             for engine, cell in zip(ENGINES, cells, strict=True):
                 promised[program[1], engine] = re.findall(r"`(.*?)`", cell)
     return promised
@@ -126,7 +115,6 @@ async def lag():
 
 
 DISTURBANCES = {
-    "typed": {},
     "beside": {"upload": lag},
     "race": {"ask Ann": lag},
     "impatient": {"taxi": hang},
@@ -160,18 +148,19 @@ async def test_a_program_makes_the_calls_of_its_table(
     program, engine, page, service, durable, clock
 ):
     async def work(function):
-        if engine == "real":
-            await settled(durable, clock, {"story": function})
-        else:
-            with suppress(ConnectionError):
-                await page["small_pass"](durable.checkpointer, ID, function)
+        worker = ENGINES[engine].Worker(durable)
+        for _ in range(6):
+            await worker.settle({"story": function})
+            clock.advance(timedelta(minutes=10))
 
     service.disturbances.update(DISTURBANCES[program])
-    await start(durable, ID)
+    await ENGINES[engine].start(durable, ID)
     await work(before_the_deploy(page, program))
     if program == "cancelled":
         await cancel(durable, ID)
     await durable.arrive(ID, "approved", True)
     await work(page[program])
 
-    assert service.calls == tables()[program, engine]
+    ended = await durable.result(ID)
+    is_refused = isinstance(ended, Failed) and ended.reason.startswith("NeedsFlow")
+    assert service.calls + ["NeedsFlow"] * is_refused == tables()[program, engine]

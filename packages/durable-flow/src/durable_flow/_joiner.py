@@ -29,7 +29,7 @@ class Joiner:
             raise Misconfigured(
                 f"a blocking client cannot write on {name_of_type(connection)}, which is async: "
                 "write `await start(joined(store, connection), ...)` with the async functions of "
-                "durable_core"
+                "durable_flow.runtime"
             )
         return JoinedClient(self._guest().joined(connection))
 

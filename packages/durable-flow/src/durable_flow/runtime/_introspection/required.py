@@ -23,11 +23,11 @@ def require_internals(version: tuple[int, int]) -> None:
             attrgetter(name)(asyncio)
         except AttributeError:
             raise ImportError(
-                f"durable-core needs asyncio.{name}, which Python {version[0]}.{version[1]} lacks: "
-                f"upgrade durable-core, or use Python {_NEWEST_TESTED[0]}.{_NEWEST_TESTED[1]}"
+                f"durable-flow needs asyncio.{name}, which Python {version[0]}.{version[1]} lacks: "
+                f"upgrade durable-flow, or use Python {_NEWEST_TESTED[0]}.{_NEWEST_TESTED[1]}"
             ) from None
     log.warning(
-        "durable-core is tested up to Python %d.%d. On a newer one, a cancellation may skip a "
-        "cleanup, and a failed step may not be retried: upgrade durable-core",
+        "durable-flow is tested up to Python %d.%d. On a newer one, a cancellation may skip a "
+        "cleanup, and a failed step may not be retried: upgrade durable-flow",
         *_NEWEST_TESTED,
     )

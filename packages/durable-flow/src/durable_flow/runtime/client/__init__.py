@@ -1,6 +1,6 @@
 """The functions that applications call to start, signal, inspect and manage workflows.
 
-Import these functions from `durable_core`. `durable_flow.runtime.history` says how the changes are
+Import these functions from `durable_flow.runtime`. Its `history` says how the changes are
 stored.
 
 | module | functions |

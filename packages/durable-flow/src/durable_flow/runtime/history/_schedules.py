@@ -1,4 +1,4 @@
-"""What core has to know of schedules, which `durable_flow.schedule` implements."""
+"""What the runtime has to know of schedules, which `durable_flow.schedule` implements."""
 
 import re
 

@@ -22,7 +22,7 @@ from durable_flow.runtime.history.reader._fork_signals import keep_pending_signa
 
 
 class LayerMarkers(NamedTuple):
-    """The prefixes of the markers that a layer above core has for its blocks of calls.
+    """The prefixes of the markers that a layer above the runtime has for its blocks of calls.
 
     Attributes:
         block_end: Copied if it precedes the fork point.

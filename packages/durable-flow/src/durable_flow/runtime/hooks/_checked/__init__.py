@@ -1,6 +1,6 @@
 """The hooks as a library gets them: they refuse a slip before the engine acts on it.
 
-Core and flow use the engine's hooks directly. They write the product's own markers, and their
+Flow's own code uses the engine's hooks directly. It writes the product's own markers, and its
 paths pay for no check.
 """
 
