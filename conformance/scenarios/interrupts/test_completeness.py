@@ -12,6 +12,8 @@ EXCLUDED = {
     "free_abandoned": "only a worker calls it",
     "accepts_former_name": "it is a part of `answer`",
 }
+# The parts of which the clients are built, and tools for tests
+NO_CLIENTS = ("durable_core.engines", "durable_flow.testing")
 
 
 def public_objects():
@@ -19,7 +21,7 @@ def public_objects():
         found = pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
         # the modules inside `django` need a project
         names = [one.name for one in found if "._" not in one.name and ".django." not in one.name]
-        modules = map(import_module, names)
+        modules = (import_module(name) for name in names if not name.startswith(NO_CLIENTS))
         for module in (package, *modules):
             exported = getattr(module, "__all__", dir(module))
             yield from (getattr(module, name) for name in exported if not name.startswith("_"))
