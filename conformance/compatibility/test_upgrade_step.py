@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from conformance.compatibility.releases import ROOT
 from conformance.compatibility.upgrade_step import COMMAND, upgrade
 
 # Each names the full engine, or something that only the runtime has.
@@ -62,3 +63,7 @@ def test_the_command_makes_the_step(tmp_path):
     script = f"git init --quiet && git add shop.py && {COMMAND}"
     subprocess.run(["sh", "-c", script], cwd=tmp_path, check=True)
     assert program.read_text() == upgrade(MOVED + STAYING)
+
+
+def test_the_manual_has_the_command():
+    assert COMMAND in (ROOT / "docs/reference/upgrading.md").read_text("utf-8").splitlines()
