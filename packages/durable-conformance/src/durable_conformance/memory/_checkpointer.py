@@ -56,6 +56,9 @@ class MemoryCheckpointer:
 
     An effect is a plain function over `data`, the store's own dict; what it did there is undone
     when it raises or its record is refused.
+
+    Attributes:
+        memory: What it shares with other instances.
     """
 
     def __init__(
