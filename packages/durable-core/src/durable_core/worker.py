@@ -17,18 +17,18 @@ from durable_core._engine.turn import ActiveTurn
 from durable_core._log import log
 from durable_core._marks import needs_restart
 from durable_core._open import Store, open
+from durable_core._resume import WorkflowFunction, check_function, execute_pass
 from durable_core.backend._lookups import monotonic_of
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import Durable, Turn
 from durable_core.engines.claim import BUDGET, Claim
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.history.sealing import Sealer
-from durable_core.run import WorkflowFunction, check_function, execute_pass
 
 __all__ = ["Worker", "serve"]
 
-type Named[E] = Mapping[str, WorkflowFunction[E, object]]
-type Functions[E] = Named[E] | Sequence[WorkflowFunction[E, object]]
+type _Named[E] = Mapping[str, WorkflowFunction[E, object]]
+type _Functions[E] = _Named[E] | Sequence[WorkflowFunction[E, object]]
 
 _RETRY = Retry()
 _GRACE = timedelta(seconds=30)
@@ -85,7 +85,7 @@ class Worker[E]:
         if not hasattr(self._retry, "again_in") or getattr(self._retry, "count_lost", False):
             raise TypeError(f"retry must be a Retry without count_lost, not {self._retry!r}")
 
-    async def run(self, functions: Functions[E], /) -> None:
+    async def run(self, functions: _Functions[E], /) -> None:
         """Runs workflows until this call is cancelled, and then requeues those that are running.
 
         Raises:
@@ -97,7 +97,7 @@ class Worker[E]:
             await self._take_turns(named)
 
     @asynccontextmanager
-    async def running(self, functions: Functions[E], /) -> AsyncGenerator[None]:
+    async def running(self, functions: _Functions[E], /) -> AsyncGenerator[None]:
         """Runs workflows while the block runs: for an application's lifespan, and for scripts.
 
         At the end of the block, the running workflows get the time of `grace`. If the block raises,
@@ -117,7 +117,7 @@ class Worker[E]:
                 raise errors[0]  # out here, so that it does not come with the group
             await self._wait_for_turns(self._grace)
 
-    async def settle(self, functions: Functions[E], /) -> None:
+    async def settle(self, functions: _Functions[E], /) -> None:
         """For tests: runs workflows until none is ready to run.
 
         It does not wait for a workflow that sleeps, waits for a signal, or is retried later.
@@ -127,7 +127,7 @@ class Worker[E]:
             while await self._begin_turns(named, wait=timedelta(0)):
                 await self._wait_for_turns()
 
-    async def _take_turns(self, named: Named[E]) -> None:
+    async def _take_turns(self, named: _Named[E]) -> None:
         failures = 0
         while True:
             if len(self._turns) >= self._limit:
@@ -144,7 +144,7 @@ class Worker[E]:
                     log.warning("the store is unavailable (%s): retrying", type(error).__name__)
                 await sleep(while_store_is_away(self._lease).delay(failures).total_seconds())
 
-    async def _begin_turns(self, named: Named[E], wait: timedelta) -> Sequence[Turn]:
+    async def _begin_turns(self, named: _Named[E], wait: timedelta) -> Sequence[Turn]:
         """Takes as many due workflows as there is room for, and begins a task for each."""
         room = self._limit - len(self._turns)
         sent = self._monotonic()
@@ -179,7 +179,7 @@ class Worker[E]:
 async def serve(
     url: StoreUrl,
     /,
-    *functions: WorkflowFunction[Never, object] | Functions[Never],
+    *functions: WorkflowFunction[Never, object] | _Functions[Never],
     **options: object,
 ) -> AsyncGenerator[Store]:
     """Opens a store, and runs a worker on it while the block runs.
@@ -198,7 +198,7 @@ async def serve(
         ```
     """
     is_collection = len(functions) == 1 and not callable(functions[0])
-    given = cast("Functions[Never]", functions[0] if is_collection else functions)  # checked next
+    given = cast("_Functions[Never]", functions[0] if is_collection else functions)  # checked next
     named = dict(_by_name(given))
     if len(functions) == 1 and not is_collection:
         (named[""],) = named.values()

@@ -66,6 +66,7 @@ lazy from durable_core.history._signals import (
     life_of,
     signal_id,
     signals_at,
+    texts_of,
 )
 
 __all__ = [
@@ -129,6 +130,7 @@ __all__ = [
     "signals_at",
     "step_failed",
     "step_line",
+    "texts_of",
     "too_large",
     "wait_name",
     "wait_names",

@@ -83,6 +83,14 @@ def signals_at(records: History, entry: str) -> list[Signal]:
     return signals
 
 
+def texts_of(key: str | None) -> tuple[str, ...]:
+    """Returns the texts to search an inbox for, to find the signals for a key, or with `None` all.
+
+    Each carrier counts, since a carrier may withdraw a signal without naming the signal's key.
+    """
+    return SIGNAL if key is None else key, CARRIER
+
+
 def life_of(records: History) -> object:
     return records[LIFE] if LIFE in records else None
 

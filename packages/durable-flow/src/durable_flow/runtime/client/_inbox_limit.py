@@ -10,7 +10,7 @@ from itertools import islice
 from durable_core import keys
 from durable_core.backend import sizes
 from durable_core.contract import Catalog, JoinedReader, offers
-from durable_core.engines.records import ended_waits, wait_names
+from durable_core.engines.records import ended_waits, texts_of, wait_names
 from durable_core.engines.stores import can_read, excerpts_of, look_up, thresholds
 from durable_flow.runtime._operations.size_limits import (
     count_unread,
@@ -18,7 +18,7 @@ from durable_flow.runtime._operations.size_limits import (
     last_read,
     limits_of,
 )
-from durable_flow.runtime.history.signals import signals_in, texts_of
+from durable_flow.runtime.history.signals import signals_in
 
 _ALL = 2**31 - 1  # records
 _FEW = 32  # records among which the last read of a workflow that keeps up usually is

@@ -23,7 +23,14 @@ from durable_core.contract import (
     RecordSearch,
     offers,
 )
-from durable_core.engines.records import LateSignal, ended_waits, signal_id, signal_of, wait_names
+from durable_core.engines.records import (
+    LateSignal,
+    ended_waits,
+    signal_id,
+    signal_of,
+    texts_of,
+    wait_names,
+)
 from durable_core.engines.steps import as_stored
 from durable_core.engines.stores import (
     can_read,
@@ -72,7 +79,7 @@ from durable_flow.runtime.history._deadlines import (
 )
 from durable_flow.runtime.history._format1 import has_unknown_waits
 from durable_flow.runtime.history._records import CANCEL_MARK
-from durable_flow.runtime.history.signals import Signal, signals_in, texts_of
+from durable_flow.runtime.history.signals import Signal, signals_in
 from durable_flow.runtime.history.starts import start_note
 
 _MAX_PROBLEMS = 5

@@ -21,7 +21,6 @@ from collections.abc import Container, Sequence
 from itertools import count
 
 from durable_core.engines.records import CARRIER as _CARRIER
-from durable_core.engines.records import SIGNAL as _SIGNAL
 from durable_core.engines.records import (
     History,
     LateSignal,
@@ -56,14 +55,6 @@ def carrier(
     """Returns an entry that holds `kept`, and withdraws `spent` once `life` has ended."""
     messages = [{**signal.as_message(), "origin": signal.origin} for signal in kept]
     return {_CARRIER: messages, "spent": [signal.origin for signal in spent], "life": life}
-
-
-def texts_of(key: str | None) -> tuple[str, ...]:
-    """Returns the texts to search an inbox for, to find the signals for a key, or with `None` all.
-
-    Each carrier counts, since a carrier may withdraw a signal without naming the signal's key.
-    """
-    return _SIGNAL if key is None else key, _CARRIER
 
 
 class _SignalIndex:
