@@ -5,6 +5,7 @@ import os
 import socket
 from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from functools import partial
@@ -13,7 +14,7 @@ from typing import Never, cast
 from durable_core import keys
 from durable_core._backoff import Retry, as_policy, while_store_is_away
 from durable_core._engine.foreign import refuse_counted_limits
-from durable_core._engine.turn import ActiveTurn
+from durable_core._engine.turn import ActiveTurn, Settings
 from durable_core._log import log
 from durable_core._marks import needs_restart
 from durable_core._open import Store, open
@@ -42,9 +43,10 @@ class Worker[E]:
 
     Args:
         store: The store.
-        limit: How many workflows the worker runs at a time, at most.
-        budget: How long a step may surely take. After that it is cancelled, and counts as a
-            failure of its workflow. It must be at least the store's lease.
+        limit: How many workflows the worker runs at a time, at most, and how many threads it has
+            for synchronous steps.
+        budget: How long a step may take. One that takes longer is cancelled, at the latest after
+            about twice that time, and counts as a failed attempt of its workflow.
         retry: The backoff and the number of attempts for a workflow that raises.
         grace: How long the running workflows may continue at the end of `running`.
 
@@ -73,20 +75,21 @@ class Worker[E]:
         self._check_options()
         self._name = f"{socket.gethostname()}:{os.getpid()} core"
         self._monotonic = monotonic_of(store)
-        self._sealer = Sealer.of(store)
+        threads = ThreadPoolExecutor(limit, "durable-step")  # they end when it is collected
+        self._settings = Settings(store, Sealer.of(store), self._retry, threads)
         self._turns: set[asyncio.Task[None]] = set()
 
     def _check_options(self) -> None:
         refuse_counted_limits(self._store)
         keys.check_limit(self._limit)
         keys.check_duration(self._budget, "budget")
-        if self._budget < self._lease:
-            raise ValueError(f"the budget is {self._budget}, less than the lease of {self._lease}")
         if not hasattr(self._retry, "again_in") or getattr(self._retry, "count_lost", False):
             raise TypeError(f"retry must be a Retry without count_lost, not {self._retry!r}")
 
     async def run(self, functions: _Functions[E], /) -> None:
         """Runs workflows until this call is cancelled, and then requeues those that are running.
+
+        An async step is cancelled. A synchronous one gets up to a lease to end.
 
         Raises:
             Misconfigured: One of `functions` is no plain `async def`, or the store is closed.
@@ -147,12 +150,14 @@ class Worker[E]:
     async def _begin_turns(self, named: _Named[E], wait: timedelta) -> Sequence[Turn]:
         """Takes as many due workflows as there is room for, and begins a task for each."""
         room = self._limit - len(self._turns)
+        # A step begins with at least half of this, and is stopped up to a lease before its end.
+        budget = 2 * (self._budget + self._lease)
         sent = self._monotonic()
-        turns = await self._store.begin(wait, self._budget, limit=room, worker=self._name)
+        turns = await self._store.begin(wait, budget, limit=room, worker=self._name)
         arrived = self._monotonic()
         for turn in turns:
-            claim = Claim(turn.holder, self._budget, self._lease, self._monotonic, sent, arrived)
-            active = ActiveTurn(self._store, self._sealer, self._retry, turn, claim)
+            claim = Claim(turn.holder, budget, self._lease, self._monotonic, sent, arrived)
+            active = ActiveTurn(self._settings, turn, claim)
             function = _find_function(turn.holder.workflow, named)
             execute = None if function is None else partial(execute_pass, function=function)
             task = asyncio.create_task(active.take(execute))

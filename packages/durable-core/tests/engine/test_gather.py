@@ -81,7 +81,7 @@ async def test_a_failure_does_not_wait_for_a_signal(shop):
     assert shop.done == ["withdraw"]
 
 
-async def test_a_handler_continues_the_wait_that_its_gather_has_left(shop):
+async def test_a_handler_must_not_repeat_the_wait_that_its_gather_has_left(shop):
     def approval(run):
         return run.awaiting("approved", bool, timeout=DAY, default=False)
 
@@ -92,8 +92,7 @@ async def test_a_handler_continues_the_wait_that_its_gather_has_left(shop):
             return await approval(run)
 
     shop.fails["ask"] = 1
-    assert await shop.settle(order) is None
-    assert await shop.settle(order, after=DAY) == Finished(False)
+    assert "repeats 'approved', which a failed gather" in (await shop.settle(order)).reason
 
 
 async def test_a_collected_failure_is_retried_while_its_gather_waits(shop):
@@ -107,3 +106,20 @@ async def test_a_collected_failure_is_retried_while_its_gather_waits(shop):
     assert shop.done == ["ask"]
     await shop.signal("reply", "yes")
     assert await shop.settle(order) == Finished(["ask", "yes"])
+
+
+async def test_its_steps_share_one_look_for_a_cancellation(shop, monkeypatch):
+    loads = []
+    load = shop.store.checkpointer.load
+
+    async def count_load(workflow, **options):
+        loads.append(workflow)
+        return await load(workflow, **options)
+
+    async def order(run):
+        shop.clock.advance(timedelta(seconds=2))
+        await asyncio.gather(*(shop.step(run, name) for name in "abc"))
+
+    monkeypatch.setattr(shop.store.checkpointer, "load", count_load)
+    assert await shop.settle(order) == Finished(None)
+    assert len(loads) == 1

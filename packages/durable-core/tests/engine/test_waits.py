@@ -37,6 +37,7 @@ async def test_a_sleep_keeps_its_deadline(shop):
     ("call", "error"),
     [
         (lambda run: run.sleep("nap", 5), "Misconfigured"),
+        (lambda run: run.step("pay", print, amount=1), "Misconfigured"),
         (lambda run: run.sleep("", DAY), "ValueError"),
         (lambda run: run.now("sleep:nap"), "ReservedKey"),
         (lambda run: run.awaiting("ok", bool, timeout=DAY), "TypeError"),

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import logging
+import threading
 from datetime import timedelta
 from functools import partial
 
@@ -37,9 +38,7 @@ async def test_functions_without_names_of_their_own_are_refused(shop, functions)
         await Worker(shop.store).settle(functions)
 
 
-@pytest.mark.parametrize(
-    "options", [{"limit": 0}, {"retry": 3}, {"budget": timedelta(seconds=1)}, {"grace": 5}]
-)
+@pytest.mark.parametrize("options", [{"limit": 0}, {"retry": 3}, {"budget": 60}, {"grace": 5}])
 async def test_a_wrong_option_is_refused(shop, options):
     with pytest.raises((TypeError, ValueError)):
         Worker(shop.store, **options)
@@ -160,18 +159,74 @@ async def test_it_runs_no_more_than_its_limit(shop):
         assert (await shop.store.counts())["running"] == 2
 
 
-async def test_heartbeats_keep_a_step_until_its_budget_is_spent(monkeypatch):
-    lease = timedelta(seconds=0.2)
-    store, slow, renewals = MemoryDurable(lease=lease), Slow(), []
-    renew = store.renew
+async def test_a_cancelled_worker_records_the_result_of_a_thread_before_it_requeues(shop):
+    loop, has_begun, may_end = asyncio.get_running_loop(), asyncio.Event(), threading.Event()
 
-    async def count_renewal(turn):
-        renewals.append(await renew(turn))
-        return renewals[-1]
+    def ship() -> None:
+        loop.call_soon_threadsafe(has_begun.set)
+        may_end.wait()
 
-    monkeypatch.setattr(store, "renew", count_renewal)
-    await start(store, "order/1")
-    await Worker(store, budget=5 * lease, retry=Retry(attempts=1)).settle([slow.order])
-    assert "spent its budget" in (await result(store, "order/1")).reason
-    assert renewals[-1] is None
+    async def order(run):
+        await run.step("ship", ship)
+        await shop.step(run, "mail")
+
+    await start(shop.store, shop.id)
+    working = asyncio.create_task(Worker(shop.store).run([order]))
+    await has_begun.wait()
+    working.cancel()
+    await asyncio.wait([working], timeout=0.05)
+    state_meanwhile = (await shop.listed()).state
+    may_end.set()
+    await asyncio.wait([working])
+
+    assert (state_meanwhile, (await shop.listed()).state) == ("running", "due")
+    assert list(await shop.records()) == ["input", "ship"]
+
+
+async def test_each_workflow_has_a_thread(shop):
+    everybody = threading.Barrier(50, timeout=PATIENCE.total_seconds())
+
+    def meet() -> None:
+        everybody.wait()
+
+    async def order(run):
+        await run.step("meet", meet)
+
+    for number in range(50):
+        await start(shop.store, f"order/{number}")
+    await Worker(shop.store).settle([order])
+    assert (await shop.store.counts())["finished"] == 50
+
+
+LEASE = timedelta(seconds=0.06)
+
+
+async def hang_while_time_passes(shop, monkeypatch, renew):
+    """Runs a step that never ends. Each heartbeat takes a third of a lease on the store's clock."""
+    slow = Slow()
+
+    async def renew_later(turn):
+        shop.clock.advance(LEASE / 3)
+        return await renew(turn)
+
+    monkeypatch.setattr(shop.store, "renew", renew_later)
+    began = shop.clock.now()
+    ended = await shop.settle(slow.order, budget=3 * LEASE, retry=Retry(attempts=1))
     assert slow.running == 1
+    return ended, shop.clock.now() - began
+
+
+async def test_a_step_that_hangs_fails_after_its_budget(shop_with, monkeypatch):
+    shop = shop_with(lease=LEASE)
+    failed, took = await hang_while_time_passes(shop, monkeypatch, shop.store.renew)
+    assert "longer than the `budget`" in failed.reason
+    assert took > 3 * LEASE
+
+
+async def test_an_outage_of_the_store_is_no_failure(shop_with, monkeypatch):
+    async def refuse(_turn):
+        raise ConnectionRefusedError
+
+    shop = shop_with(lease=LEASE)
+    ended, _ = await hang_while_time_passes(shop, monkeypatch, refuse)
+    assert (ended, (await shop.listed()).attempt) == (None, 1)

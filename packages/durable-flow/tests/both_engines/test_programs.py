@@ -23,13 +23,24 @@ DIFFERENCES = {
     "timeout_in_a_handler {'pay': 99}": "failed: NeedsFlow",
     # It cannot tell `finally` from `except`, so the cleanup makes the first failure final.
     "finally_without_retry {'work': 1}": "failed: Away",
+    # Its gather has ended when it raises. Under flow, the loop may repeat a step that still runs.
+    "gather_in_a_retry_loop {'flight': 99}": "Finished(value='confirm')",
+    # Its gather waits for the step in backoff, and meanwhile repeats the one without a record.
+    "exception_beside_a_backoff {'mail': 1, 'seat': 1}": "Finished(value=['mail', 'seat'])",
 }
 
-# The records that only core's engine writes. It records a caught exception before the function
-# returns, and flow's does so only for a child.
+# Where only core's engine records a caught exception: before the function returns, and after a
+# repetition of the step has succeeded
 ONLY_IN_CORE = {
-    "loop_with_one_name {'ship': 1}": "again:1:ship",
-    "collecting_beside_a_wait {'check': 99}": "again:1:check",
+    "collecting_beside_a_wait {'check': 99}": ["again:1:check"],
+    "loop_with_one_name {'ship': 1}": ["again:1:ship"],
+    "gather_in_a_retry_loop {'flight': 1}": ["again:1:flight"],
+    "gather_in_a_retry_loop {'hotel': 1}": ["again:1:hotel"],
+    "gather_in_a_retry_loop {'flight': 2, 'hotel': 1}": [
+        "again:1:flight",
+        "again:2:flight",
+        "again:1:hotel",
+    ],
 }
 
 CASES = [
@@ -37,7 +48,7 @@ CASES = [
     for name, (_, failures, _, _) in PROGRAMS.items()
     for fails in failures
 ]
-_QUICK = "saga_with_retries", "dunning", "failure_beside_a_backoff"
+_QUICK = "saga_with_retries", "dunning", "gather_in_a_retry_loop", "failure_beside_a_backoff"
 SWEPT = [
     pytest.param(
         *case.values, id=case.id, marks=() if case.values[0] in _QUICK else pytest.mark.slow
@@ -93,7 +104,7 @@ async def test_it_ends_as_under_flow_after_a_crash_or_a_hand_over_at_any_store_c
         assert (plain.end, plain.effects) == (theirs[0].end, theirs[0].effects)
     else:
         assert plain.end.startswith(difference)
-        assert not is_among(plain, theirs)
+        assert plain.end != theirs[0].end
     for outcome in *crashed, *handed_over:
         assert is_among(outcome, [plain, *theirs]), outcome
 
@@ -126,7 +137,7 @@ def comparable(records):
 async def test_flow_writes_the_same_records_and_only_adds_markers(trial, name, fails):
     ours = comparable((await trial([core], Fault()).run()).records)
     theirs = comparable((await trial([flow], Fault()).run(client=core)).records)
-    if own := ONLY_IN_CORE.get(f"{name} {fails}"):
+    for own in ONLY_IN_CORE.get(f"{name} {fails}", ()):
         del ours[own]
 
     assert ours == {key: theirs.get(key, "missing") for key in ours}

@@ -289,6 +289,50 @@ async def loop_with_one_name(run):
     return "refunded"
 
 
+@program({"flight": 1}, {"hotel": 1}, {"flight": 2, "hotel": 1}, {"flight": ALWAYS})
+async def gather_in_a_retry_loop(run):
+    for _ in range(3):
+        with suppress(Away):
+            await asyncio.gather(*(run.step(name, do, name) for name in ("flight", "hotel")))
+            break
+    await run.sleep("think", HOUR)
+    return await run.step("confirm", do, "confirm")
+
+
+@program({"ship": 2}, events=[(1, ("try again", True))])
+async def one_approval_for_each_retry(run):
+    while True:
+        try:
+            return await run.step("ship", do, "ship")
+        except Away:
+            await run.awaiting("try again", bool)
+
+
+@program({"ship": ALWAYS})
+async def loop_around_a_step_with_retries(run):
+    for _ in range(2):
+        with suppress(StepFailed):
+            return await run.step("ship", do, "ship", retry=THRICE)
+
+
+@program({"mail": 1, "seat": 1})
+async def exception_beside_a_backoff(run):
+    try:
+        calls = run.step("mail", do, "mail"), run.step("seat", do, "seat", retry=THRICE)
+        return await asyncio.gather(*calls)
+    except Away:
+        await run.sleep("wait", HOUR)
+        return "gave up"
+
+
+@program(events=[(30, "deploy"), (31, ("answer", "yes"))])
+async def changed_default(run):
+    for number in range(3):
+        default = "nothing" if world.get().is_deployed else "none"
+        if await run.awaiting("answer", str, timeout=DAY, default=default) == "yes":
+            return number
+
+
 @program({"call": 1}, {"call": ALWAYS})
 async def backoff_by_hand(run):
     for attempt in range(3):

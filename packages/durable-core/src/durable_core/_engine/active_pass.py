@@ -9,6 +9,7 @@ import asyncio
 import sys
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from concurrent.futures import Executor
 from typing import NoReturn, cast
 
 from durable_core import keys
@@ -28,8 +29,11 @@ from durable_core.errors import (
     Swallowed,
     suspension,
 )
+from durable_core.history._later_waits import signal_of
 from durable_core.history._reasons import kind_of
 from durable_core.history._retries import next_attempt_due
+
+_STOPS = NeedsFlow, Fenced, Halted
 
 
 class ActivePass[E]:
@@ -38,6 +42,7 @@ class ActivePass[E]:
     Args:
         records: The loaded history.
         will_retry: Tells whether the workflow is retried if the pass ends with an exception.
+        threads: Runs the synchronous step functions.
         catalog: As for `Progress`.
 
     Attributes:
@@ -49,10 +54,12 @@ class ActivePass[E]:
         self,
         records: Records[E],
         will_retry: Callable[[BaseException], bool],
+        threads: Executor,
         catalog: Catalog | None = None,
     ) -> None:
         self.records = records
         self.workflow = records.workflow
+        self.threads = threads
         self.names = Names(records.workflow)
         self.progress = Progress(records, catalog)
         self.failures = Failures(records, self.names)
@@ -63,6 +70,7 @@ class ActivePass[E]:
         self._stop: BaseException | None = None
         self._task: FunctionTask[object] | None = None
         self._gathered: Gathered = {}
+        self._left_waits: set[str] = set()  # of the gathers that have failed
         self._not_awaited: NotAwaited = {}
         self._recording = asyncio.Lock()
         self._around_loop = sys.exception()  # as in `except ImportError: asyncio.run(main())`
@@ -117,8 +125,7 @@ class ActivePass[E]:
         for task in asyncio.all_tasks():
             context = task.get_context()
             if context.get(running) is self and not context.get(is_in_call):
-                self._note_refusal("has started a task of its own")
-                task.cancel()
+                self._note_refusal("has left a task running, or a generator without `aclosing`")
 
     async def _end_finished[T](self, value: T) -> Finished[T]:
         check_all_awaited(self._not_awaited, self.workflow)
@@ -190,7 +197,7 @@ class ActivePass[E]:
         outside = is_in_call.set(True)
         try:
             return await self._perform(request, work)
-        except (NeedsFlow, Fenced, Halted) as stop:
+        except _STOPS as stop:
             if task is self._task:  # otherwise the gather decides
                 self._stop = self._stop or stop
             raise
@@ -206,15 +213,21 @@ class ActivePass[E]:
         if self._task is not None and self._task.is_in_timeout:  # a timer ends with its pass
             self.refuse(f"calls {requests[0].key!r} inside a timeout")
         self.failures.note_calls(requests)
+        for request in requests:  # before any of them fails, or a replay would count otherwise
+            if request.needs_own_name:
+                self._take_name(request)
         self.progress.reach(requests)
         if self.read_answers and any(request.is_step for request in requests):
             self.read_answers.clear()
 
+    def _take_name(self, request: Request) -> None:
+        if self._left_waits and signal_of(request.key) in self._left_waits:
+            self.refuse(f"repeats {request.key!r}, which a failed gather may have left waiting")
+        self.names.take(request)
+
     async def _perform[T](self, request: Request, work: Callable[[], Awaitable[T]]) -> T:
         if self.failures.has_due or self.empty_reads:
             await self.record_what_is_due()
-        if request.needs_own_name:
-            self.names.take(request)
         if not request.is_step and request.method != "awaiting":  # only these may fail just once
             return await work()
         self.failures.raise_recorded(request.key)
@@ -251,27 +264,26 @@ class ActivePass[E]:
             await asyncio.wait([gather, *calls])
             gather.exception()  # or asyncio would log it
             raise
-        raised = _list_exceptions(calls)
-        is_collecting = gather.exception() is None
-        failure = next((error for error in raised if isinstance(error, Exception)), None)
-        stops = [error for error in raised if isinstance(error, (NeedsFlow, Fenced, Halted))]
-        may_go_on = self._stop is None and all(map(_is_held, stops)) and not self._has_backoff
-        if failure is not None and not is_collecting and may_go_on:
+        self._end_gather(calls, is_collecting=gather.exception() is None)
+
+    def _end_gather(self, calls: Gathered, *, is_collecting: bool) -> None:
+        """Raises the gather's failure, its stop or its suspension, if it has any."""
+        # steps first, because a wait that was open may raise in a later pass
+        tasks = sorted(calls, key=lambda task: not calls[task].is_step)
+        raised = [task.exception() for task in tasks if not task.cancelled()]
+        failures = [error for error in raised if isinstance(error, Exception)]
+        stops = [error for error in raised if isinstance(error, _STOPS)]
+        if failures and not is_collecting and self._may_leave_gather(stops):
             self._waits.clear()
-            self.names.reopen(calls.values())
-            raise failure
+            waits = (call for call in calls.values() if call.may_wait)
+            self._left_waits.update(signal_of(call.key) for call in waits)
+            raise failures[0]
         self._stop = self._stop or next(iter(stops), None)
         self._raise_if_over()
 
-    @property
-    def _has_backoff(self) -> bool:
-        return any(next_attempt_due(self.records.values, key) for key in self._waits)
-
-
-def _list_exceptions(calls: Gathered) -> list[BaseException | None]:
-    """Puts those of steps first, because a wait that was open may raise in a later pass."""
-    tasks = sorted(calls, key=lambda task: not calls[task].is_step)
-    return [task.exception() for task in tasks if not task.cancelled()]
+    def _may_leave_gather(self, stops: Sequence[BaseException]) -> bool:
+        has_backoff = any(next_attempt_due(self.records.values, key) for key in self._waits)
+        return self._stop is None and not has_backoff and all(map(_is_held, stops))
 
 
 def _is_held(stop: BaseException) -> bool:

@@ -1,14 +1,15 @@
 """What the function asks of its run, and under which names."""
 
 import sys
-from collections.abc import Coroutine, Iterable
+from collections import Counter
+from collections.abc import Coroutine
 from dataclasses import dataclass, field
 from typing import Literal, override
 
 from durable_core import keys
 from durable_core._steps.unawaited import NotAwaited, Unawaited
 from durable_core.errors import DuplicateStep
-from durable_core.history._later_waits import signal_of, wait_name
+from durable_core.history._later_waits import wait_name
 
 type Method = Literal[
     "input", "step", "transact", "sleep", "now", "awaiting", "receive", "pending", "patched"
@@ -37,6 +38,16 @@ class Request:
         return self.method in ("step", "transact")
 
     @property
+    def may_wait(self) -> bool:
+        """Whether the call may suspend the workflow until a time, a signal or a message."""
+        return self.method in ("sleep", "awaiting", "receive")
+
+    @property
+    def is_in_handler(self) -> bool:
+        """Whether the function handles an exception meanwhile."""
+        return self.handled is not None
+
+    @property
     def needs_own_name(self) -> bool:
         """Whether its name has to be unique. The input and a patch may be read many times."""
         return self.method not in ("input", "patched")
@@ -63,54 +74,49 @@ class Call(Unawaited):
 class Names:
     """Refuses a name that a pass has used already, because both calls would get one record.
 
-    After a failure, a loop may repeat its earlier calls. And after a wait has returned its default,
-    the next wait for that signal gets a name of its own.
+    After a step has raised, a loop may repeat its earlier calls. And after a wait has returned its
+    default, the next wait for that signal gets a name of its own.
     """
 
     def __init__(self, workflow: str) -> None:
         self._workflow = workflow
-        self._failures = 0
-        self._taken: dict[str, tuple[int, object]] = {}  # the failures until then, and `given`
-        self._timed_out: dict[str, list[str]] = {}  # the names of the waits, by signal
+        self._taken: dict[str, Request] = {}
+        self._recent: set[str] = set()  # taken since the last failure, and so not to be repeated
+        self._defaults: Counter[str] = Counter()  # by signal
 
     def __contains__(self, key: str) -> bool:
         return key in self._taken
 
     def take(self, request: Request) -> None:
         """Takes the name of a call. Raises: `DuplicateStep`, `ReservedKey`."""
-        keys.check_own_key(self._workflow, request.key)
-        if request.key in self._taken:
-            failures, given = self._taken[request.key]
-            if failures == self._failures or not _is_same(given, request.given):
-                raise DuplicateStep(self._workflow, request.key)
-        self._taken[request.key] = self._failures, request.given
+        key = request.key
+        keys.check_own_key(self._workflow, key)
+        if key in self._recent or not _may_follow(self._taken.get(key), request):
+            raise DuplicateStep(self._workflow, key)
+        self._taken[key] = request
+        self._recent.add(key)
 
-    def note_failure(self) -> None:
-        """Lets the function repeat the calls that it has made so far."""
-        self._failures += 1
+    def note_failure(self, key: str) -> None:
+        """Frees the name of a call that has raised, and lets the function repeat the others."""
+        del self._taken[key]
+        self._recent.clear()
 
-    def free(self, key: str) -> None:
-        """Lets any call take the name of one that has no result."""
-        self._taken.pop(key, None)
+    def name_wait(self, signal: str, *, skip: int = 0) -> str:
+        """Returns the name of the next wait for a signal, or of one after that."""
+        return wait_name(signal, self._defaults[signal] + skip + 1)
 
-    def name_wait(self, signal: str) -> str:
-        """Returns the name of the next wait for a signal."""
-        return wait_name(signal, len(self._timed_out.get(signal, ())) + 1)
-
-    def note_default(self, wait: str) -> None:
+    def note_default(self, signal: str) -> None:
         """Notes that a wait has returned its default."""
-        self._timed_out.setdefault(signal_of(wait), []).append(wait)
-
-    def reopen(self, requests: Iterable[Request]) -> None:
-        """Counts the waits of a failed gather as open, as an earlier pass may have left them."""
-        for request in requests:
-            waits = self._timed_out.get(signal_of(request.key), [])
-            if request.key in waits:
-                waits.remove(request.key)
+        self._defaults[signal] += 1
 
 
-def _is_same(one: object, other: object) -> bool:
+def _may_follow(earlier: Request | None, request: Request) -> bool:
+    if earlier is None:
+        return True
+    is_question = request.method in ("awaiting", "receive")
+    if is_question and earlier.is_in_handler and request.is_in_handler:
+        return False  # one "try again" from a person would answer each round of the loop
     try:
-        return bool(one == other)
+        return earlier.method == request.method and bool(earlier.given == request.given)
     except Exception:  # an array compares each of its elements
         return False

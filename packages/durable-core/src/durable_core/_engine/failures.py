@@ -67,8 +67,7 @@ class Failures[E]:
             raise failed
         self._stored.upcoming(values, key).popleft()
         self._recorded[key] = replayed(workflow, key, caught)
-        self._names.note_failure()
-        self._names.free(key)
+        self._names.note_failure(key)
         raise self._recorded[key]
 
     def note_raised(self, key: str, error: Exception) -> None:
@@ -77,21 +76,20 @@ class Failures[E]:
         mark_step(error, key)
         if key in records.values:  # the record is the cause, and raises this again
             return
-        self._names.note_failure()
         if isinstance(error, StepFailed) and self._stored.failure_key(records.values, key):
             self._just_failed.add(key)
             return
         store = partial(store_details, records.checkpointer, records.workflow)
         self._to_record.setdefault(key, []).append(as_caught(error, store))
         self.unrecorded[key] = error
-        self._names.free(key)
+        self._names.note_failure(key)
 
     def note_calls(self, requests: Sequence[Request]) -> None:
         """Notes the next call, or the calls of a gather."""
         for request in requests:
             if request.is_step:
                 self._just_failed.clear()
-                if request.handled is not None:
+                if request.is_in_handler:
                     self._handler_steps.append(request)
         if not self.unrecorded:
             return

@@ -43,9 +43,9 @@ class FunctionTask(asyncio.Task[T_co]):
 def _is_open(scope: object) -> bool:
     if not isinstance(scope, asyncio.Timeout):
         return getattr(scope, "_active", False) is True  # as a cancel scope of anyio
-    try:
+    try:  # this changes nothing, but asyncio allows it only inside the block
         scope.reschedule(scope.when())
-    except RuntimeError:  # its block has ended
+    except RuntimeError:
         return False
     return True
 

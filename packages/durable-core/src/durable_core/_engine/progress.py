@@ -106,7 +106,7 @@ class Progress[E]:
         if key in self._begun or not (self._find_handler_step() or await self.find_result()):
             return
         if await self._may_have_paused_at(key):
-            self._passing = len(self._records.values)
+            self._passing = len(self._records.values)  # that pause came after all records
         else:
             await self.admit(key)
 

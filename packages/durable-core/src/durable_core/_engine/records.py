@@ -1,6 +1,7 @@
 """The history of one pass: what it has loaded, and what it writes under its claim."""
 
 import asyncio
+import math
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
@@ -71,19 +72,19 @@ class Records[E]:
         for signal in signals_at(self.values, entry):
             self.signals[signal.key].append(signal)
 
-    async def refresh(self) -> None:
-        """Loads what is new. Raises: `ForeignHistory`."""
-        await _past_handlers(self._load())
+    async def refresh(self, *, older_than: float = -math.inf) -> None:
+        """Loads what is new, if the last load is so many seconds old. Raises: `ForeignHistory`."""
+        async with self._loading:  # two loads with one `skip` would count their records twice
+            if self.claim.monotonic() - self._loaded_at > older_than:
+                await _past_handlers(self._load())
 
     async def _load(self) -> None:
-        async with self._loading:  # two loads with one `skip` would count their records twice
-            load = partial(self.checkpointer.load, self.workflow, skip=self._count_loaded)
-            self.add(await self.claim.insist(None, load))
+        load = partial(self.checkpointer.load, self.workflow, skip=self._count_loaded)
+        self.add(await self.claim.insist(None, load))
 
     async def prepare_effect(self, step: str, within: timedelta | None = None) -> None:
         """Makes sure that the pass still has its claim, and that nobody has cancelled it."""
-        if self.claim.monotonic() - self._loaded_at > _FRESH:
-            await self.refresh()
+        await self.refresh(older_than=_FRESH)
         await self.claim.ready(self.checkpointer, step, within)
 
     async def ask_store[T](self, request: Callable[[], Awaitable[T]]) -> T:

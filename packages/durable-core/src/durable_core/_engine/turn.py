@@ -2,7 +2,9 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from concurrent.futures import Executor
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 
@@ -31,15 +33,24 @@ _MOST_LAPSES = 20
 _PUT_OFF = timedelta(seconds=10)  # for a workflow that needs another worker, or other code
 
 
+@dataclass(frozen=True, slots=True)
+class Settings[E]:
+    """What the turns of one worker share."""
+
+    store: Durable[E]
+    sealer: Sealer
+    retry: Retry
+    threads: Executor
+
+
 class ActiveTurn[E]:
     """Ends a turn in every case, unless the store is unavailable: then its lease expires."""
 
-    def __init__(
-        self, store: Durable[E], sealer: Sealer, retry: Retry, turn: Turn, claim: Claim
-    ) -> None:
-        self._store = store
-        self._sealer = sealer
-        self._retry = retry
+    def __init__(self, settings: Settings[E], turn: Turn, claim: Claim) -> None:
+        store = self._store = settings.store
+        self._sealer = settings.sealer
+        self._retry = settings.retry
+        self._threads = settings.threads
         self._turn = turn  # each heartbeat replaces it
         self._claim = claim
         self._workflow = turn.holder.workflow
@@ -62,11 +73,13 @@ class ActiveTurn[E]:
     async def _run_and_end(self, execute: Execute[E] | None) -> None:
         if execute is None:
             return await self._put_off("this worker has no function for it")
+        work = asyncio.create_task(self._run_pass(execute))
         try:
-            ended = await self._keep_claim_during(asyncio.create_task(self._run_pass(execute)))
+            ended = await self._keep_claim_during(work)
             await (self._finish(ended.value) if isinstance(ended, Finished) else self._pause(ended))
         except asyncio.CancelledError:  # the worker stops
-            await self._store.hand_back(self._turn, timedelta(0))
+            if await _stop(work, patience=self._claim.window_left):  # or a thread still runs
+                await self._store.hand_back(self._turn, timedelta(0))
             raise
         except Unread:  # a message has just come, which the function may want
             await self._store.hand_back(self._turn, timedelta(0))
@@ -85,7 +98,7 @@ class ActiveTurn[E]:
         await self._load()
         if self._earlier_failures and await self._is_woken_early():
             self._earlier_failures -= 1
-        self._active = ActivePass(self._records, self._will_retry, self._catalog)
+        self._active = ActivePass(self._records, self._will_retry, self._threads, self._catalog)
         return await execute(self._active)
 
     async def _load(self) -> None:
@@ -113,17 +126,17 @@ class ActiveTurn[E]:
     async def _keep_claim_during[T](self, work: asyncio.Task[T]) -> T:
         """Sends heartbeats until the work has ended, so that none overlaps the end of the turn."""
         interval = self._claim.alive.total_seconds() / 3
-        try:
-            while True:
-                await asyncio.wait([work], timeout=interval)
-                if work.done():
-                    return work.result()
-                if not await self._send_heartbeat(interval) and not work.done():
-                    # This counts as a failure, or a step that hangs would be repeated forever.
-                    raise TimeoutError("the pass has lost its claim, or spent its budget")
-        finally:
-            if work.cancel():
-                await asyncio.wait([work], timeout=interval)
+        while True:
+            await asyncio.wait([work], timeout=interval)
+            if work.done():
+                return work.result()
+            if not await self._send_heartbeat(interval):
+                await _stop(work, patience=interval / 2)
+                raise Fenced(self._workflow, self._turn.holder.token)
+            # A hang has to fail while the claim holds, or it would be repeated without limit.
+            if self._claim.budget_left < 2 * interval and not work.done():
+                await _stop(work, patience=interval / 2)
+                raise TimeoutError("a step or the function has run longer than the `budget`")
 
     async def _send_heartbeat(self, patience: float) -> bool:
         """Returns whether the claim may still hold."""
@@ -216,6 +229,16 @@ class ActiveTurn[E]:
 
     def _will_retry(self, error: BaseException) -> bool:
         return self._find_backoff(error) is not None
+
+
+async def _stop(work: asyncio.Task[object], patience: float) -> bool:
+    """Cancels a pass, and returns whether it has ended within so many seconds."""
+    if not work.cancelling():
+        work.cancel()
+    await asyncio.wait([work], timeout=patience)
+    if work.done() and not work.cancelled():
+        work.exception()  # or asyncio would log it
+    return work.done()
 
 
 class _OtherCodec(Exception):

@@ -101,8 +101,11 @@ async def await_value_until[E, T](
                 active.suspend(Wait("value", name, due, _name_type(returns)))
             await records.record_own(name, default)
     value = records.read(name, returns)
-    if is_same_value(records.values[name], default):
-        active.names.note_default(name)
+    signal = signal_of(name)
+    later = active.names.name_wait(signal, skip=1)
+    has_waited_again = later in records.values or keys.UNTIL + later in records.values
+    if has_waited_again or is_same_value(records.values[name], default):  # a deploy may change it
+        active.names.note_default(signal)
     return value
 
 

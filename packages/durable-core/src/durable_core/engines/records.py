@@ -56,7 +56,6 @@ lazy from durable_core.history._retries import (
 )
 lazy from durable_core.history._signals import (
     CARRIER,
-    SIGNAL,
     LateSignal,
     Signal,
     count_taken,
@@ -75,7 +74,6 @@ __all__ = [
     "FORCED",
     "IN_HANDLER",
     "MESSAGE",
-    "SIGNAL",
     "Attempt",
     "Caught",
     "CaughtRecords",

@@ -17,7 +17,6 @@ lazy from durable_core.backend._thresholds import copying, least_size
 lazy from durable_core.backend._wrappers import (
     agrees_with_load,
     files,
-    looks_up,
     prefers,
     starts_only_once,
 )
@@ -45,7 +44,6 @@ __all__ = [
     "load_at_least",
     "log_loss",
     "look_up",
-    "looks_up",
     "monotonic_of",
     "on_behalf_of_step",
     "only_reading",

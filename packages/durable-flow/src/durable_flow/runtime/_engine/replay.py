@@ -240,8 +240,10 @@ class Replay(Generic[E_contra]):
             if not self.may_reuse(key, what, given):
                 raise DuplicateStep(self.workflow, key)
             self._repeated = key
-        if self._reuse.freed:
+        freed = self._reuse.freed
+        if freed:
             self._refuse_if_reused(key)
+            freed = self._reuse.made_earlier.pop(key, freed)
         self.not_awaited.pop(key, None)
 
         # 3. What led to the call: timers, and exceptions that have no record. `note_call` may
@@ -252,7 +254,7 @@ class Replay(Generic[E_contra]):
             self.failures.note_call(key, self._names)
 
         # 4. The reservation. A later stage that raises frees the name, as a failed call does.
-        self._names[key] = (self._reuse.freed, what, given)
+        self._names[key] = (freed, what, given)
         if self.calls.sagas is not None:
             self.calls.sagas.note_call(key, is_protectable=is_protectable)
         if self.required.held:
@@ -322,6 +324,7 @@ class Replay(Generic[E_contra]):
         """Frees a name for another use, after a call that was cancelled or recorded nothing."""
         self._names[key] = None
         self.required.freed.add(key)
+        self._reuse.note_unbegun(self.not_awaited)
         self._reuse.note_freed(key, has_failed=has_failed)
         self.failures.unrecorded.repeating.discard(key)
 

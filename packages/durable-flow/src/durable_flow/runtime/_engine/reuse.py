@@ -9,6 +9,8 @@
 Test: `test_one_signal_does_not_answer_each_wait_after_a_timeout`.
 """
 
+from collections.abc import Iterable
+
 from durable_core.engines.failures import step_of
 
 
@@ -17,16 +19,29 @@ class Reuse:
 
     Attributes:
         freed: How many times a name was freed. After each, a workflow may repeat what it did.
+        made_earlier: `freed` when a call was made, if a name was freed before that call began.
         waits: The names of the calls that wait for a signal or a message.
     """
 
     def __init__(self) -> None:
         self.freed: int = 0
+        self.made_earlier: dict[str, int] = {}
         self.waits: set[str] = set()
         self._after_failure = 0  # `freed` after the last call that has failed
         self._after_work = 0  # and after the last interrupted call that was no wait
         self._last = ""  # the name that was freed last
         self._reactions: set[str] = set()  # the calls that only its `except` block has made
+
+    def note_unbegun(self, keys: Iterable[str]) -> None:
+        """Notes the calls that were made and have not begun, just before a name is freed.
+
+            await asyncio.gather(run.step("a", a), run.step("b", b))  # in a retry loop
+
+        Core's engine records no order, so a replay of its history raises at "a" before "b" begins.
+        Test: `test_it_ends_as_under_flow_after_a_crash_or_a_hand_over_at_any_store_call`.
+        """
+        if not self.made_earlier:  # or they are those of the same gather
+            self.made_earlier = dict.fromkeys(keys, self.freed)
 
     def note_freed(self, key: str, *, has_failed: bool) -> None:
         """Notes that a call has failed, or else was interrupted."""
