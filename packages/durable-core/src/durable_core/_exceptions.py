@@ -538,8 +538,8 @@ class Held(_AtKey, DurableError):
 class HistoryLeft(Held):
     """A replay would go on, although it has not reached a call that is recorded.
 
-    Roll back the deploy, put the change behind `run.patched`, or force a retry. Under `resume`,
-    pass `force=True` once.
+    Roll back the deploy, put the change behind `run.patched`, or force a retry with the console.
+    Under flow's `resume`, pass `force=True` once.
 
     Attributes:
         key: The recorded call that lies ahead.

@@ -85,7 +85,9 @@ class ActiveTurn[E]:
             await self._store.hand_back(self._turn, timedelta(0))
         except Fenced:
             await self._store.hand_back(self._turn, SOON)
-        except (ForeignHistory, HistoryLeft, _OtherCodec) as error:
+        except (ForeignHistory, _OtherCodec) as error:
+            await self._put_off(str(error))
+        except HistoryLeft as error:
             await self._put_off(seal_failure(self._sealer, reason_of(error), error))
         except BaseException as error:
             await self._fail(error)
