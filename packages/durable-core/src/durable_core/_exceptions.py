@@ -110,8 +110,9 @@ class NeedsFlow(WithAttributes, Interruption):
     what: str
 
     _text = (
-        "workflow {workflow!r} {what}, which needs the full engine: install durable-flow, import "
-        "from `durable_flow.runtime` in place of `durable_core`, and call `revive` if it has failed"
+        "workflow {workflow!r} {what}, which needs the full engine: install durable-flow from the "
+        "repository, import from `durable_flow.runtime` in place of `durable_core`, and call "
+        "`revive` if it has failed"
     )
 
 

@@ -21,6 +21,7 @@ from durable_core._values.plain_form import is_dict
 from durable_core.contract import Checkpointer, Finished, Pass, Wait
 from durable_core.engines.claim import ALIVE, BUDGET, Claim
 from durable_core.errors import Misconfigured, NeedsFlow, NotEncodable, shortened
+from durable_core.parsing import signature_of
 from durable_core.run import Run
 
 type WorkflowFunction[E, T] = Callable[[Run[E]], Awaitable[T]]
@@ -98,10 +99,17 @@ async def execute_pass[E, T](
 
 
 def check_function(given: object) -> None:
-    """Refuses all but an `async def`, such as flow's `@workflow` and jobs."""
+    """Refuses all but an `async def` that takes the run, and so flow's `@workflow` and jobs."""
     function: object = getattr(given, "func", given)  # of a `partial`
     if not (isroutine(function) and iscoroutinefunction(function)):
         raise Misconfigured(
             f"core's engine runs a plain `async def`, not {shortened(given)}: for a @workflow or a "
             "job, import from `durable_flow.runtime` in place of `durable_core`"
         )
+    try:
+        signature_of(given).bind("run")
+    except TypeError:
+        raise Misconfigured(
+            f"{shortened(given)} must take the run as its only argument: read the input with "
+            "`await run.input(...)`"
+        ) from None

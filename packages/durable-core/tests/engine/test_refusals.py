@@ -127,7 +127,8 @@ async def test_it_fails_with_the_advice_and_no_handler_acts(shop, program):
 
     failed = await shop.settle(order)
     assert failed.reason.startswith("NeedsFlow: workflow 'order/1'")
-    assert "install durable-flow, import from `durable_flow.runtime`" in failed.reason
+    assert "install durable-flow" in failed.reason
+    assert "import from `durable_flow.runtime`" in failed.reason
     assert (shop.done, list(await shop.records())) == ([], ["input"])
 
 

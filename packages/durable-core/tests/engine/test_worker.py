@@ -38,6 +38,13 @@ async def test_functions_without_names_of_their_own_are_refused(shop, functions)
         await Worker(shop.store).settle(functions)
 
 
+async def test_a_function_that_takes_its_input_as_an_argument_is_refused(shop):
+    async def order(run, customer): ...
+
+    with pytest.raises(Misconfigured, match="as its only argument: read the input"):
+        await Worker(shop.store).settle([order])
+
+
 @pytest.mark.parametrize("options", [{"limit": 0}, {"retry": 3}, {"budget": 60}, {"grace": 5}])
 async def test_a_wrong_option_is_refused(shop, options):
     with pytest.raises((TypeError, ValueError)):
@@ -52,7 +59,7 @@ async def test_a_workflow_without_a_function_is_left_to_other_workers(shop, work
         await Worker(shop.store, retry=Retry(attempts=1)).settle({"": greet})
     (listed,) = await shop.store.workflows()
     assert listed.state != "failed"
-    assert listed.reason == "this worker has no function for it"
+    assert listed.reason.startswith("this worker has no function")
 
 
 async def fail(run):

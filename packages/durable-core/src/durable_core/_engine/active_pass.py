@@ -193,7 +193,9 @@ class ActivePass[E]:
         else:
             await sleep(0)  # an eager task starts before the function awaits its gather
             if task is None or self._gathered.get(task) is not request:
-                self.refuse(f"calls {request.key!r} in a task or a branch of its own")
+                self.refuse(
+                    f"calls {request.key!r} in a task or a helper, not directly in a gather"
+                )
         outside = is_in_call.set(True)
         try:
             return await self._perform(request, work)

@@ -29,6 +29,7 @@ from durable_core.history.sealing import CODEC_NOTE, Sealer
 
 type Execute[E] = Callable[[ActivePass[E]], Awaitable[Finished[object] | list[Wait]]]
 
+_NO_FUNCTION = "this worker has no function with the name before the first `/` of its id"
 _MOST_LAPSES = 20
 _PUT_OFF = timedelta(seconds=10)  # for a workflow that needs another worker, or other code
 
@@ -72,7 +73,7 @@ class ActiveTurn[E]:
 
     async def _run_and_end(self, execute: Execute[E] | None) -> None:
         if execute is None:
-            return await self._put_off("this worker has no function for it")
+            return await self._put_off(_NO_FUNCTION)
         work = asyncio.create_task(self._run_pass(execute))
         try:
             ended = await self._keep_claim_during(work)
