@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from functools import partial
 from inspect import iscoroutinefunction, isroutine
@@ -70,12 +69,8 @@ async def resume[E, T](
     history.add(await checkpointer.load(holder.workflow) if records is None else records)
     if keys.OUTCOME in history.values:  # the delivery has come twice
         return Completed(cast("T", history.values[keys.OUTCOME]))  # as the function has returned it
-    threads = ThreadPoolExecutor(thread_name_prefix="durable-step")
-    active = ActivePass(history, is_worth_retrying, threads)
-    try:
-        ended = await execute_pass(active, body)
-    finally:
-        threads.shutdown(wait=False)
+    active = ActivePass(history, will_retry=is_worth_retrying)
+    ended = await execute_pass(active, body)
     if not isinstance(ended, Finished):
         return folded(ended)
     await active.record_what_is_due()  # another delivery must not read a message that came since

@@ -5,7 +5,6 @@ import os
 import socket
 from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from functools import partial
@@ -14,7 +13,7 @@ from typing import Never, cast
 from durable_core import keys
 from durable_core._backoff import Retry, as_policy, while_store_is_away
 from durable_core._engine.foreign import refuse_counted_limits
-from durable_core._engine.turn import ActiveTurn, Settings
+from durable_core._engine.turn import ActiveTurn
 from durable_core._log import log
 from durable_core._marks import needs_restart
 from durable_core._open import Store, open
@@ -43,10 +42,10 @@ class Worker[E]:
 
     Args:
         store: The store.
-        limit: How many workflows the worker runs at a time, at most, and how many threads it has
-            for synchronous steps.
+        limit: How many workflows the worker runs at a time, at most.
         budget: How long a step may take. One that takes longer is cancelled, at the latest after
-            about twice that time, and counts as a failed attempt of its workflow.
+            about twice that time, and counts as a failed attempt of its workflow. A thread cannot
+            be cancelled, so its workflow fails permanently.
         retry: The backoff and the number of attempts for a workflow that raises.
         grace: How long the running workflows may continue at the end of `running`.
 
@@ -75,9 +74,8 @@ class Worker[E]:
         self._check_options()
         self._name = f"{socket.gethostname()}:{os.getpid()} core"
         self._monotonic = monotonic_of(store)
-        threads = ThreadPoolExecutor(limit, "durable-step")  # they end when it is collected
-        self._settings = Settings(store, Sealer.of(store), self._retry, threads)
-        self._turns: set[asyncio.Task[None]] = set()
+        self._sealer = Sealer.of(store)
+        self._turns: dict[asyncio.Task[None], ActiveTurn[E]] = {}
 
     def _check_options(self) -> None:
         refuse_counted_limits(self._store)
@@ -89,7 +87,7 @@ class Worker[E]:
     async def run(self, functions: _Functions[E], /) -> None:
         """Runs workflows until this call is cancelled, and then requeues those that are running.
 
-        An async step is cancelled. A synchronous one gets up to a lease to end.
+        An async step is cancelled. The call waits for a synchronous one, within its `budget`.
 
         Raises:
             Misconfigured: One of `functions` is no plain `async def`, or the store is closed.
@@ -157,12 +155,12 @@ class Worker[E]:
         arrived = self._monotonic()
         for turn in turns:
             claim = Claim(turn.holder, budget, self._lease, self._monotonic, sent, arrived)
-            active = ActiveTurn(self._settings, turn, claim)
             function = _find_function(turn.holder.workflow, named)
             execute = None if function is None else partial(execute_pass, function=function)
-            task = asyncio.create_task(active.take(execute))
-            self._turns.add(task)
-            task.add_done_callback(self._turns.discard)
+            active = ActiveTurn(self._store, self._sealer, self._retry, turn, claim, execute)
+            task = asyncio.create_task(active.end())
+            self._turns[task] = active
+            task.add_done_callback(self._turns.pop)
         return turns
 
     async def _wait_for_turns(self, most: timedelta | None = None) -> None:
@@ -175,9 +173,9 @@ class Worker[E]:
         try:
             yield
         finally:
-            for task in self._turns:
-                task.cancel()
-            await self._wait_for_turns(self._lease)  # by then they are another worker's
+            for active in self._turns.values():
+                active.stop()
+            await self._wait_for_turns()  # each ends within its budget
 
 
 @asynccontextmanager

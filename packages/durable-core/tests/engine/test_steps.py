@@ -72,7 +72,8 @@ async def test_a_context_variable_of_a_step_does_not_reach_the_workflow(shop):
 async def test_a_name_is_not_used_twice(shop):
     async def order(run):
         await shop.step(run, "mail")
-        await shop.step(run, "mail")
+        with suppress(Exception):
+            await shop.step(run, "mail")
 
     assert (await shop.settle(order)).reason.startswith("DuplicateStep")
 

@@ -158,6 +158,20 @@ async def test_an_early_signal_of_another_type_can_be_corrected(shop):
     assert await shop.settle(reminding(shop)) == Finished(0)
 
 
+async def test_no_handler_compensates_for_a_signal_of_another_type(shop):
+    async def order(run):
+        try:
+            return await run.awaiting("items", list[str])
+        except Exception:
+            return await shop.step(run, "refund")
+
+    await shop.settle(order)
+    await shop.signal("items", "piano")
+    assert await shop.settle(order) is None
+    await shop.signal("items", ["piano"])
+    assert await shop.settle(order) == Finished(["piano"])
+
+
 async def test_a_failed_workflow_keeps_a_signal(shop):
     async def order(run):
         await shop.step(run, "ask", retry=Retry(attempts=1))

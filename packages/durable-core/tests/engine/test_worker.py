@@ -124,10 +124,8 @@ class Slow:
     def __init__(self):
         self.has_begun = asyncio.Event()
         self.may_end = asyncio.Event()
-        self.running = 0
 
     async def work(self) -> None:
-        self.running += 1
         self.has_begun.set()
         await self.may_end.wait()
 
@@ -208,9 +206,8 @@ async def test_each_workflow_has_a_thread(shop):
 LEASE = timedelta(seconds=0.06)
 
 
-async def hang_while_time_passes(shop, monkeypatch, renew):
+async def hang_while_time_passes(shop, monkeypatch, renew, order, attempts=1):
     """Runs a step that never ends. Each heartbeat takes a third of a lease on the store's clock."""
-    slow = Slow()
 
     async def renew_later(turn):
         shop.clock.advance(LEASE / 3)
@@ -218,16 +215,31 @@ async def hang_while_time_passes(shop, monkeypatch, renew):
 
     monkeypatch.setattr(shop.store, "renew", renew_later)
     began = shop.clock.now()
-    ended = await shop.settle(slow.order, budget=3 * LEASE, retry=Retry(attempts=1))
-    assert slow.running == 1
+    ended = await shop.settle(order, budget=3 * LEASE, retry=Retry(attempts=attempts))
     return ended, shop.clock.now() - began
 
 
 async def test_a_step_that_hangs_fails_after_its_budget(shop_with, monkeypatch):
     shop = shop_with(lease=LEASE)
-    failed, took = await hang_while_time_passes(shop, monkeypatch, shop.store.renew)
-    assert "longer than the `budget`" in failed.reason
+    failed, took = await hang_while_time_passes(shop, monkeypatch, shop.store.renew, Slow().order)
+    assert "longer than the worker's `budget`" in failed.reason
     assert took > 3 * LEASE
+
+
+async def test_no_retry_overtakes_a_thread_that_outlasts_its_budget(shop_with, monkeypatch):
+    shop, may_end = shop_with(lease=LEASE), threading.Event()
+
+    def hang() -> None:
+        may_end.wait()
+
+    async def order(run):
+        await run.step("hang", hang)
+
+    try:
+        failed, _ = await hang_while_time_passes(shop, monkeypatch, shop.store.renew, order, 5)
+    finally:
+        may_end.set()
+    assert "still runs" in failed.reason
 
 
 async def test_an_outage_of_the_store_is_no_failure(shop_with, monkeypatch):
@@ -235,5 +247,5 @@ async def test_an_outage_of_the_store_is_no_failure(shop_with, monkeypatch):
         raise ConnectionRefusedError
 
     shop = shop_with(lease=LEASE)
-    ended, _ = await hang_while_time_passes(shop, monkeypatch, refuse)
+    ended, _ = await hang_while_time_passes(shop, monkeypatch, refuse, Slow().order)
     assert (ended, (await shop.listed()).attempt) == (None, 1)

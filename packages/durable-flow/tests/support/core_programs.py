@@ -299,6 +299,14 @@ async def gather_in_a_retry_loop(run):
     return await run.step("confirm", do, "confirm")
 
 
+@program({"check": 1})
+async def name_used_twice_after_a_failure(run):
+    for call in [run.step(name, do, name) for name in ("check", "charge")]:
+        with suppress(Away):
+            await call
+    return await run.step("charge", do, "charge")
+
+
 @program({"ship": 2}, events=[(1, ("try again", True))])
 async def one_approval_for_each_retry(run):
     while True:

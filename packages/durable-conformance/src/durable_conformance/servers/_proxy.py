@@ -85,6 +85,7 @@ class Proxy:
         self._listener: socket.socket | None = None
         self._links: set[Link] = set()
         self._handlers: set[asyncio.Task[None]] = set()
+        self._joining: set[asyncio.Task[None]] = set()  # those that have no link yet
         self._port = 0
         self._started: Future[None] = Future()
         self._thread = threading.Thread(
@@ -292,6 +293,8 @@ class Proxy:
     def _abort_links(self) -> None:
         for link in self._links:
             link.abort()
+        for handler in self._joining:  # or a connection that was just accepted would survive
+            handler.cancel()
 
     def _greet(self, listener: socket.socket) -> None:
         # Not `asyncio.start_server`: connections that wait to be accepted when it is closed leave
@@ -303,7 +306,9 @@ class Proxy:
         connection.setblocking(False)
         handler = self._loop.create_task(self._connect(connection))
         self._handlers.add(handler)
+        self._joining.add(handler)
         handler.add_done_callback(self._handlers.discard)
+        handler.add_done_callback(self._joining.discard)
         handler.add_done_callback(lambda _: connection.close())
 
     async def _connect(self, connection: socket.socket) -> None:
@@ -320,6 +325,7 @@ class Proxy:
             return  # the client is cut off
         link = Link(self._state, client, server)
         self._links.add(link)
+        self._joining -= {asyncio.current_task()}
         try:
             await link.carry()
         finally:

@@ -9,7 +9,6 @@ import asyncio
 import sys
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from concurrent.futures import Executor
 from typing import NoReturn, cast
 
 from durable_core import keys
@@ -22,6 +21,7 @@ from durable_core._engine.scope import is_in_call, running
 from durable_core._steps.unawaited import NotAwaited, check_all_awaited
 from durable_core.contract import Catalog, Finished, Wait
 from durable_core.errors import (
+    DuplicateStep,
     DurableError,
     Fenced,
     HistoryLeft,
@@ -42,7 +42,6 @@ class ActivePass[E]:
     Args:
         records: The loaded history.
         will_retry: Tells whether the workflow is retried if the pass ends with an exception.
-        threads: Runs the synchronous step functions.
         catalog: As for `Progress`.
 
     Attributes:
@@ -54,12 +53,10 @@ class ActivePass[E]:
         self,
         records: Records[E],
         will_retry: Callable[[BaseException], bool],
-        threads: Executor,
         catalog: Catalog | None = None,
     ) -> None:
         self.records = records
         self.workflow = records.workflow
-        self.threads = threads
         self.names = Names(records.workflow)
         self.progress = Progress(records, catalog)
         self.failures = Failures(records, self.names)
@@ -225,7 +222,11 @@ class ActivePass[E]:
     def _take_name(self, request: Request) -> None:
         if self._left_waits and signal_of(request.key) in self._left_waits:
             self.refuse(f"repeats {request.key!r}, which a failed gather may have left waiting")
-        self.names.take(request)
+        try:
+            self.names.take(request)
+        except DuplicateStep as mistake:  # of the code, and no reason to compensate
+            self._stop = Halted(mistake)
+            raise self._stop from None
 
     async def _perform[T](self, request: Request, work: Callable[[], Awaitable[T]]) -> T:
         if self.failures.has_due or self.empty_reads:

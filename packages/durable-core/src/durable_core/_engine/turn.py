@@ -2,9 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from concurrent.futures import Executor
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 
@@ -30,28 +28,31 @@ from durable_core.history.sealing import CODEC_NOTE, Sealer
 type Execute[E] = Callable[[ActivePass[E]], Awaitable[Finished[object] | list[Wait]]]
 
 _NO_FUNCTION = "this worker has no function with the name before the first `/` of its id"
+_OVER_BUDGET = "a step or the function has run longer than the worker's `budget`"
 _MOST_LAPSES = 20
 _PUT_OFF = timedelta(seconds=10)  # for a workflow that needs another worker, or other code
 
 
-@dataclass(frozen=True, slots=True)
-class Settings[E]:
-    """What the turns of one worker share."""
-
-    store: Durable[E]
-    sealer: Sealer
-    retry: Retry
-    threads: Executor
+class _ForOtherWorker(Exception):
+    """This worker lacks the workflow's function or its codec."""
 
 
 class ActiveTurn[E]:
     """Ends a turn in every case, unless the store is unavailable: then its lease expires."""
 
-    def __init__(self, settings: Settings[E], turn: Turn, claim: Claim) -> None:
-        store = self._store = settings.store
-        self._sealer = settings.sealer
-        self._retry = settings.retry
-        self._threads = settings.threads
+    def __init__(
+        self,
+        store: Durable[E],
+        sealer: Sealer,
+        retry: Retry,
+        turn: Turn,
+        claim: Claim,
+        execute: Execute[E] | None,
+    ) -> None:
+        """Begins the pass. `execute` is `None` if the worker has no function for the workflow."""
+        self._store = store
+        self._sealer = sealer
+        self._retry = retry
         self._turn = turn  # each heartbeat replaces it
         self._claim = claim
         self._workflow = turn.holder.workflow
@@ -59,11 +60,17 @@ class ActiveTurn[E]:
         self._records = Records(store.checkpointer, claim)
         self._active: ActivePass[E] | None = None
         self._earlier_failures = max(0, turn.delivery.attempt - turn.delivery.lapses - 1)
+        self._work = asyncio.create_task(self._run_pass(execute))
 
-    async def take(self, execute: Execute[E] | None) -> None:
-        """Runs a pass with `execute`, which is `None` if the worker has no function for the id."""
+    def stop(self) -> None:
+        """Cancels the pass. The turn goes on until that has ended, and then requeues it."""
+        if not self._work.cancelling():
+            self._work.cancel()
+
+    async def end(self) -> None:
+        """Waits for the pass, and tells the store how it has ended."""
         try:
-            await self._run_and_end(execute)
+            await self._wait_and_end()
         except (Exception, Fenced) as error:
             log.warning(
                 "%s: the store missed the end of a pass (%s), so it runs again after its lease",
@@ -71,22 +78,20 @@ class ActiveTurn[E]:
                 kind_of(error),
             )
 
-    async def _run_and_end(self, execute: Execute[E] | None) -> None:
-        if execute is None:
-            return await self._put_off(_NO_FUNCTION)
-        work = asyncio.create_task(self._run_pass(execute))
+    async def _wait_and_end(self) -> None:
         try:
-            ended = await self._keep_claim_during(work)
+            await self._keep_claim()
+            if self._work.cancelled():
+                return await self._store.hand_back(self._turn, timedelta(0))
+            ended = self._work.result()
             await (self._finish(ended.value) if isinstance(ended, Finished) else self._pause(ended))
-        except asyncio.CancelledError:  # the worker stops
-            if await _stop(work, patience=self._claim.window_left):  # or a thread still runs
-                await self._store.hand_back(self._turn, timedelta(0))
+        except asyncio.CancelledError:  # the event loop ends
             raise
         except Unread:  # a message has just come, which the function may want
             await self._store.hand_back(self._turn, timedelta(0))
         except Fenced:
             await self._store.hand_back(self._turn, SOON)
-        except (ForeignHistory, _OtherCodec) as error:
+        except (ForeignHistory, _ForOtherWorker) as error:
             await self._put_off(str(error))
         except HistoryLeft as error:
             await self._put_off(seal_failure(self._sealer, reason_of(error), error))
@@ -95,13 +100,15 @@ class ActiveTurn[E]:
 
     # The pass
 
-    async def _run_pass(self, execute: Execute[E]) -> Finished[object] | list[Wait]:
+    async def _run_pass(self, execute: Execute[E] | None) -> Finished[object] | list[Wait]:
+        if execute is None:
+            raise _ForOtherWorker(_NO_FUNCTION)
         if self._turn.delivery.lapses >= _MOST_LAPSES:
             raise GiveUp(f"its worker has died {_MOST_LAPSES} times in a row")
         await self._load()
         if self._earlier_failures and await self._is_woken_early():
             self._earlier_failures -= 1
-        self._active = ActivePass(self._records, self._will_retry, self._threads, self._catalog)
+        self._active = ActivePass(self._records, self._will_retry, self._catalog)
         return await execute(self._active)
 
     async def _load(self) -> None:
@@ -110,7 +117,7 @@ class ActiveTurn[E]:
         if loaded is None:
             loaded = await self._claim.insist(None, partial(checkpointer.load, self._workflow))
         if loaded.get(CODEC_NOTE) is not None:
-            raise _OtherCodec("it was written with another codec than this worker's")
+            raise _ForOtherWorker("it was written with another codec than this worker's")
         self._records.add(loaded)
         if self._sealer.has_custom_codec:
             note = partial(note_codec, self._sealer, checkpointer, holder, loaded)
@@ -126,20 +133,26 @@ class ActiveTurn[E]:
             return False
         return self._turn.holder.at < failure.at + backoff / 2  # jitter takes up to half
 
-    async def _keep_claim_during[T](self, work: asyncio.Task[T]) -> T:
-        """Sends heartbeats until the work has ended, so that none overlaps the end of the turn."""
+    async def _keep_claim(self) -> None:
+        """Sends heartbeats until the pass has ended, so that none overlaps the end of the turn."""
         interval = self._claim.alive.total_seconds() / 3
-        while True:
-            await asyncio.wait([work], timeout=interval)
-            if work.done():
-                return work.result()
+        while not await self._has_ended_within(interval):
             if not await self._send_heartbeat(interval):
-                await _stop(work, patience=interval / 2)
+                self.stop()
+                await self._has_ended_within(interval)
                 raise Fenced(self._workflow, self._turn.holder.token)
             # A hang has to fail while the claim holds, or it would be repeated without limit.
-            if self._claim.budget_left < 2 * interval and not work.done():
-                await _stop(work, patience=interval / 2)
-                raise TimeoutError("a step or the function has run longer than the `budget`")
+            if self._claim.budget_left < 2 * interval and not self._work.done():
+                self.stop()
+                if await self._has_ended_within(interval / 2):
+                    raise TimeoutError(_OVER_BUDGET)
+                raise GiveUp(f"{_OVER_BUDGET}, and still runs: a retry could overtake its effect")
+
+    async def _has_ended_within(self, seconds: float) -> bool:
+        await asyncio.wait([self._work], timeout=seconds)
+        if self._work.done() and not self._work.cancelled():
+            self._work.exception()  # or asyncio would log one that nobody raises
+        return self._work.done()
 
     async def _send_heartbeat(self, patience: float) -> bool:
         """Returns whether the claim may still hold."""
@@ -232,17 +245,3 @@ class ActiveTurn[E]:
 
     def _will_retry(self, error: BaseException) -> bool:
         return self._find_backoff(error) is not None
-
-
-async def _stop(work: asyncio.Task[object], patience: float) -> bool:
-    """Cancels a pass, and returns whether it has ended within so many seconds."""
-    if not work.cancelling():
-        work.cancel()
-    await asyncio.wait([work], timeout=patience)
-    if work.done() and not work.cancelled():
-        work.exception()  # or asyncio would log it
-    return work.done()
-
-
-class _OtherCodec(Exception):
-    """This worker would misread the records."""

@@ -5,13 +5,14 @@ from itertools import count
 
 from durable_core import keys
 from durable_core._engine.active_pass import ActivePass
-from durable_core._engine.records import Records
+from durable_core._engine.records import Halted, Records
 from durable_core._steps.storing import as_stored
 from durable_core._steps.wait_checks import NAMED_TYPES, check_end, check_timeout, deadline_of
 from durable_core._values.copies import copy_of
 from durable_core.backend import _thresholds as thresholds
 from durable_core.codec import is_same_value
 from durable_core.contract import Entry, Wait
+from durable_core.errors import NotParsed
 from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history._signals import Signal, count_taken, first_readable
 from durable_core.parsing import Parser, as_declared, check_parser, parsed
@@ -111,7 +112,10 @@ async def await_value_until[E, T](
 
 async def _take_signal[E](records: Records[E], name: str, returns: Parser[object]) -> bool:
     """Records the oldest signal that a wait can read as its answer, if there is one."""
-    signal = first_readable(records.workflow, name, returns, _find_signals(records, name))
+    try:
+        signal = first_readable(records.workflow, name, returns, _find_signals(records, name))
+    except NotParsed as refused:  # the sender could not be told, and may yet correct it
+        raise Halted(refused) from None
     if signal is not None:
         with thresholds.copying():  # the store has accepted its size before
             await records.record_own(name, signal.value)

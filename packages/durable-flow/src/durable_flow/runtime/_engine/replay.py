@@ -32,7 +32,7 @@ from durable_core import keys
 from durable_core.contract import Durable, E_contra, Recorded, T, Torn, Wait
 from durable_core.engines.failures import mark_step
 from durable_core.engines.records import step_failed
-from durable_core.engines.steps import NotAwaited, Planned
+from durable_core.engines.steps import NotAwaited, Planned, Unawaited
 from durable_core.engines.values import ANY, metadata_of
 from durable_core.errors import (
     Cancelled,
@@ -324,9 +324,14 @@ class Replay(Generic[E_contra]):
         """Frees a name for another use, after a call that was cancelled or recorded nothing."""
         self._names[key] = None
         self.required.freed.add(key)
-        self._reuse.note_unbegun(self.not_awaited)
+        if self.not_awaited and self._is_own_task():
+            self._reuse.note_unbegun(self.not_awaited)
         self._reuse.note_freed(key, has_failed=has_failed)
         self.failures.unrecorded.repeating.discard(key)
+
+    def _is_own_task(self) -> bool:
+        """Returns whether the current task runs nothing but one call, as in a gather."""
+        return isinstance(self.calls.current_task().get_coro(), Unawaited)
 
     def note_raised(self, error: Exception, causes: Mapping[str, Exception]) -> None:
         """Notes that a call raises an error in the workflow, caused by these steps' exceptions."""
