@@ -96,7 +96,7 @@ async def execute_pass[E, T](
 def check_function(given: object) -> None:
     """Refuses all but an `async def` that takes the run, and so flow's `@workflow` and jobs."""
     function: object = getattr(given, "func", given)  # of a `partial`
-    if not (isroutine(function) and iscoroutinefunction(function)):
+    if not (callable(given) and isroutine(function) and iscoroutinefunction(function)):
         raise Misconfigured(
             f"core's engine runs a plain `async def`, not {shortened(given)}: for a @workflow or a "
             "job, import from `durable_flow.runtime` in place of `durable_core`"

@@ -56,10 +56,10 @@ class ActivePass[E]:
         catalog: Catalog | None = None,
     ) -> None:
         self.records = records
-        self.workflow = records.workflow
-        self.names = Names(records.workflow)
-        self.progress = Progress(records, catalog)
-        self.failures = Failures(records, self.names)
+        self.workflow: str = records.workflow
+        self.names: Names = Names(records.workflow)
+        self.progress: Progress[E] = Progress(records, catalog)
+        self.failures: Failures[E] = Failures(records, self.names)
         self.empty_reads: list[str] = []
         self.read_answers: list[str] = []
         self._will_retry = will_retry

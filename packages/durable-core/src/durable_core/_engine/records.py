@@ -44,11 +44,11 @@ class Records[E]:
     def __init__(self, checkpointer: Checkpointer[E], claim: Claim) -> None:
         self.checkpointer = checkpointer
         self.claim = claim
-        self.workflow = claim.holder.workflow
+        self.workflow: str = claim.holder.workflow
         self.values: dict[str, object] = {}
         self.signals: defaultdict[str, list[Signal]] = defaultdict(list)
-        self.last_entry = ""
-        self.has_written = False
+        self.last_entry: str = ""
+        self.has_written: bool = False
         self._messages: list[str] = []  # their keys, in order
         self._count_loaded = 0  # not `len(values)`: a client may write between two own records
         self._loaded_at = claim.monotonic()

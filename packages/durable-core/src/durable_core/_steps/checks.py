@@ -29,7 +29,9 @@ type Returns = Parser[object] | None
 
 def checked_policy(key: str, retry: object) -> Retry | None:
     """Returns the `retry` of a step, or raises `Misconfigured`."""
-    if retry is not None and not hasattr(retry, "again_in"):
+    if retry is None or type(retry) is Retry:
+        return retry
+    if not hasattr(retry, "again_in"):
         raise Misconfigured(
             f"step {key!r} was given retry={shortened(retry)}: write retry=Retry(), or "
             "retry=Retry.forever() for no limit"

@@ -38,11 +38,11 @@ class Unawaited(Coroutine[object, object, object]):
     def __init__(
         self, not_awaited: NotAwaited, key: object, coroutine: Coroutine[object, object, object]
     ) -> None:
-        self.coroutine = coroutine
+        self.coroutine: Coroutine[object, object, object] = coroutine
         not_awaited[key if type(key) is str else keys.INPUT] = self
 
     # The coroutine's own method, without a Python frame in between.
-    __await__ = cast(
+    __await__: Callable[..., Generator[object, None, object]] = cast(
         "Callable[..., Generator[object, None, object]]",
         property(attrgetter("coroutine.__await__")),
     )

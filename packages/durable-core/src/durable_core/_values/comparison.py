@@ -66,7 +66,7 @@ class Comparison:
         self.generic: list[tuple[Path, object]] = []  # parts whose type is a type variable
         self.zoneless: list[Path] = []
         self.all_set: list[Path] = []  # models that have lost which fields were unset
-        self.has_iterator = False  # then encoding the value has used it up
+        self.has_iterator: bool = False  # then encoding the value has used it up
         self._compared: dict[int, object] = {}  # what was read, by the id of each instance
         self._annotations: dict[int, tuple[Path, list[object]]] = {}  # by the id of each path
 

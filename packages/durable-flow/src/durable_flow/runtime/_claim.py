@@ -83,7 +83,7 @@ class Claim(claim.Claim):
 
     def _write_under(self, later: Claim) -> None:
         """Lets the steps that still run record under a later claim. The budget is unchanged."""
-        self.holder = later.holder
+        self.holder: Pass = later.holder
         self._arrived = later._arrived
         self._last = later._last
 
@@ -127,7 +127,8 @@ class Claim(claim.Claim):
         """Extends the claim if needed, to cover the step that is about to run."""
         if within is not None and self.shutdown is not None:
             self._leave_to_heartbeat(within)
-        await super().ready(checkpointer, key, within)
+        if self._is_short(within):
+            await super().ready(checkpointer, key, within)
         self._step_began = self.monotonic()
         if within is None:
             self._promised = self._step_began + self.budget.total_seconds()

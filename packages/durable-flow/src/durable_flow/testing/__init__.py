@@ -11,8 +11,8 @@ It needs `durable-conformance`, whose `durable_conformance.testing` has the same
 try:
     from durable_conformance.clock import ManualClock
     from durable_conformance.memory import MemoryDurable
-except ModuleNotFoundError as missing:
-    if missing.name != "durable_conformance":
+except ModuleNotFoundError as _missing:
+    if _missing.name != "durable_conformance":
         raise
     raise ModuleNotFoundError(
         "the test tools of durable-flow need the memory store: install durable-conformance"
