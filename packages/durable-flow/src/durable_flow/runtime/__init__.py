@@ -27,12 +27,6 @@ import durable_core
 
 if TYPE_CHECKING:
     from durable_core import Retry, Store, open, set_limits
-    from durable_core import backend as backend
-    from durable_core import codec as codec
-    from durable_core import contract as contract
-    from durable_core import errors as errors
-    from durable_core import keys as keys
-    from durable_core import parsing as parsing
     from durable_core.backend.sizes import SizeLimits
     from durable_core.codec import JsonCodec
     from durable_core.contract import (
