@@ -102,7 +102,7 @@ def check_function(given: object) -> None:
             "job, import from `durable_flow.runtime` in place of `durable_core`"
         )
     try:
-        signature_of(given).bind("run")
+        signature_of(given, follow_wrapped=False).bind("run")
     except TypeError:
         raise Misconfigured(
             f"{shortened(given)} must take the run as its only argument: read the input with "

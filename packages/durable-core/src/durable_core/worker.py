@@ -44,8 +44,8 @@ class Worker[E]:
         store: The store.
         limit: How many workflows the worker runs at a time, at most.
         budget: How long a step may take. One that takes longer is cancelled, at the latest after
-            about twice that time, and counts as a failed attempt of its workflow. A thread cannot
-            be cancelled, so its workflow fails permanently.
+            twice the budget and two leases, and counts as a failed attempt of its workflow. A
+            thread cannot be cancelled, so its workflow fails permanently.
         retry: The backoff and the number of attempts for a workflow that raises.
         grace: How long the running workflows may continue at the end of `running`.
 
@@ -158,7 +158,7 @@ class Worker[E]:
             function = _find_function(turn.holder.workflow, named)
             execute = None if function is None else partial(execute_pass, function=function)
             active = ActiveTurn(self._store, self._sealer, self._retry, turn, claim, execute)
-            task = asyncio.create_task(active.end())
+            task = asyncio.create_task(active.see_through())
             self._turns[task] = active
             task.add_done_callback(self._turns.pop)
         return turns
@@ -175,7 +175,7 @@ class Worker[E]:
         finally:
             for active in self._turns.values():
                 active.stop()
-            await self._wait_for_turns()  # each ends within its budget
+            await self._wait_for_turns()  # a budget and the store's own timeouts limit each
 
 
 @asynccontextmanager

@@ -49,6 +49,7 @@ def version(shop, *calls):
         (["a", "b"], ["a", "sleep added", "b"]),
         (["a", "b"], ["a", "await added", "b"]),
         (["a", "b"], ["a", "sleep b"]),
+        (["a", "b"], ["a", "a", "b"]),
         (["a", "b"], ["a", "return"]),
         (["a", "b"], ["a", "fail"]),
         (["a"], ["now", "renamed"]),

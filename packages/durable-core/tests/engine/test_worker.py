@@ -6,7 +6,7 @@ import json
 import logging
 import threading
 from datetime import timedelta
-from functools import partial
+from functools import partial, wraps
 
 import pytest
 
@@ -146,6 +146,60 @@ async def test_a_cancelled_worker_requeues_its_workflows(shop, caplog):
     assert not [line for line in caplog.records if line.levelno >= logging.WARNING]
 
 
+async def test_a_stop_while_the_store_is_away_is_no_failure(shop, monkeypatch):
+    async def refuse(*_arguments):
+        raise ConnectionRefusedError
+
+    slow = Slow()
+    monkeypatch.setattr(shop.store, "hand_back", refuse)
+    await start(shop.store, shop.id)
+    worker = Worker(shop.store, retry=Retry(attempts=1), grace=timedelta(0))
+    async with worker.running([slow.order]):
+        await slow.has_begun.wait()
+    assert await result(shop.store, shop.id) is None
+
+
+def test_the_end_of_the_event_loop_requeues_the_workflows(shop):
+    async def main():
+        slow = Slow()
+        await start(shop.store, shop.id)
+        working = asyncio.create_task(Worker(shop.store).run([slow.order]))
+        await slow.has_begun.wait()
+        return working
+
+    asyncio.run(main())
+    assert asyncio.run(shop.listed()).state == "due"
+
+
+async def test_no_handler_compensates_for_a_thread_that_cannot_start(shop, monkeypatch):
+    def refuse(_thread):
+        raise RuntimeError("can't start new thread")
+
+    def ship() -> None: ...
+
+    async def order(run):
+        try:
+            return await run.step("ship", ship)
+        except Exception:
+            return await shop.step(run, "refund")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", refuse)
+        assert await shop.settle(order) is None
+    assert await shop.settle(order, after=DAY) == Finished(None)
+
+
+async def test_a_decorator_may_add_arguments(shop):
+    async def order(run, greeting):
+        return greeting
+
+    @wraps(order)
+    async def with_greeting(run):
+        return await order(run, "hello")
+
+    assert await shop.settle(with_greeting) == Finished("hello")
+
+
 async def test_the_end_of_a_block_waits_for_running_workflows(shop):
     slow = Slow()
     await start(shop.store, shop.id)
@@ -173,7 +227,7 @@ async def test_a_cancelled_worker_records_the_result_of_a_thread_before_it_reque
 
     async def order(run):
         await run.step("ship", ship)
-        await shop.step(run, "mail")
+        await asyncio.Event().wait()  # the stop must not wait for this
 
     await start(shop.store, shop.id)
     working = asyncio.create_task(Worker(shop.store).run([order]))

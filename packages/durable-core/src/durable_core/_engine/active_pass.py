@@ -80,15 +80,7 @@ class ActivePass[E]:
         Raises: `NeedsFlow`, `HistoryLeft`, `Fenced`, `Swallowed`, and what the function raises.
         """
         try:
-            task = await self._run_to_end(function)
-            if task.cancelled():
-                raise DurableError(f"workflow {self.workflow!r} raised CancelledError")
-            error = task.exception()
-            if self._waits:
-                return await self._end_suspended(has_returned=error is None)
-            if error is not None:
-                await self._end_failed(error)
-            return await self._end_finished(task.result())
+            return await self._end(await self._run_to_end(function))
         except Halted as halted:
             error = halted.error
         raise error
@@ -105,6 +97,8 @@ class ActivePass[E]:
                 await asyncio.wait([task])
             if not task.cancelled():
                 task.exception()  # or asyncio would log it
+        if isinstance(stop, Halted) and isinstance(stop.error, DuplicateStep):
+            await self._end_failed(stop.error)  # a deploy may be the cause
         if stop is not None:
             raise stop
         return task
@@ -123,6 +117,16 @@ class ActivePass[E]:
             context = task.get_context()
             if context.get(running) is self and not context.get(is_in_call):
                 self._note_refusal("has left a task running, or a generator without `aclosing`")
+
+    async def _end[T](self, task: asyncio.Task[T]) -> Finished[T] | list[Wait]:
+        if task.cancelled():
+            raise DurableError(f"workflow {self.workflow!r} raised CancelledError")
+        error = task.exception()
+        if self._waits:
+            return await self._end_suspended(has_returned=error is None)
+        if error is not None:
+            await self._end_failed(error)
+        return await self._end_finished(task.result())
 
     async def _end_finished[T](self, value: T) -> Finished[T]:
         check_all_awaited(self._not_awaited, self.workflow)
@@ -195,7 +199,7 @@ class ActivePass[E]:
                 )
         outside = is_in_call.set(True)
         try:
-            return await self._perform(request, work)
+            value = await self._perform(request, work)
         except _STOPS as stop:
             if task is self._task:  # otherwise the gather decides
                 self._stop = self._stop or stop
@@ -205,6 +209,9 @@ class ActivePass[E]:
             raise
         finally:
             is_in_call.reset(outside)
+        if self._stop is not None:  # it has come while a thread was ending the step
+            raise self._stop
+        return value
 
     def _admit(self, requests: Sequence[Request]) -> None:
         """Lets the next call begin, or the calls of a gather."""
@@ -231,7 +238,8 @@ class ActivePass[E]:
     async def _perform[T](self, request: Request, work: Callable[[], Awaitable[T]]) -> T:
         if self.failures.has_due or self.empty_reads:
             await self.record_what_is_due()
-        if not request.is_step and request.method != "awaiting":  # only these may fail just once
+        may_succeed_next_time = request.is_step or request.method == "awaiting"
+        if not may_succeed_next_time:  # so its exception needs no record
             return await work()
         self.failures.raise_recorded(request.key)
         try:

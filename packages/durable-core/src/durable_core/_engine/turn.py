@@ -67,7 +67,7 @@ class ActiveTurn[E]:
         if not self._work.cancelling():
             self._work.cancel()
 
-    async def end(self) -> None:
+    async def see_through(self) -> None:
         """Waits for the pass, and tells the store how it has ended."""
         try:
             await self._wait_and_end()
@@ -81,12 +81,12 @@ class ActiveTurn[E]:
     async def _wait_and_end(self) -> None:
         try:
             await self._keep_claim()
-            if self._work.cancelled():
-                return await self._store.hand_back(self._turn, timedelta(0))
             ended = self._work.result()
             await (self._finish(ended.value) if isinstance(ended, Finished) else self._pause(ended))
-        except asyncio.CancelledError:  # the event loop ends
-            raise
+        except asyncio.CancelledError:  # the worker stops
+            if not self._work.cancelled():  # the event loop ends during a request
+                raise
+            await self._store.hand_back(self._turn, timedelta(0))
         except Unread:  # a message has just come, which the function may want
             await self._store.hand_back(self._turn, timedelta(0))
         except Fenced:
@@ -149,7 +149,10 @@ class ActiveTurn[E]:
                 raise GiveUp(f"{_OVER_BUDGET}, and still runs: a retry could overtake its effect")
 
     async def _has_ended_within(self, seconds: float) -> bool:
-        await asyncio.wait([self._work], timeout=seconds)
+        try:
+            await asyncio.wait([self._work], timeout=seconds)
+        except asyncio.CancelledError:  # `asyncio.run` cancels every task at its end
+            self.stop()
         if self._work.done() and not self._work.cancelled():
             self._work.exception()  # or asyncio would log one that nobody raises
         return self._work.done()
