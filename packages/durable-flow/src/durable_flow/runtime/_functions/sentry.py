@@ -8,7 +8,7 @@
 
 import sys
 from collections.abc import Callable, Generator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 from durable_flow.runtime._operations.carrying import attempting
 
@@ -24,12 +24,13 @@ def sentry_scope() -> Callable[[], AbstractContextManager[object]] | None:
     return factory
 
 
-@contextmanager
-def scope_of_turn(workflow: str) -> Generator[None]:
+def scope_of_turn(workflow: str) -> AbstractContextManager[None]:
     """Gives the block, and the tasks that are made in it, a new scope of Sentry for a workflow."""
-    if sentry_scope() is None:
-        yield
-        return
+    return nullcontext() if sentry_scope() is None else _new_scope(workflow)
+
+
+@contextmanager
+def _new_scope(workflow: str) -> Generator[None]:
     with sys.modules["sentry_sdk"].isolation_scope() as scope:  # it copies the current scope too
         name = workflow.partition("/")[0]
         scope.clear_breadcrumbs()

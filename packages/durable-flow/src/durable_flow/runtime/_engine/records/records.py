@@ -42,6 +42,7 @@ from durable_core.keys import (
     LIFE,
     READ,
     REFUSED,
+    STARTED,
     STARTING,
     inbox_key,
     inbox_number,
@@ -173,6 +174,8 @@ class Records(Generic[E_contra]):
     @cached_property
     def context(self) -> Carried:
         """The context that the caller has sent along with this iteration of the workflow."""
+        if not self.last_entry and STARTED not in self:  # only these can have a context
+            return {}
         signals = self.signals.of(NEXT_CONTEXT) if self.has_signals else ()
         return context_of(self.workflow, self, signals)
 
