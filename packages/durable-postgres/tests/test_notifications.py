@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
+from uuid import uuid4
 
 import psycopg
 import pytest
@@ -248,3 +249,43 @@ async def test_hint_closing_does_not_wait_for_a_listener_that_missed_its_cancell
             Losing.lost = 0
             await durable.checkpointer.bell.aclose()
     assert Losing.lost > 0
+
+
+async def gaps_in_a_burst(store: PostgresDurable, monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Returns the gaps after seven hints, during each of which another workflow has arrived."""
+    gaps: list[float] = []
+    ended = asyncio.Event()
+
+    async def sleep(seconds: float) -> None:
+        gaps.append(seconds)
+        if len(gaps) < 7:
+            await store.arrive(f"burst/{uuid4()}", "input", 1)
+        else:
+            ended.set()
+
+    with monkeypatch.context() as patched:
+        patched.setattr(_notifications, "sleep", sleep)
+        await store.arrive(f"burst/{uuid4()}", "input", 1)
+        async with asyncio.timeout(30):
+            await ended.wait()
+    return gaps
+
+
+async def test_a_process_that_only_sends_spaces_the_hints_of_each_burst(
+    durable: PostgresDurable, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for _ in range(2):
+        gaps = await gaps_in_a_burst(durable, monkeypatch)
+        assert gaps == [0.002, 0.004, 0.008, 0.016, 0.032, 0.032, 0.032]
+
+
+async def test_twin_a_process_that_waits_keeps_the_shortest_gap(
+    durable: PostgresDurable, other: PostgresDurable, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+        watchers = [group.create_task(one.watch("w", LONG)) for one in (durable, other)]
+        await listens(other)
+        await listens(durable)
+        assert await gaps_in_a_burst(durable, monkeypatch) == [0.002] * 7
+        for watcher in watchers:
+            watcher.cancel()
