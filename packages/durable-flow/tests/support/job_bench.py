@@ -22,8 +22,8 @@ class Bench(BlockingClient):
         self._thread = _InMemory(self)
         self.is_eager = False
 
-    def store(self, queue="default"):
-        return MemoryDurable(memory=self._memory, queue=queue)
+    def store(self, queue="default", **options):
+        return MemoryDurable(memory=self._memory, queue=queue, **options)
 
     def declare(self, function=None, /, **options):
         """Is `job` for a function inside a test."""

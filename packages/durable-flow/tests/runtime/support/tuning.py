@@ -10,7 +10,7 @@ ENGINE = "durable_flow.runtime._engine"
 _SETTINGS = {
     # Seconds
     "time_slice": f"{ENGINE}.lane.lane._SLICE",  # after which a pass yields to other tasks
-    "poll_interval": f"{ENGINE}.listening.listening._POLL",  # for news while a step runs
+    "poll_interval": f"{ENGINE}.listening.watch._POLL",  # for news while a step runs
     "wait_for_cleanup": f"{ENGINE}.failures.postponed._PATIENCE",  # of another task
     "wait_for_semaphore": f"{ENGINE}.suspension.outside._SLOT",  # that other workflows hold
     "wait_for_timed_out_step": f"{ENGINE}.steps.attempt._STOPPING",  # before it counts as hung

@@ -10,7 +10,7 @@ A *turn* is one delivery of a workflow to this worker.
 | `_turn`, `_lease` | runs one turn, renews it, and lists its long steps |
 | `_announcements` | tells the store what the worker serves |
 | `_routing` | finds the function for an id, and postpones what cannot run here |
-| `_admission` | the checks before a pass |
+| `_admission`, `_head_start` | the checks before a pass; which jobs begin without one |
 | `_decisions`, `_pass_results`, `_retries` | what follows a pass: a wait, a retry or the end |
 | `_finalization` | what has to happen before the store gets that decision |
 | `_features` | what jobs, entities, holds, children and schedules add to a turn |

@@ -21,7 +21,7 @@ from durable_core.engines.steps import SOON
 from durable_core.errors import Cancelled, DurableError, Fenced, NotParsed, Unread
 from durable_flow.runtime._engine.children.unrecorded import record_ended_children
 from durable_flow.runtime._engine.pass_warnings import log_hidden
-from durable_flow.runtime._engine.passes import WorkerPass
+from durable_flow.runtime._engine.passes import HeadStart, WorkerPass
 from durable_flow.runtime._engine.records.losses import observe_losses
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.records.revival import apply_force, revive_steps
@@ -29,12 +29,13 @@ from durable_flow.runtime._engine.steps.commits import CommitUndecided
 from durable_flow.runtime._engine.waits.early_answers import log_discarded
 from durable_flow.runtime._operations.cautions import LOST_CAUTION, fails_with_lost_attempt
 from durable_flow.runtime.events import ClaimLost, PassBegan, PassEnded, log, notify
-from durable_flow.runtime.execution import PassResult, execute_pass
+from durable_flow.runtime.execution import ActivePass, PassResult, execute_pass
 from durable_flow.runtime.history import OVERDUE_STEP
 from durable_flow.runtime.history._engine_mark import has_later_engines_mark
 from durable_flow.runtime.history._refusals import FIRST_REFUSAL, refusal_to_run
 from durable_flow.runtime.history._revivals import NEEDS_REVIVE, noted_steps
 from durable_flow.runtime.hooks._policies import StepPolicies
+from durable_flow.runtime.run import Run
 from durable_flow.runtime.worker._admission import admit, decide_without_pass
 from durable_flow.runtime.worker._background import BackgroundRetries
 from durable_flow.runtime.worker._backoff import is_woken_early
@@ -65,6 +66,7 @@ from durable_flow.runtime.worker._features import (
     restore_history,
 )
 from durable_flow.runtime.worker._finalization import Finalizer
+from durable_flow.runtime.worker._head_start import head_start_for
 from durable_flow.runtime.worker._lease import Lease, Renewal, overdue_waits
 from durable_flow.runtime.worker._next_run import restore_cancellation
 from durable_flow.runtime.worker._outage import Outage
@@ -160,6 +162,7 @@ class ActiveTurn(Generic[E]):
         self._failures = FailureLog(settings, lease.turn.delivery)
         self._retries = Retries(self.view, self._features, self._failures)
         self._records: Records[E] | None = None
+        self._head: HeadStart | None = None
         self._pass: WorkerPass | None = None
         self._loss: _Loss | None = None
         self._warned_of: float | None = None  # the start of the last step whose budget ran short
@@ -172,6 +175,13 @@ class ActiveTurn(Generic[E]):
     @property
     def _turn(self) -> Turn:
         return self.lease.turn
+
+    @property
+    def _active(self) -> WorkerPass | HeadStart | None:
+        """What has the steps of the turn, once the workflow function has been called."""
+        if self._head is not None and (self._pass is None or self._head.has_attempt):
+            return self._head
+        return self._pass
 
     async def run(
         self, function: WorkflowFunction[E], earlier: Sequence[ActiveTurn[E]] = ()
@@ -212,7 +222,7 @@ class ActiveTurn(Generic[E]):
         else:
             await self.acknowledge(decision)
         # Breaks reference cycles, which would keep all records until the garbage collector runs.
-        self._pass = None
+        self._pass = self._head = None
         self._records = None
         self._retries.active = None
         self._features.clear()
@@ -253,19 +263,19 @@ class ActiveTurn(Generic[E]):
 
     @property
     def _running_steps(self) -> tuple[str, ...]:
-        return () if self._pass is None else self._pass.running_steps
+        return () if (active := self._active) is None else active.running_steps
 
     def _has_running_steps(self) -> bool:
         return bool(self._running_steps)
 
     def _names_of(self, steps: Sequence[str]) -> str:
         """Returns the names of steps, for a message."""
-        policies = StepPolicies() if self._pass is None else self._pass.policies
+        policies = StepPolicies() if (active := self._active) is None else active.policies
         return ", ".join(policies.label_of(key) or repr(key) for key in steps) or "no step"
 
     def list_steps(self) -> list[RunningStep]:
         """Returns the steps whose functions are running."""
-        if self._pass is None:
+        if (active := self._active) is None:
             return []
         is_past_budget = self._loss is not None and self.lease.claim.spent
         return [
@@ -279,21 +289,21 @@ class ActiveTurn(Generic[E]):
                 is_past_budget,
                 attempt.policy.label,
             )
-            for key, attempt in self._pass.attempts.items()
+            for key, attempt in active.attempts.items()
             if attempt.is_running
         ]
 
     def cancel_step(self, step: RunningStep) -> bool:
         """Cancels the function of a step again, and returns whether the step is of this turn."""
         is_own = (step.workflow, step.token) == (self.workflow, self.holder.token)
-        if not is_own or self._pass is None or step.key not in self._pass.attempts:
+        if not is_own or (active := self._active) is None or step.key not in active.attempts:
             return False
-        self._pass.attempts[step.key].cancel_function()
+        active.attempts[step.key].cancel_function()
         return True
 
     def stop_if_idle(self) -> None:
         """Ends a pass in which no step is running, as when the pass waits for a thread."""
-        if self._pass is not None and not self._has_running_steps():
+        if self._active is not None and not self._has_running_steps():
             self._stop_at_boundary()
 
     def _stop_at_boundary(self) -> None:
@@ -310,11 +320,11 @@ class ActiveTurn(Generic[E]):
     def _unpublished_waits(self) -> tuple[Wait, ...] | None:
         """Returns the open questions and slow steps, if a heartbeat is to publish."""
         waits: tuple[Wait, ...] = ()
-        if self._pass is not None and self.decision is None:
+        if (active := self._active) is not None and self.decision is None:
             running = self.lease.running_steps.sample(
-                self._pass.running_steps, self._settings.monotonic()
+                active.running_steps, self._settings.monotonic()
             )
-            if (questions := self._pass.open_questions) is not None:
+            if (questions := active.open_questions) is not None:
                 waits = questions + running
             else:  # only the overdue steps are known
                 waits = tuple(one for one in self.lease.published_waits if one.type != OVERDUE_STEP)
@@ -356,9 +366,11 @@ class ActiveTurn(Generic[E]):
             self._is_abandoned = True
             if self.task is not None:
                 self.task.cancel()
-        elif self._pass is not None and self._loss is None:
-            self._loss = _Loss(self.lease.claim.spent, self._pass.running_steps)
-            self._pass.lose(Fenced(self.workflow, self.holder.token))
+        elif self._active is not None and self._loss is None:
+            self._loss = _Loss(self.lease.claim.spent, self._running_steps)
+            for one in (self._head, self._pass):
+                if one is not None:
+                    one.lose(Fenced(self.workflow, self.holder.token))
 
     # Steps that outlast their claim [RUN-WORK-OVERRUN]
 
@@ -446,7 +458,25 @@ class ActiveTurn(Generic[E]):
         )
         if isinstance(refusal, Fail):
             self._note_caution(refusal, known)
-        return refusal or await self._run_pass(function, known)
+        if refusal is not None:
+            return refusal
+        self._head = head_start_for(function, known, self._turn.delivery, self._settings.durable)
+        if self._head is None:
+            return await self._run_pass(function, known)
+        return await self._run_head_start(function, self._head, known)
+
+    async def _run_head_start(
+        self, function: WorkflowFunction[E], head: HeadStart, records: Records[E]
+    ) -> Decision:
+        """Runs a new job, with a pass only once it needs one. [RUN-HEAD-START]"""
+        try:
+            self._connect(records, head.policies)
+            run = Run(cast("ActivePass[E]", head))  # it has all that the function of a job uses
+            if (finished := await head.execute(function, run)) is None:
+                return await self._run_pass(function, records)
+            return Finish(finished.value, None)
+        finally:
+            await head.close()
 
     async def _run_pass(self, function: WorkflowFunction[E], records: Records[E]) -> Decision:
         if records.has_failures or NEEDS_REVIVE in records:
@@ -458,6 +488,8 @@ class ActiveTurn(Generic[E]):
                 return Fail(reason, None, error=RetryRefused(reason))
         await record_ended_children(records)
         active = WorkerPass(records, self._settings.durable, cache=self._cache.policy)
+        if self._head is not None:
+            active.follow(self._head)
         self._begin_pass(active)
         if not active.has_unreached_wait_lists:
             return await self._decide(active, await execute_pass(active, function))
@@ -511,22 +543,26 @@ class ActiveTurn(Generic[E]):
     def _begin_pass(self, active: WorkerPass) -> None:
         self._pass = self._retries.active = active
         self.view.attach(active.records, active)
-        policies = self._failures.policies = active.policies
         delivery = self.lease.turn.delivery
         failed_passes = max(0, delivery.attempt - delivery.lapses - 1)
-        active.records.follows_unfinished_pass = delivery.attempt > 1 or bool(delivery.lapses)
         self._retries.is_early = is_woken_early(active.records, failed_passes, self.holder.at)
         active.begin_turn(
             failed_passes=failed_passes,
             waits_for_other_code=delivery.attempt < _CANCEL_ATTEMPTS,
             will_retry=self._retries.will_retry,
-            on_failure=self._note_step_failure,
-            on_raised=self._failures.keep_bound,
         )
+        if self._head is None:
+            self._connect(active.records, active.policies)
+
+    def _connect(self, records: Records, policies: StepPolicies) -> None:
+        """Connects the attempts of steps to this turn, and reports that the workflow runs."""
+        delivery = self.lease.turn.delivery
+        self._failures.policies = policies
+        records.follows_unfinished_pass = delivery.attempt > 1 or bool(delivery.lapses)
+        records.hooks.on_failure = self._note_step_failure
+        records.hooks.on_raised = self._failures.keep_bound
         shutdown = self._shutdown
-        interrupted = InterruptedAttempts(
-            shutdown.stop_signal, active.records, policies, self._settings
-        )
+        interrupted = InterruptedAttempts(shutdown.stop_signal, records, policies, self._settings)
         self.lease.claim.shutdown = PassShutdown(
             shutdown.grace, self._has_running_steps, self._stop_at_boundary, interrupted
         )
@@ -684,7 +720,7 @@ class ActiveTurn(Generic[E]):
         else:
             self._failures.records = self._records
             report_decision(self._settings, self._turn.delivery, accepted, self._failures)
-        if self._pass is not None and self._settings.observer is not None:
+        if self._active is not None and self._settings.observer is not None:
             ending = "lost" if accepted is None else accepted.ending
             ended = PassEnded(self.workflow, self.holder.token, ending)
             notify(self._settings.observer, ended)

@@ -9,7 +9,7 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_core import Cancelled, Finished
 from durable_flow.runtime import Worker, WorkflowCache, cancel, result, send, signal, start
-from durable_flow.runtime._engine.listening import listening
+from durable_flow.runtime._engine.listening import watch
 from durable_flow.runtime._engine.listening.listening import Listening
 
 W = "w/1"
@@ -24,7 +24,7 @@ def is_listening(monkeypatch):
         event.set()
         real(self)
 
-    monkeypatch.setattr(listening, "_POLL", 0.001)
+    monkeypatch.setattr(watch, "_POLL", 0.001)
     monkeypatch.setattr(Listening, "listen", listen)
     monkeypatch.setitem(NEVER_SET, "event", asyncio.Event())
     return event

@@ -26,11 +26,10 @@ from durable_flow.runtime._engine.lane.timers import Timer
 from durable_flow.runtime._engine.listening.overtaking import report_overtaking
 from durable_flow.runtime._engine.listening.revived import RevivedChild
 from durable_flow.runtime._engine.listening.timers import TimerDelay
-from durable_flow.runtime._engine.listening.watch import Watch, shared_watch
+from durable_flow.runtime._engine.listening.watch import Watch, interval_for, shared_watch
 from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.suspension import Call, Outside
 
-_POLL = 0.5  # seconds
 _HELD_UP = 0.5  # seconds; `Calls` repeats `listen` more often than that
 
 
@@ -178,7 +177,7 @@ class Listening:
 
     @property
     def _interval(self) -> float:
-        return min(_POLL, self._records.claim.alive.total_seconds() / 20)
+        return interval_for(self._records.claim.alive)
 
     def delays(self, timer: Timer) -> bool:
         """Returns whether a due timer of asyncio has to wait for the store's news."""

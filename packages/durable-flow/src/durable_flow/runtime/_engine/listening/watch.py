@@ -5,14 +5,21 @@ from asyncio.tasks import sleep
 from collections.abc import Iterable
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
+from datetime import timedelta
 from typing import Protocol
 
 from durable_core.contract import RecordSearch
 from durable_core.engines.stores import agrees_with_load
 
+_POLL = 0.5  # seconds
 _PATIENCE = 5.0  # seconds for the replies to the searches
 _IN_TURN = 50  # passes that poll at one look, although nothing says that they have news
 _SEARCHES = 10  # at one look
+
+
+def interval_for(lease: timedelta) -> float:
+    """Returns the seconds between two looks of a watch."""
+    return min(_POLL, lease.total_seconds() / 20)
 
 
 class Watched(Protocol):

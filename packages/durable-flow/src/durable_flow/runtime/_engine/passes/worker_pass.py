@@ -17,7 +17,7 @@ from durable_flow.runtime._engine.cancellation.cleanups import note_failed_clean
 from durable_flow.runtime._engine.cancellation.late_shields import unreached_in_shield
 from durable_flow.runtime._engine.cancellation.ways_on import WaysOn
 from durable_flow.runtime._engine.passes.active_pass import ActivePass
-from durable_flow.runtime._engine.records.hooks import OnFailure, OnRaised
+from durable_flow.runtime._engine.passes.head_start import HeadStart
 from durable_flow.runtime._engine.steps.attempt import StepAttempt
 from durable_flow.runtime._hold_slots import as_enclosing
 from durable_flow.runtime.history._entities import role_of
@@ -30,14 +30,16 @@ from durable_flow.runtime.hooks._policies import StepPolicies
 class WorkerPass(ActivePass[E_contra]):
     """A pass that a worker runs. A subclass, because `ActivePass` is public."""
 
+    def follow(self, head_start: HeadStart) -> None:
+        """Has the pass adopt the attempt that has begun before it. [RUN-HEAD-START]"""
+        self.steps.follow(head_start)
+
     def begin_turn(
         self,
         *,
         failed_passes: int,
         waits_for_other_code: bool,
         will_retry: Callable[[BaseException], bool],
-        on_failure: OnFailure,
-        on_raised: OnRaised,
     ) -> None:
         """Connects the pass to a turn. A pass that the cache keeps has several turns.
 
@@ -45,13 +47,9 @@ class WorkerPass(ActivePass[E_contra]):
             failed_passes: How many passes in a row have failed before this pass.
             waits_for_other_code: Whether `may_be_outdated` can be true.
             will_retry: Says whether the worker retries the workflow after an error.
-            on_failure: See `PassHooks`.
-            on_raised: See `PassHooks`.
         """
         self.waits_for_other_code = waits_for_other_code
         self.records.failed_passes = failed_passes
-        self.records.hooks.on_failure = on_failure
-        self.records.hooks.on_raised = on_raised
         self._failures.will_retry = will_retry
         self.replay.required.paused_in = self._durable
 

@@ -15,6 +15,8 @@ from durable_flow.runtime.events import (
 class StepEvents:
     """Emits the events of one pass to its observer."""
 
+    before_pass: tuple[str, ...] = ()  # the calls of a head start, which have had their events
+
     def __init__(self, observer: Observer, holder: Pass) -> None:
         self._observer = observer
         self._workflow = holder.workflow
@@ -35,4 +37,5 @@ class StepEvents:
 
     def emit_replayed(self, key: str) -> None:
         """Emits `StepReplayed`."""
-        notify(self._observer, StepReplayed(self._workflow, self._token, key))
+        if key not in self.before_pass:
+            notify(self._observer, StepReplayed(self._workflow, self._token, key))

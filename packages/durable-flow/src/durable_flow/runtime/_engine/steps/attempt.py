@@ -6,8 +6,9 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from contextvars import Context
+from datetime import timedelta
 from functools import partial
-from typing import cast
+from typing import Protocol, cast
 
 from durable_core import Retry, keys
 from durable_core.contract import Recorded
@@ -21,7 +22,9 @@ from durable_flow.runtime import history
 from durable_flow.runtime._engine.lane.lane import context_for_step
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.steps.retries import record_failed_attempt
-from durable_flow.runtime._engine.suspension import Call, Calls
+from durable_flow.runtime._engine.suspension import Call
+from durable_flow.runtime._engine.suspension.call import Ordering
+from durable_flow.runtime._engine.suspension.state import PassState
 from durable_flow.runtime._failure_report import name_step
 from durable_flow.runtime._functions.idle_threads import is_waiting_for_thread
 from durable_flow.runtime._functions.pacing import pacer
@@ -61,6 +64,18 @@ _ADVICE_ON_EXIT = (
 _LOST = "it was cut off, as by a crash or a shutdown, and may have had its effect"
 
 
+class AttemptOwner(Protocol):
+    """What an attempt needs of `Calls`, which has the details, or of a `HeadStart`."""
+
+    @property
+    def state(self) -> PassState: ...
+    @property
+    def mark(self) -> object: ...
+    @property
+    def order(self) -> Ordering | None: ...
+    def spares(self, call: Call, /) -> bool: ...
+
+
 class StepAttempt:
     """Runs a step function once, then records the outcome.
 
@@ -86,7 +101,7 @@ class StepAttempt:
 
     def __init__(
         self,
-        calls: Calls,
+        calls: AttemptOwner,
         call: Call,
         records: Records,
         function: Callable[[], Awaitable[object]],
@@ -103,7 +118,7 @@ class StepAttempt:
         self.policy: FlowPolicy = policy
         self._workflow = records.workflow
         self._key = call.key
-        self._task: asyncio.Task[object] | None = None
+        self._task: asyncio.Task[Recorded] | None = None
         self._context = _NO_CONTEXT  # that of the task
         self._blocks = is_blocking(function_of(function))
         self._is_nested = call.made_in is not calls.mark  # in another step, which has begun
@@ -124,19 +139,9 @@ class StepAttempt:
 
     async def run(self, write_lock: WriteLock | None) -> Recorded:
         """Returns the record. Raises the function's error, `StepFailed`, or `OutcomeUnknown`."""
-        if self._is_cancelled:  # by `stop`, while it asked for a slot of its limit
+        if self._task is None and self._is_cancelled:  # by `stop`, while it asked for its limit
             raise asyncio.CancelledError
-        context = self._context = context_for_step()
-        begin = self._run_in_slot if self._blocks else self._run
-        if self.is_lost:
-            work = self._fail_as_lost()
-        else:
-            work = begin() if write_lock is None else write_lock.run(begin)
-        # not through the loop's task factory, which costs more
-        task = asyncio.Task(
-            work, loop=self._call.task.get_loop(), context=context, eager_start=True
-        )
-        self._task = task
+        task = self._task or self._start(write_lock)
         try:
             try:
                 await until_done(task, partial(self._cancel, task))
@@ -147,6 +152,19 @@ class StepAttempt:
         finally:
             self._task, self._context = None, _NO_CONTEXT
             del task  # avoids a reference cycle: task, exception, this frame
+
+    def _start(self, write_lock: WriteLock | None) -> asyncio.Task[Recorded]:
+        context = self._context = context_for_step()
+        begin = self._run_in_slot if self._blocks else self._run
+        if self.is_lost:
+            work = self._fail_as_lost()
+        else:
+            work = begin() if write_lock is None else write_lock.run(begin)
+        # not through the loop's task factory, which costs more
+        self._task = asyncio.Task(
+            work, loop=self._call.task.get_loop(), context=context, eager_start=True
+        )
+        return self._task
 
     def _cancel(self, task: asyncio.Task[Recorded]) -> None:
         """Cancels the step function, unless `Calls.spares` it.
@@ -236,9 +254,12 @@ class StepAttempt:
         took = records.claim.since(began)
         result = None if self.policy.is_undo else value
         try:
-            return await record_step_result(records, self._key, result, self._parse, took)
+            return await self._record(result, took)
         except TooLarge as refused:
             raise await records.record_too_large(self._key, refused) from refused
+
+    def _record(self, result: object, took: timedelta) -> Awaitable[Recorded]:
+        return record_step_result(self._records, self._key, result, self._parse, took)
 
     async def _call_for_pass(self) -> object:
         with self._records.crossings_of_step():

@@ -6,17 +6,14 @@ from datetime import timedelta
 from functools import cached_property, partial
 from itertools import repeat
 from types import MethodType
-from typing import Generic, TypeAlias, cast
+from typing import TypeAlias
 
 from durable_core import Retry, keys
 from durable_core.contract import E_contra, Recorded, T, Torn, Wait
-from durable_core.engines.records import idempotency_key
 from durable_core.engines.steps import Planned, check_result_type, returning_declared
-from durable_core.engines.values import is_async_def
 from durable_core.errors import (
     Misconfigured,
     NotParsed,
-    ReservedKey,
     StepFailed,
     Suspended,
     TooLarge,
@@ -31,13 +28,13 @@ from durable_flow.runtime._engine.steps.attempt import StepAttempt
 from durable_flow.runtime._engine.steps.cancellable import CancellableSteps
 from durable_flow.runtime._engine.steps.commits import Commit
 from durable_flow.runtime._engine.steps.each import Window, items_of
+from durable_flow.runtime._engine.steps.early import EarlyAttempt
 from durable_flow.runtime._engine.steps.late import LateSteps
 from durable_flow.runtime._engine.steps.limits import Limits
 from durable_flow.runtime._engine.steps.neighbours import Neighbours
-from durable_flow.runtime._engine.steps.step_of_pass import StepOfPass
+from durable_flow.runtime._engine.steps.tables import StepTables
 from durable_flow.runtime._engine.suspension import Call, Each
 from durable_flow.runtime._functions.step_transaction import attempted
-from durable_flow.runtime._functions.threads import as_async
 from durable_flow.runtime._step_options import (
     EachOptions,
     Options,
@@ -46,11 +43,8 @@ from durable_flow.runtime._step_options import (
     counts_lost,
     parser_of_step,
 )
-from durable_flow.runtime._steps.checkpoints import StepCheckpoints
-from durable_flow.runtime._steps.transactional import transactional_call
-from durable_flow.runtime._steps.transactions import WriteLock, as_transaction
-from durable_flow.runtime._steps.wrapping import wrapped
-from durable_flow.runtime.hooks._policies import ORDINARY, FlowPolicy, StepPolicies
+from durable_flow.runtime._steps.transactions import WriteLock
+from durable_flow.runtime.hooks._policies import ORDINARY, FlowPolicy
 from durable_flow.runtime.hooks.attempt import StepPolicy
 from durable_flow.runtime.hooks.gate import Entrance, Limiting
 
@@ -65,24 +59,18 @@ _SAVED = (
 _FOR_NONE = ", for example returns=optional(str) for None"
 
 
-class Steps(Generic[E_contra]):
+class Steps(StepTables[E_contra]):
     """Implements `step`, `each` and `transact` for one pass."""
 
     def __init__(self, replay: Replay[E_contra], listening: Listening) -> None:
+        super().__init__(replay.records)
         self._replay = replay
         self._listening = listening
         self._calls = replay.calls
-        self._records = replay.records
-        self._workflow = replay.workflow
         self.limits: Limits = Limits(replay.calls, replay.records)
-        self.policies: StepPolicies = StepPolicies()
         replay.held.policies = self.policies
         self._default_retry: Retry | None = None  # of `@workflow(retry=)`
-        # by the keys of running steps
-        self.attempts: dict[str, StepAttempt] = {}
         replay.cancellation.attempts = self.attempts
-        self._checkpoints: dict[str, StepCheckpoints] = {}
-        self._loop = asyncio.get_running_loop()
         # The parser is looked up again only if one of these changes: in a loop they stay the same.
         self._last_function: object = NOTHING
         self._last_returns: Returns = None
@@ -117,19 +105,10 @@ class Steps(Generic[E_contra]):
         """Implements `Attempts.set_default_retry`."""
         self._default_retry = retry
 
-    def named(self, key: str) -> StepOfPass:
-        """Returns a step, for the code inside it."""
-        policy = self.policies.get(key, ORDINARY)
-        return StepOfPass(key, self._records, policy, self._loop, self.attempts, self._checkpoints)
-
-    def idempotency_key(self, key: str) -> str:
-        """Implements `Run.idempotency_key`."""
-        try:
-            keys.check_open_key(self._workflow, key)
-        except ReservedKey:
-            if not self._records.allows_reserved(key):
-                raise
-        return idempotency_key(self._workflow, key, self._records.life)
+    def follow(self, earlier: StepTables) -> None:
+        """Takes over the tables of a head start, which its step function goes on to use."""
+        self.attempts = self._replay.cancellation.attempts = earlier.attempts
+        self._checkpoints = earlier._checkpoints
 
     async def step(
         self,
@@ -206,6 +185,18 @@ class Steps(Generic[E_contra]):
         if key not in self._calls.each_of:  # the workflow gets only what the `each` raises
             self._replay.note_raised(error, {key: error})
 
+    async def _admit(
+        self, call: Call, function: object, args: Collection[object], options: Options
+    ) -> Wait | None:
+        """Returns what a cancellation or a hold makes an attempt wait for, if anything."""
+        replay = self._replay
+        wait = await replay.cancellation.check(call, is_protectable=not options.get("cancellable"))
+        if self._calls.sagas is not None:
+            self._calls.sagas.admit(call, wait)
+        if wait is None and replay.holds:
+            return await self._ask_guard(call, function, args)
+        return wait
+
     async def _ask_guard(
         self, call: Call, function: object, args: Collection[object]
     ) -> Wait | None:
@@ -269,35 +260,39 @@ class Steps(Generic[E_contra]):
         if replay.interceptor is not None and not replay.interceptor.may_run(key):
             return await self._stop(call, function, args)
         policy = self.policies.get(key, ORDINARY)
-        bound, write_lock = self._prepare(key, function, args, options, parse, policy)
+        bound, write_lock = self._prepare(key, function, args, options, parse)
         entrance = self._enter_limit(call, options.get("limit")) if options else None
         each = self._calls.each_of.get(key)
-        wait = await self._next_wait(key) if records.has_failures or key in self.policies else None
+        is_cancellable = options.get("cancellable")
+        attempt: StepAttempt | None = self._adopt(call) if key in self.attempts else None
+        may_wait = attempt is None and (records.has_failures or key in self.policies)
+        wait = await self._next_wait(key, policy) if may_wait else None
         while True:
             if wait is not None:
                 await self._wait_for_attempt(call, wait, entrance)
             if each is not None:
                 await self._enter_each(call, each.slots, entrance)
             try:
-                is_cancellable = options.get("cancellable")
-                wait = await replay.cancellation.check(call, is_protectable=not is_cancellable)
-                if self._calls.sagas is not None:
-                    self._calls.sagas.admit(call, wait)
-                if wait or (replay.holds and (wait := await self._ask_guard(call, function, args))):
-                    continue
-                await self._before_attempt(function, args, policy, call)
-                self.attempts[key] = StepAttempt(
-                    self._calls, call, records, bound, options, parse, policy
-                )
+                if attempt is None:
+                    if (wait := await self._admit(call, function, args, options)) is not None:
+                        continue
+                    await self._before_attempt(function, args, policy, call)
+                    attempt = self.attempts[key] = StepAttempt(
+                        self._calls, call, records, bound, options, parse, policy
+                    )
                 work = self._run_under_limit(call, entrance, write_lock)
                 ended = await (self._run_cancellable(call, work) if is_cancellable else work)
                 if isinstance(ended, Recorded) and key in records:
                     return self._result_after(key, ended)
-                wait = ended if isinstance(ended, Wait) else await self._next_wait(key)
+                # an adopted attempt has left its snooze in the policy of its head start
+                wait = (
+                    ended if isinstance(ended, Wait) else await self._next_wait(key, attempt.policy)
+                )
             except asyncio.CancelledError:
                 if (wait := self._gate_after_interruption(call)) is None:
                     raise
             finally:
+                attempt = None
                 if each is not None:
                     each.slots.release()
                 if self.attempts.pop(key, None) is None:
@@ -365,21 +360,21 @@ class Steps(Generic[E_contra]):
         args: tuple[*Ts],
         options: Options,
         parse: Parser[object],
-        policy: FlowPolicy,
     ) -> tuple[Callable[[], Awaitable[object]], WriteLock | None]:
         """Checks a step, and returns the runner of one attempt, and the lock needed."""
         self._check_step(key, options, parse)
-        if policy.label:
-            self._records.stream.labels[key] = policy.label
-        write_lock = None
-        if is_async_def(function):  # it is no transactional step, and needs no wrapper
-            bound = cast("Callable[[], Awaitable[object]]", partial(function, *args))
-        elif (call := transactional_call(function, args)) is not None:
-            bound, write_lock = as_transaction(call, self.named(key), parse)
-        else:
-            bound = partial(as_async(function), *args)
-        bound = wrapped(self._workflow, key, function, options, bound)
+        bound, write_lock = self._bind(key, function, args, options, parse)
         return self._replay.intercept(key, bound), write_lock
+
+    def _adopt(self, call: Call) -> EarlyAttempt | None:
+        """Takes over the attempt of a head start, if there is one. [RUN-HEAD-START]"""
+        early = self.attempts.get(call.key)
+        if not isinstance(early, EarlyAttempt):
+            return None
+        early.adopt(self._calls, call)
+        if early.has_news:
+            self._loop.call_soon(self._listening.poll_soon)  # by then the pass listens
+        return early
 
     async def _run_cancellable(
         self, call: Call, work: Awaitable[Recorded | Wait]
@@ -392,9 +387,9 @@ class Steps(Generic[E_contra]):
         call.interrupted = partial(self._replay.order.interrupt, call.key)
         return self.limits.entrance(limit)
 
-    async def _next_wait(self, key: str) -> Wait | None:
+    async def _next_wait(self, key: str, policy: FlowPolicy) -> Wait | None:
         """Returns the snooze or the backoff that precedes the next attempt of a step, if any."""
-        snooze = await self.policies.get(key, ORDINARY).snooze_wait(self._records)
+        snooze = await policy.snooze_wait(self._records)
         if snooze is None:
             return self._backoff(key) if self._records.has_failures else None
         self._calls.never_keep()  # a cached pass would miss a request to end the snooze
