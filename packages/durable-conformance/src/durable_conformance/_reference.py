@@ -705,6 +705,32 @@ def finish(
     return (released if _taken(released, turn.delivery) is None else cancel(released)), answer
 
 
+@dataclass(frozen=True, slots=True)
+class LastStep:
+    """The record that `finish_with` adds before the outcome."""
+
+    key: str
+    encoded: object
+    took: timedelta
+
+
+def finish_with(
+    state: State, now: datetime, turn: Turn, step: LastStep, outcome: object
+) -> tuple[State, bool]:
+    """`record` and `finish` together, or neither.
+
+    Clauses: [DUR-WITH] [DUR-WITH-DECLINED] [DUR-WITH-REPEAT]
+    """
+    claim, records = _claim_of(state, turn.holder), state.ledger.records
+    if found := [records.record(key) for key in (step.key, OUTCOME) if key in records]:
+        return state, [one.token for one in found] == [turn.holder.token] * 2
+    if claim is None or not claim.held or records.inbox:
+        return state, False
+    state, _ = record(state, now, turn.holder, step.key, step.encoded, step.took)
+    state, _ = finish(state, now, turn, outcome)
+    return state, True
+
+
 def restart_turn(
     state: State, now: datetime, turn: Turn, first: Mapping[str, object], after: str = ""
 ) -> tuple[State, Refusal | None]:

@@ -31,6 +31,9 @@ EXCLUDED = {
     "it decides only how long a caller waits": """
         Durable.watch Watcher.watch Watchable.watching Affinity.prefer
     """,
+    "a store may decline any call, so no model knows its answer: see `finishing`": """
+        Finisher.finish_with
+    """,
     "an estimate has no one right value": """
         CountEstimator.estimate_counts QueueEstimator.estimate_queues
     """,

@@ -479,6 +479,24 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         self._watchers_of(workflow).notify(workflow, has_finished=True)
         return self._coding.recorded(workflow, OUTCOME, mine, reply)
 
+    async def finish_with(
+        self, turn: Turn, key: str, value: object, outcome: object, /, *, took: timedelta
+    ) -> bool:
+        """Records a step's result and the outcome in one commit, or does neither.
+
+        Raises: `NotEncodable`. [DUR-WITH] [DUR-WITH-DECLINED] [DUR-WITH-REPEAT]
+        """
+        workflow = turn.holder.workflow
+        check_open_key(workflow, key)
+        step = key, self._coding.encode(workflow, key, value).marked, micros(took)
+        marked = self._coding.encode(workflow, OUTCOME, outcome).marked
+        marks = _footing.encoded(self._checkpointer.footings.of(turn.holder).marks)
+        if not await self._run_for("finish_with", turn, *step, marked, self._time_to_live, marks):
+            return False
+        self._checkpointer.footings.end(turn.holder)
+        self._watchers_of(workflow).notify(workflow, has_finished=True)
+        return True
+
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
         """Ends the pass, and continues the workflow as new.
 

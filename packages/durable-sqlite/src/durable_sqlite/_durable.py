@@ -61,6 +61,7 @@ from durable_core.keys import (
     check_duration,
     check_limit,
     check_moment,
+    check_open_key,
     check_search,
     check_slots,
     check_tags,
@@ -112,7 +113,7 @@ class SqliteDurable(ClientHalf, Opened):
     """A `Durable[SqliteEffect]` and a `Catalog` that makes each transition in one commit.
 
     The clauses of `durable_core.contract` hold, with those of `Starter`, `Tags`, `Queues`,
-    `WaitList`, `Withdrawals`, `KeptSlots` and `Filer`.
+    `WaitList`, `Withdrawals`, `KeptSlots`, `Filer` and `Finisher`.
 
     `retention` is how long a finished workflow is kept: indefinitely by default. Workers on this
     store delete the older ones, in every queue of the file. [DUR-RETENTION]
@@ -368,6 +369,20 @@ class SqliteDurable(ClientHalf, Opened):
         stored, loaded = self._coding.encode(workflow, OUTCOME, value)
         other = await self._connection.write(_turns.finish, *answer, stored, seen)
         return self._coding.recorded(workflow, OUTCOME, loaded, other)
+
+    async def finish_with(
+        self, turn: Turn, key: str, value: object, outcome: object, /, *, took: timedelta
+    ) -> bool:
+        """Records a step's result and the outcome in one commit, or does neither.
+
+        Raises: `NotEncodable`. [DUR-WITH] [DUR-WITH-DECLINED] [DUR-WITH-REPEAT]
+        """
+        workflow = turn.holder.workflow
+        check_open_key(workflow, key)
+        answer = self._answer(turn)
+        step = _turns.LastStep(key, self._encoded(workflow, key, value), micros(took))
+        stored = self._encoded(workflow, OUTCOME, outcome)
+        return await self._connection.write(_turns.finish_with, *answer, step, stored)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
         """Continues the workflow as new, with another input.

@@ -17,6 +17,7 @@ lazy from durable_core.backend._thresholds import copying, least_size
 lazy from durable_core.backend._wrappers import (
     agrees_with_load,
     files,
+    finishes_with,
     prefers,
     starts_only_once,
 )
@@ -36,6 +37,7 @@ __all__ = [
     "django_transaction",
     "excerpts_of",
     "files",
+    "finishes_with",
     "is_joined",
     "keep_late",
     "least_size",

@@ -84,6 +84,7 @@ class HandBack(Value):
 
 Decision: TypeAlias = Finish | Pause | Fail | HandBack
 
+FINISHED = Finish(None, None)  # the store has the outcome already [RUN-JOB-ONE-COMMIT]
 SHUTTING_DOWN = HandBack("the worker is shutting down")
 CLAIM_LOST = HandBack("the claim was lost", SOON, "lost")
 

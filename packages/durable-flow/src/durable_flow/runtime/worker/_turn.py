@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from typing import Generic, Protocol, cast
 
 import durable_flow.runtime.worker._overrun as overrun
@@ -18,6 +19,7 @@ from durable_core.contract import E, Finished, Pass, Turn, Value, Wait
 from durable_core.engines.failures import MAX_REASON, needs_restart, reason_of, trace_of
 from durable_core.engines.records import kind_of, note_codec
 from durable_core.engines.steps import SOON
+from durable_core.engines.stores import finishes_with
 from durable_core.errors import Cancelled, DurableError, Fenced, NotParsed, Unread
 from durable_flow.runtime._engine.children.unrecorded import record_ended_children
 from durable_flow.runtime._engine.pass_warnings import log_hidden
@@ -43,6 +45,7 @@ from durable_flow.runtime.worker._cache import Cache
 from durable_flow.runtime.worker._crash_loops import CrashLoopDetector
 from durable_flow.runtime.worker._decisions import (
     CLAIM_LOST,
+    FINISHED,
     Decision,
     Fail,
     Finish,
@@ -68,7 +71,7 @@ from durable_flow.runtime.worker._features import (
 from durable_flow.runtime.worker._finalization import Finalizer
 from durable_flow.runtime.worker._head_start import head_start_for
 from durable_flow.runtime.worker._lease import Lease, Renewal, overdue_waits
-from durable_flow.runtime.worker._next_run import restore_cancellation
+from durable_flow.runtime.worker._next_run import may_run_again, restore_cancellation
 from durable_flow.runtime.worker._outage import Outage
 from durable_flow.runtime.worker._pass_results import decide_finish, decide_pause
 from durable_flow.runtime.worker._queues import ServedQueue
@@ -469,14 +472,25 @@ class ActiveTurn(Generic[E]):
         self, function: WorkflowFunction[E], head: HeadStart, records: Records[E]
     ) -> Decision:
         """Runs a new job, with a pass only once it needs one. [RUN-HEAD-START]"""
+        store = self._settings.durable
+        if not self._features and not may_run_again(records) and finishes_with(store):
+            head.finish = partial(store.finish_with, self._turn)
+        run = Run(cast("ActivePass[E]", head))  # it has all that the function of a job uses
         try:
-            self._connect(records, head.policies)
-            run = Run(cast("ActivePass[E]", head))  # it has all that the function of a job uses
-            if (finished := await head.execute(function, run)) is None:
-                return await self._run_pass(function, records)
-            return Finish(finished.value, None)
-        finally:
-            await head.close()
+            try:
+                self._connect(records, head.policies)
+                if (finished := await head.execute(function, run)) is None:
+                    return await self._run_pass(function, records)
+            finally:
+                await head.close()
+        except asyncio.CancelledError, Fenced:
+            # a shutdown or a heartbeat has come while the outcome was on its way
+            if not head.is_finished:
+                raise
+            return FINISHED
+        for feature in self._features:
+            await feature.check_return()
+        return FINISHED if head.is_finished else Finish(finished.value, None)
 
     async def _run_pass(self, function: WorkflowFunction[E], records: Records[E]) -> Decision:
         if records.has_failures or NEEDS_REVIVE in records:
@@ -639,7 +653,7 @@ class ActiveTurn(Generic[E]):
 
     async def _send_until_accepted(self, finalizer: Finalizer) -> Decision | None:
         """Returns the decision that the store has accepted, or `None` if none is accepted."""
-        if isinstance(self.decision, Paused):
+        if self.decision is FINISHED or isinstance(self.decision, Paused):
             return self.decision
         failures = 0
         refusals = 0

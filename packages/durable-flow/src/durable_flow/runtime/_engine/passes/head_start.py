@@ -11,15 +11,21 @@ which replays the workflow function and adopts the attempt in flight.
     pass does not call the function again for the same attempt. With or without a pass, the job has
     the same step contexts, records, events and log lines. A shutdown or a lost claim ends it in the
     same way.
+[RUN-JOB-ONE-COMMIT] On a store with `Finisher`, a job that needs no pass records its result and its
+    outcome in one commit, if the result is plain JSON. It takes two if it has a parent, an
+    `on_failure` or a checkpoint, or if the store declines. A result that somebody has supplied
+    meanwhile still wins.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Self
+from datetime import timedelta
+from functools import partial
+from typing import Protocol, Self
 from weakref import ref
 
 from durable_core import keys
-from durable_core.contract import Durable, Failed, Finished, Wait
+from durable_core.contract import Durable, Failed, Finished, Recorded, Wait
 from durable_core.engines.steps import NotAwaited, Planned, check_result_type
 from durable_core.errors import Fenced
 from durable_core.parsing import Parser, parsed
@@ -38,6 +44,14 @@ from durable_flow.runtime.hooks._policies import ORDINARY
 from durable_flow.runtime.hooks.attempt import StepPolicy
 
 
+class Finish(Protocol):
+    """`Finisher.finish_with`, for the job's turn."""
+
+    def __call__(
+        self, key: str, value: object, outcome: object, /, *, took: timedelta
+    ) -> Awaitable[bool]: ...
+
+
 class _NeedsPass(BaseException):
     """Leaves the workflow function. It has no handler or cleanup, which a replay would repeat."""
 
@@ -46,8 +60,14 @@ class HeadStart(StepTables):
     """Stands for an `ActivePass` and its parts, as far as a job uses them.
 
     `execute` runs the job, and `close` has to follow: after the pass, if one is needed.
+
+    Attributes:
+        finish: If set, the job's result may go to the store with its outcome.
+        is_finished: Whether the store has that outcome. Then no error of the turn counts.
     """
 
+    finish: Finish | None = None
+    is_finished = False
     order = None
     rejections = None
     is_listening = True
@@ -95,7 +115,7 @@ class HeadStart(StepTables):
                 self._raise_if_lost()
         finally:
             self._host.leave()
-            self._run = self._attempt = None
+            self._run = self._attempt = self.finish = None
             self.attempts.clear()
 
     def lose(self, lost: Fenced) -> None:
@@ -134,10 +154,24 @@ class HeadStart(StepTables):
             stored = records.as_stored(keys.OUTCOME, await function(run))
         except _NeedsPass, Exception:  # the pass meets an error again, and knows what follows
             return None
-        has_loose_ends = records.stream.entries or records.last_entry
-        if has_loose_ends or isinstance(history.read_outcome(stored), Failed):
+        if isinstance(history.read_outcome(stored), Failed):
             return None
-        return Finished(stored)
+        if self._attempt is not None and not await self._write_held(self._attempt, stored):
+            return None
+        has_loose_ends = bool(records.stream.entries or records.last_entry)
+        return None if has_loose_ends and not self.is_finished else Finished(stored)
+
+    async def _write_held(self, attempt: EarlyAttempt, outcome: object) -> bool:
+        """Returns whether the store has the result from which the outcome has followed."""
+        stream = self.records.stream
+        has_earlier_writes = bool(self._checkpoints or stream.entries) or stream.publishing.locked()
+        await attempt.write(None if has_earlier_writes else partial(self._finish_with, outcome))
+        return attempt.has_result and (await self._take_result(attempt)).first
+
+    async def _finish_with(self, outcome: object, key: str, value: object, took: timedelta) -> bool:
+        assert self.finish is not None
+        self.is_finished = await self.finish(key, value, outcome, took=took)
+        return self.is_finished
 
     # For `Run`
 
@@ -183,11 +217,10 @@ class HeadStart(StepTables):
         policy = self.policies.get(key, ORDINARY)
         attempt = EarlyAttempt(self, call, records, bound, options, parse, policy)
         self._attempt = self.attempts[key] = attempt
-        await attempt.start_early(write_lock)
-        if not attempt.has_result:
+        await attempt.start_early(write_lock, may_hold=self.finish is not None)
+        if attempt.held is None and not attempt.has_result:
             raise _NeedsPass
-        recorded = await attempt.run(write_lock)
-        await self._forget_attempt()
+        recorded = attempt.held or await self._take_result(attempt)
         scope.set(self.mark)
         fresh = recorded.first and type(recorded) is not Planned
         return parsed(self._workflow, key, parse, recorded.value, fresh)
@@ -199,6 +232,11 @@ class HeadStart(StepTables):
             if is_replayed:
                 events.emit_replayed(key)
             events.before_pass += (key,)
+
+    async def _take_result(self, attempt: EarlyAttempt) -> Recorded:
+        recorded = await attempt.run(None)
+        await self._forget_attempt()
+        return recorded
 
     async def _forget_attempt(self) -> None:
         self._attempt = None

@@ -1,14 +1,21 @@
 """`EarlyAttempt`: an attempt that begins before its pass. [RUN-HEAD-START]"""
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import timedelta
+from functools import partial
 
 from durable_core.contract import Recorded
+from durable_core.engines.values import is_plain
 from durable_core.errors import TooLarge
+from durable_core.parsing import as_declared
 from durable_flow.runtime._engine.steps.attempt import AttemptOwner, StepAttempt
 from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime._steps.transactions import WriteLock
+
+type FinishWith = Callable[[str, object, timedelta], Awaitable[bool]]
+"""Records a step's result with the outcome, or else returns false. [DUR-WITH]"""
 
 
 class EarlyAttempt(StepAttempt):
@@ -20,18 +27,30 @@ class EarlyAttempt(StepAttempt):
     Attributes:
         is_adopted: Whether a pass has taken over.
         has_news: Whether the store may have a cancellation, for which the pass has to poll.
+        held: A result that waits for `write`. `adopt` and `end` have it recorded too.
     """
 
     is_adopted = False
     has_news = False
-    _is_released = False  # it waits for no pass any more
+    held: Recorded | None = None
+    _may_hold = False
+    _finish_with: FinishWith | None = None
+    _is_released = False  # it waits for nobody any more
     _released: asyncio.Future[None] | None = None
     _alert: asyncio.Future[None]
 
-    def start_early(self, write_lock: WriteLock | None) -> asyncio.Future[None]:
-        """Starts the attempt. The future is done when it has ended, or needs a pass."""
+    def start_early(self, write_lock: WriteLock | None, *, may_hold: bool) -> asyncio.Future[None]:
+        """Starts the attempt. The future is done when it ends, holds a result or needs a pass."""
+        self._may_hold = may_hold
         self._alert = self._call.task.get_loop().create_future()
         self._start(write_lock).add_done_callback(self._raise_alert)
+        return self._alert
+
+    def write(self, finish_with: FinishWith | None) -> asyncio.Future[None]:
+        """Has the held result recorded. The future is done when the attempt has ended."""
+        self._finish_with = finish_with
+        self._alert = self._call.task.get_loop().create_future()
+        self._release()
         return self._alert
 
     def _raise_alert(self, _task: object = None) -> None:
@@ -81,8 +100,8 @@ class EarlyAttempt(StepAttempt):
         if self._released is not None and not self._released.done():
             self._released.set_result(None)
 
-    async def _wait_for_pass(self) -> None:
-        """Waits until `adopt` or `end`. A cancellation must not replace the exception meanwhile."""
+    async def _wait_for_release(self) -> None:
+        """Waits for `adopt`, `end` or `write`. No cancellation may replace the function's end."""
         if self._is_released:
             return
         self._released = self._call.task.get_loop().create_future()
@@ -94,14 +113,32 @@ class EarlyAttempt(StepAttempt):
     async def _snooze_or_fail(self, raised: BaseException, began: float) -> Recorded:
         try:
             if not isinstance(raised, GeneratorExit):  # the coroutine may be thrown away
-                await self._wait_for_pass()
+                await self._wait_for_release()
             return await super()._snooze_or_fail(raised, began)
         finally:
             del raised  # avoids a reference cycle through its traceback
 
     async def _record(self, result: object, took: timedelta) -> Recorded:
+        # Only a value that is its own record can stand for the store's reply.
+        if self._may_hold and is_plain(result) and as_declared(self._parse, result) is result:
+            held = self.held = Recorded(result, True)
+            await self._wait_for_release()
+            if await self._finish(held, took):
+                return held
         try:
             return await super()._record(result, took)
         except TooLarge:
-            await self._wait_for_pass()
+            await self._wait_for_release()
             raise
+
+    async def _finish(self, held: Recorded, took: timedelta) -> bool:
+        """Returns whether the store has taken the result together with the outcome."""
+        finish_with, self._finish_with = self._finish_with, None  # it refers to the head start
+        if finish_with is None:
+            return False
+        claim = self._records.claim
+        sent = claim.monotonic()
+        if not await claim.insist(self._key, partial(finish_with, self._key, held.value, took)):
+            return False
+        self._records.wrote(sent, self._key, held)
+        return True

@@ -1,0 +1,71 @@
+"""Mutants of `Finisher`."""
+# mypy: ignore-errors
+
+from dataclasses import replace
+
+from durable_conformance import _reference as reference
+from durable_core.keys import OUTCOME
+from mutants.registry import mutant
+from mutants.store import RULES
+
+
+def breaks(clause, text):
+    return lambda finish_with: mutant(clause, text, RULES, finish_with=finish_with)
+
+
+def record_and_finish(state, now, turn, step, outcome):
+    state, _ = reference.record(state, now, turn.holder, step.key, step.encoded, step.took)
+    state, _ = reference.finish(state, now, turn, outcome)
+    return state, True
+
+
+@breaks("DUR-WITH", "the step is not recorded")
+def _(old, state, now, turn, step, outcome):
+    _, is_finished = old(state, now, turn, step, outcome)
+    return reference.finish(state, now, turn, outcome)[0] if is_finished else state, is_finished
+
+
+@breaks("DUR-WITH", "the step has no duration")
+def _(old, state, now, turn, step, outcome):
+    return old(state, now, turn, replace(step, took=None), outcome)
+
+
+@breaks("DUR-WITH", "the delivery is not acknowledged")
+def _(old, state, *rest):
+    after, is_finished = old(state, *rest)
+    return replace(after, wakeup=state.wakeup), is_finished
+
+
+@breaks("DUR-WITH-DECLINED", "a supplied result gets another value's outcome")
+def _(old, state, now, turn, step, outcome):
+    records = state.ledger.records
+    is_supplied = step.key in records and records.record(step.key).token is None
+    return (record_and_finish if is_supplied else old)(state, now, turn, step, outcome)
+
+
+@breaks("DUR-WITH-DECLINED", "a message is overlooked")
+def _(old, state, *rest):
+    return (record_and_finish if state.ledger.records.inbox else old)(state, *rest)
+
+
+@breaks("DUR-WITH-DECLINED", "a superseded pass finishes")
+def _(old, state, now, turn, *rest):
+    holder = replace(turn.holder, token=state.ledger.claim.token)
+    return old(state, now, replace(turn, holder=holder), *rest)
+
+
+@breaks("DUR-WITH-DECLINED", "a declined call records the step")
+def _(old, state, now, turn, step, outcome):
+    state, is_finished = old(state, now, turn, step, outcome)
+    return reference.record(state, now, turn.holder, step.key, step.encoded)[0], is_finished
+
+
+@breaks("DUR-WITH-REPEAT", "a repeat is declined")
+def _(old, state, *rest):
+    return (state, False) if OUTCOME in state.ledger.records else old(state, *rest)
+
+
+@breaks("DUR-WITH-REPEAT", "the step alone counts as a repeat")
+def _(old, state, now, turn, step, outcome):
+    is_recorded = step.key in state.ledger.records
+    return (state, True) if is_recorded else old(state, now, turn, step, outcome)
