@@ -24,6 +24,7 @@ from durable_flow.runtime._functions.workflow_functions import resolve_children
 from durable_flow.runtime._values.narrowing import deferring_refusals
 from durable_flow.runtime.history._child_ids import DEFAULT_ID, GROUP_CALL, ITEM_CALL, ITEM_PREFIX
 from durable_flow.runtime.history._replies import reply_key
+from durable_flow.runtime.history._slot_ledger import count_received
 from durable_flow.runtime.history.messages import open_envelope
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.runtime.history.tags import TagValue, changes_as_text, tags_in
@@ -138,7 +139,8 @@ class Patterns:
     async def group(self) -> list[object]:
         """Runs the children of a group, whose input is a batch, and returns their ends."""
         batch = Batch.from_input(self._records[keys.INPUT])
-        return await FanOut(self._replay, self._children, self.child_id, batch).ends()
+        received = 0 if batch.is_revived_in(self._records) else count_received(self._records)
+        return await FanOut(self._replay, self._children, self.child_id, batch).ends(received)
 
     async def reply(self, entry: Entry[object], value: object) -> None:
         """Implements `Run.reply`. [RUN-ASK]"""

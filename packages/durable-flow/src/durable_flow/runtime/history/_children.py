@@ -161,6 +161,15 @@ def starting_link(workflow: str, records: History) -> object:
     return None
 
 
+def parent_life(records: History) -> object:
+    """Returns the `life` of a child's `parent_record`."""
+    match records[keys.PARENT]:
+        case [str(), str(), object() as life]:
+            return life
+        case _:
+            return None
+
+
 def parent_of(records: History) -> str | None:
     """Returns the id of the workflow that waits for this workflow, or `None`."""
     if keys.PARENT not in records:

@@ -708,9 +708,10 @@ class Run(SmallRun[E_contra]):
     ) -> Sequence[object]:
         """Runs a child workflow for each item, a few at a time, and waits for all children.
 
-        A child that fails does not stop the others. More than fifty items are divided among
-        workflows called `durable:children/…`, each with a fixed share of `at_once`. In a test with
-        `crash_everywhere`, use at most fifty, and supply each result under the name of its call.
+        A child that fails does not stop the others, and one that retries or waits uses only one
+        slot of `at_once`. More than fifty items are divided among workflows called
+        `durable:children/…`. In a test with `crash_everywhere`, use at most fifty, and supply each
+        result under the name of its call.
 
         Args:
             key: The prefix of the calls' names: `page 0`, `page 1` and so on for `page`.

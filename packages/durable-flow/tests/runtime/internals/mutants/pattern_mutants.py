@@ -126,6 +126,61 @@ def _(real, batch, positions, at_once):
     return real(batch, positions, batch.at_once)
 
 
+GIVER = "durable_flow.runtime._engine.children.idle_slots:_Giver"
+
+
+@breaks("RUN-CHILDREN-STUCK", f"{GIVER}._siblings", "the shares are fixed")
+def _(real, giver):
+    return []
+
+
+@breaks("RUN-CHILDREN-STUCK", f"{GIVER}._find_below", "no slot goes down")
+async def _(real, giver):
+    await giver._close()
+
+
+@breaks("RUN-CHILDREN-STUCK", f"{GIVER}._has_input", "a half started group gets a slot")
+async def _(real, giver, group):
+    return True
+
+
+@breaks("RUN-CHILDREN-STUCK", f"{GIVER}._count_idle", "a last slot goes up twice")
+def _(real, giver):
+    return real(giver) + (not giver._unfinished)
+
+
+@breaks("RUN-CHILDREN-STUCK", f"{GIVER}._give", "a gift that has arrived is given again")
+async def _(real, giver, offer, gift):
+    return await real(giver, offer, gift) and not gift["offer"].endswith("/1")
+
+
+@breaks(
+    "RUN-CHILDREN-STUCK",
+    "durable_flow.runtime._engine.children.fan_out:Batch.is_revived_in",
+    "a revived group keeps its gifts",
+)
+def _(real, batch, records):
+    return False
+
+
+@breaks(
+    "RUN-CHILDREN-STUCK",
+    "durable_flow.runtime.worker._features.groups:Group.release",
+    "a failed group keeps its slots",
+)
+async def _(real, group, decision):
+    pass
+
+
+@breaks(
+    "RUN-CHILDREN-STUCK",
+    "durable_flow.runtime._engine.passes.keeping:Keeping._is_expected",
+    "a cached group overlooks a gift",
+)
+def _(real, keeping, key):
+    return key.startswith("ended:") or real(keeping, key)
+
+
 @breaks(
     "RUN-CHILD-QUEUE",
     "durable_flow.runtime._engine.children.children:Children._write_input",

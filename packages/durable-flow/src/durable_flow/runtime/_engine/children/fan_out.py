@@ -2,7 +2,8 @@
 
 Each ending child wakes the parent, which replays: with all children under one parent the cost would
 be quadratic. So a parent has a bounded number of children, and hands further items to *groups*. A
-group is a child workflow that every worker can run, and which does the same.
+group is a child workflow that every worker can run, and which does the same. Each group begins with
+a share of `at_once`, and `idle_slots` moves what it no longer needs to the others.
 
 [RUN-CHILDREN] Each item gets one child, at most `at_once` children run at a time, and the results
     come in the order of the items. A failing child does not stop the other children. No workflow
@@ -18,7 +19,7 @@ from typing import TypedDict, cast
 
 from durable_core import keys
 from durable_core.engines.failures import details_of, leaves
-from durable_core.engines.records import as_field, step_failed
+from durable_core.engines.records import History, as_field, step_failed
 from durable_core.errors import NotEncodable, StepFailed, Suspended
 from durable_core.parsing import Parser
 from durable_flow.runtime import history
@@ -56,6 +57,35 @@ class Batch:
         """Returns a batch of some of the items."""
         numbers = self.numbers[positions]
         return replace(self, numbers=numbers, items=self.items[positions], at_once=at_once)
+
+    def divide(self) -> list[tuple[slice, int]]:
+        """Returns the positions and the `at_once` of each group, or nothing if none is needed."""
+        count = len(self.items)
+        if count <= _MOST_CHILDREN:
+            return []
+        if self.at_once == 1:
+            size = max(_IN_SEQUENCE, ceil(count / _IN_SEQUENCE))
+            return [(slice(first, first + size), 1) for first in range(0, count, size)]
+        # every group takes items from all over the list, so that the first ones begin first
+        at_once = min(self.at_once, count)
+        groups = _count_groups(count, at_once)
+        return [
+            (slice(first, None, groups), len(range(first, at_once, groups)))
+            for first in range(groups)
+        ]
+
+    def slots_by_call(self) -> dict[str, int]:
+        """Returns the names of the batch's calls, and with how many slots each begins."""
+        key = self.settings["key"]
+        of_groups = {
+            GROUP_CALL.format(key=key, number=self.numbers[positions][0]): at_once
+            for positions, at_once in self.divide()
+        }
+        return of_groups or {ITEM_CALL.format(key=key, number=number): 1 for number in self.numbers}
+
+    def is_revived_in(self, records: History) -> bool:
+        """Returns whether a group with these records runs failed children again."""
+        return any(history.attempt_count(records, call) for call in self.slots_by_call())
 
     def as_input(self) -> list[object]:
         """Returns the input of the group that runs this batch."""
@@ -110,7 +140,7 @@ class FanOut:
                     results.append(step_failed(workflow, key, end))
         return results
 
-    async def ends(self) -> list[object]:
+    async def ends(self, received: int = 0) -> list[object]:
         """Returns the end of each item's child. Raises a failure, unless failures are returned.
 
             await run.children("page", render, range(1_000))
@@ -121,22 +151,20 @@ class FanOut:
         If several children fail, the workflow gets one failure, but reviving the workflow revives
         all failed children.
         Test: `test_a_failed_child_stops_no_other_and_is_revived_with_its_parent`.
+
+        `received` is the number of slots that a group has beyond its `at_once`.
         """
         count = len(self._batch.items)
-        at_once = min(self._batch.at_once, count)
-        if count <= _MOST_CHILDREN:
+        slots = self._batch.at_once + received
+        groups = self._batch.divide()
+        if not groups:
             positions = iter(range(count))
-            await _run_all([self._run_items(positions) for _ in range(at_once)])
-        elif at_once == 1:
-            size = max(_IN_SEQUENCE, ceil(count / _IN_SEQUENCE))
-            for first in range(0, count, size):
-                await self._run_group(slice(first, first + size), 1)
+            await _run_all([self._run_items(positions) for _ in range(min(slots, count))])
+        elif slots == 1:
+            await self._run_groups(iter(groups))
         else:
-            # every group takes items from all over the list, so that the first ones begin first
-            groups = _count_groups(count, at_once)
-            shares = [len(range(first, at_once, groups)) for first in range(groups)]
-            parts = [slice(first, None, groups) for first in range(groups)]
-            await _run_all(list(map(self._run_group, parts, shares, strict=True)))
+            waiting = iter(groups)
+            await _run_all([self._run_groups(waiting) for _ in range(min(slots, len(groups)))])
         if self._failures and not self._batch.settings["return_failures"]:
             # so that reviving this workflow revives them
             for failed in self._failures.values():
@@ -167,6 +195,11 @@ class FanOut:
                 self._note_failure(slice(position, position + 1), failed)
             else:
                 self._ends[position] = {"value": value}
+
+    async def _run_groups(self, groups: Iterator[tuple[slice, int]]) -> None:
+        """Runs one group after the other. Several of these share the groups."""
+        for positions, at_once in groups:
+            await self._run_group(positions, at_once)
 
     async def _run_group(self, positions: slice, at_once: int) -> None:
         part = self._batch.part(positions, at_once)

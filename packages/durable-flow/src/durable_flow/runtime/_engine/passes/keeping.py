@@ -38,6 +38,7 @@ from durable_flow.runtime._engine.suspension.dormant import RETRY
 from durable_flow.runtime._introspection.tasks import Task
 from durable_flow.runtime._introspection.unwinding import obstacle_in
 from durable_flow.runtime._operations.cancelled_above import cancelled_above
+from durable_flow.runtime.history._slot_ledger import SLOTS
 from durable_flow.runtime.history.signals import holds_signals, signals_at
 from durable_flow.runtime.hooks._relay import Obstacle
 
@@ -264,8 +265,10 @@ class Keeping:
         return all(is_same_value(news[key], own) for key, own in self._records.since.items())
 
     def _is_expected(self, key: str) -> bool:
-        if key in self._records.written or key.startswith((keys.INBOX, keys.ENDED)):
+        if key in self._records.written:
             return True
+        if key.startswith((keys.INBOX, keys.ENDED)):
+            return not key.startswith(SLOTS)  # a group counts its slots when its function begins
         return key in self._answered or bool(self._calls.dormant.waiting_for(key))
 
     def wake(self, news: Mapping[str, object]) -> None:

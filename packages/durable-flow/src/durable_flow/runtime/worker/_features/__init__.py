@@ -8,6 +8,7 @@ features that it uses. The other functions here serve where no feature has been 
 | --- | --- |
 | `feature`, `view` | the moments of a turn, and what a feature sees of it |
 | `parent` | reports the end of a child |
+| `groups` | hands on the idle slots of `run.children` |
 | `job_notes` | notes what `withdraw` and `rerun` need |
 | `job_link`, `later_calls` | starts `on_failure`, and the next run of a `waiting_key` |
 | `entities`, `workers_turn` | runs the line of a key, and commits a request |
@@ -22,11 +23,13 @@ from datetime import timedelta
 from durable_core.contract import Durable, E
 from durable_core.keys import CANCEL, PARENT, SCHEDULE, STARTED
 from durable_flow.runtime._marks import is_of_closed_limit as is_waived
+from durable_flow.runtime.history._child_ids import is_group
 from durable_flow.runtime.history._entities import ignores_cancel, role_of, with_cancel_ignored
 from durable_flow.runtime.history._handlers import HANDLER_SUFFIX as DERIVED_SUFFIX
 from durable_flow.runtime.history._schedules import schedule_name_of
 from durable_flow.runtime.worker._features import (
     closed_limits,
+    groups,
     holds,
     job_link,
     parent,
@@ -63,7 +66,10 @@ OWN_PREFIX = SCHEDULE
 
 def pick_by_history(turn: TurnView, records: Mapping[str, object]) -> list[Feature]:
     """Returns the features that take part even if the engine cannot read the loaded records."""
-    return [parent.ParentLink(turn, records)] if PARENT in records else []
+    if PARENT not in records:
+        return []
+    link = parent.ParentLink(turn, records)
+    return [link, groups.Group(turn)] if is_group(turn.workflow) else [link]
 
 
 def pick_by_notes(turn: TurnView, notes: TurnNotes) -> list[Feature]:

@@ -8,6 +8,7 @@ from durable_core.contract import Durable
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import execution as execution
+from durable_flow.runtime._engine.children.idle_slots import hand_on_idle_slots
 from durable_flow.runtime._engine.passes import WorkerPass
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
@@ -94,6 +95,11 @@ class TurnView:
     ) -> str | None:
         """Gives the next run the signals but the `used` ones, and returns the restart's `after`."""
         return await EarlyAnswers(self.engines_records).carry_over(after, used=used, added=added)
+
+    async def hand_on_idle_slots(self) -> None:
+        """For a group of children: gives the slots that it no longer needs to another group."""
+        if self._records is not None:
+            await hand_on_idle_slots(self.store, self._records)
 
     # The pass. Without one, there is nothing to report or to do.
 
