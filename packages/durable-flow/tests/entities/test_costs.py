@@ -1,5 +1,6 @@
 """What a message costs, in Python calls of the engine."""
 
+import asyncio
 import sys
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,7 +13,7 @@ import durable_conformance
 import durable_core
 import durable_flow
 from durable_flow import entity
-from durable_flow.runtime import Run
+from durable_flow.runtime import Run, start
 
 ENGINE = tuple(str(Path(package.__file__).parent) for package in (durable_core, durable_flow))
 # The calls of the memory store are left out: it does in Python what a server does by itself.
@@ -83,3 +84,28 @@ async def test_a_key_falls_idle_without_another_pass():
     await bench.worker().settle([counter])
     assert taken == ["counter/1", "counter/1/7", "counter/1"]
     assert set(await bench.store.checkpointer.load("counter/1")) == {"life:start", "input", "life:"}
+
+
+async def test_parallel_asks_do_not_read_the_records_of_all_others(monkeypatch):
+    count, loaded = 40, []
+
+    @entity
+    async def stock(run: Run, amount: int, state: dict[str, int]) -> int:
+        return amount
+
+    async def reserve(run):
+        await asyncio.gather(*(run.ask(f"item {one}", stock, one, 1) for one in range(count)))
+
+    bench = Bench(reserve)  # nothing answers
+    load = bench.store.checkpointer.load
+
+    async def counted(workflow, /, *, skip=0):
+        records = await load(workflow, skip=skip)
+        await asyncio.sleep(0)  # as a server takes its time
+        loaded.append(len(records) if workflow == "reserve/1" else 0)
+        return records
+
+    await start(bench.store, "reserve/1")
+    monkeypatch.setattr(bench.store.checkpointer, "load", counted)
+    await bench.work()
+    assert count < sum(loaded) <= 3 * len(await load("reserve/1"))

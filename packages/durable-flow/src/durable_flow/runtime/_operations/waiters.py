@@ -77,8 +77,13 @@ def waking_queue(durable: Durable) -> str:
 
 def waiters_in(records: History, workflow: str) -> list[tuple[Signal, Waiter]]:
     """Returns who waits for a workflow. A stored fork may have those of its source too."""
+    return waiters_among(signals_in(records), workflow)
+
+
+def waiters_among(signals: Iterable[Signal], workflow: str) -> list[tuple[Signal, Waiter]]:
+    """Is `waiters_in` for some of a workflow's signals."""
     found: list[tuple[Signal, Waiter]] = []
-    for signal in signals_in(records):
+    for signal in signals:
         waiter = _read_waiter(signal.value) if signal.key == keys.WAITER else None
         if waiter is not None and waiter.awaited == workflow:
             found.append((signal, waiter))

@@ -20,6 +20,10 @@ class FlowTurns(Turns, Protocol):
         """Returns the context for another workflow, if the function is in a `carrying` block."""
         ...
 
+    async def waiters(self) -> list[str]:
+        """Returns the workflows that have begun to wait for this one's end, as the store has it."""
+        ...
+
     def name_in_log(self, hidden: str, name: str, /) -> None:
         """Has the log say `name` for the call `hidden`, which the caller makes next."""
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Never, TypeVar, cast
 
+from durable_core import keys
 from durable_core.engines.steps import Again
 from durable_flow.runtime._operations.carrying import context_within
+from durable_flow.runtime._operations.waiters import waiters_among
 
 if TYPE_CHECKING:
     from durable_flow.runtime._engine.passes import ActivePass
@@ -61,6 +63,12 @@ class TurnsOfPass:
     def chosen_context(self, workflow: str, /) -> Mapping[str, object] | None:
         outer = self._active._around_worker  # pyright: ignore[reportPrivateUsage]
         return context_within(outer, workflow)
+
+    async def waiters(self) -> list[str]:
+        records = self._active.records
+        await records.refresh_with_others()
+        found = waiters_among(records.signals.of(keys.WAITER), records.workflow)
+        return [waiter.workflow for _, waiter in found]
 
     def name_in_log(self, hidden: str, name: str, /) -> None:
         self._active.replay.cancellation.reports.last_ask = hidden, name

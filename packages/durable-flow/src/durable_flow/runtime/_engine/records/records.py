@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, suppress
 from datetime import datetime, timedelta
 from functools import partial
-from itertools import chain, filterfalse, islice, takewhile
+from itertools import chain, count, filterfalse, islice, takewhile
 from typing import TYPE_CHECKING, Generic
 
 from durable_core.backend import sizes
@@ -51,6 +51,7 @@ from durable_flow.runtime import history
 from durable_flow.runtime._claim import Claim
 from durable_flow.runtime._engine.records.backlog import Backlog, Backlogged
 from durable_flow.runtime._engine.records.hooks import PassHooks
+from durable_flow.runtime._engine.records.shared_refresh import SharedRefresh
 from durable_flow.runtime._functions.streams import Stream
 from durable_flow.runtime._operations.carrying import attempting
 from durable_flow.runtime._operations.size_limits import last_read, limits_of
@@ -160,6 +161,7 @@ class Records(Generic[E_contra]):
         self.deadline: datetime | None = None  # of the whole workflow; the worker sets it
         self.is_new: bool = False  # whether this pass recorded something
         self._child_ends: dict[str, str] = {}  # by the names of the calls
+        self._positions: dict[str, int] = {}  # of the keys, once `is_after` needs them
         self._former_names: FormerNames | None = None
         if has_format_1:
             self._former_names = FormerNames(self.workflow, format_1_keys(loaded))
@@ -223,6 +225,7 @@ class Records(Generic[E_contra]):
         self.since.clear()
         self.written.clear()
         self.refreshed.clear()
+        self._positions.clear()
         self._add_entries(unknown)
         self._count = len(self.loaded)
         self._refreshed_at = self.claim.monotonic()
@@ -380,6 +383,19 @@ class Records(Generic[E_contra]):
         known = [*self._loaded_keys, *self.since]
         return set(known[known.index(key) + 1 :])
 
+    def is_after(self, key: str, earlier: str) -> bool:
+        """Is `key in after(earlier)`, at a cost that does not grow with the history.
+
+        A cancelled workflow asks this for each of its children.
+        Test: `test_a_cancellation_costs_the_same_for_each_call`.
+        """
+        positions = self._positions
+        if not positions:
+            positions.update(zip(self._loaded_keys, count()))
+        unknown = takewhile(lambda one: one not in positions, reversed(self.since))
+        positions.update(zip(reversed(list(unknown)), count(len(positions))))
+        return positions.get(key, -1) > positions[earlier]
+
     @property
     def newer(self) -> list[str]:
         """The keys of the records that were not there when the pass began."""
@@ -535,6 +551,14 @@ class Records(Generic[E_contra]):
                 self._add_entries((key,))
         self.refreshed.extend(islice(found, self._count - skip, None))
         self._count = max(self._count, skip + len(found))
+
+    async def refresh_with_others(self) -> None:
+        """Is `refresh` for a call of which a workflow may make thousands concurrently."""
+        await self._shared_refresh.run(self.refresh)
+
+    @cached_property
+    def _shared_refresh(self) -> SharedRefresh:
+        return SharedRefresh()
 
     def _add_entries(self, keys: Iterable[str]) -> None:
         """Notes the messages among new records. Signals share the inbox with them. [RUN-SIGNAL]"""
