@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import contextvars
+import weakref
 from datetime import timedelta
 
 import pytest
@@ -224,6 +226,90 @@ async def in_a_loop_over_a_generator(run, log):
         await three_answers(run)
 
 
+SHARED_SLOTS = asyncio.Semaphore(100)
+LOCKS = weakref.WeakValueDictionary()
+
+
+async def in_a_shared_semaphore(run, log):
+    log.append("ran")
+    async with SHARED_SLOTS:
+        await three_answers(run)
+
+
+async def in_a_lock_that_others_can_find(run, log):
+    log.append("ran")
+    async with LOCKS.setdefault("account", asyncio.Lock()):
+        await three_answers(run)
+
+
+async def in_with_around_the_wait_for_a_slot(run, log):
+    slots = asyncio.Semaphore()
+
+    async def holding():
+        async with slots:
+            await three_answers(run)
+
+    async def queued():
+        with contextlib.ExitStack():
+            async with slots:
+                pass
+
+    log.append("ran")
+    await asyncio.gather(holding(), queued())
+
+
+async def in_a_manager_around_a_semaphore(run, log):
+    @contextlib.asynccontextmanager
+    async def manager():
+        try:
+            async with asyncio.Semaphore():
+                yield
+        finally:
+            log.append("ran")
+
+    async with manager():
+        await three_answers(run)
+
+
+async def with_a_call_in_the_arguments_of_a_cleanup(run, log):
+    try:
+        await three_answers(run)
+    finally:
+        await run.step("release", same, log.append("ran"))
+
+
+async def with_an_await_in_the_arguments_of_a_cleanup(run, log):
+    async def note():
+        log.append("ran")
+
+    try:
+        await three_answers(run)
+    finally:
+        await run.step("release", same, await note())
+
+
+async def with_the_step_of_something_else(run, log):
+    class Motor:
+        async def step(self):
+            log.append("ran")
+
+    motor = Motor()
+    try:
+        await three_answers(run)
+    finally:
+        await motor.step()
+
+
+async def with_a_finally_around_the_step_of_a_cleanup(run, log):
+    try:
+        await three_answers(run)
+    finally:
+        try:
+            await run.step("release", same, 1)
+        finally:
+            log.append("ran")
+
+
 async def with_a_timer(run, log):
     log.append("ran")
     asyncio.get_running_loop().call_later(3_600, print)
@@ -248,6 +334,14 @@ async def opted_out(run, log):
         in_a_branch,
         in_an_outer_finally,
         in_a_loop_over_a_generator,
+        in_a_shared_semaphore,
+        in_a_lock_that_others_can_find,
+        in_with_around_the_wait_for_a_slot,
+        in_a_manager_around_a_semaphore,
+        with_a_call_in_the_arguments_of_a_cleanup,
+        with_an_await_in_the_arguments_of_a_cleanup,
+        with_the_step_of_something_else,
+        with_a_finally_around_the_step_of_a_cleanup,
         with_a_timer,
         opted_out,
     ],
@@ -295,6 +389,52 @@ async def test_a_body_that_would_not_notice_is_kept(body):
         await world.answer("a")
         await world.answer("b")
         assert world.replays[W] == 1
+
+
+@pytest.mark.parametrize("ending", ["answers", "cancellation", "eviction"])
+async def test_the_step_of_a_cleanup_runs_once_and_only_at_the_end(ending):
+    """RUN-CACHE-SAME"""
+    release = Effect(1)
+
+    async def body(run):
+        try:
+            await three_answers(run)
+        finally:
+            await run.step(f"release {run.workflow}", release, returns=int)
+
+    async with caching(body) as world:
+        await world.answer("a")
+        await world.answer("b")
+        assert (world.replays[W], release.runs) == (1, 0)
+        if ending == "answers":
+            await world.answer("c")
+        elif ending == "cancellation":
+            await cancel(world.store, W)
+            await world.work()
+    assert release.runs == (ending != "eviction")
+
+
+async def test_an_event_that_becomes_shared_is_waited_for():
+    """RUN-SUSPEND-SHARED: the branch at the event has not run since the workflow was cached."""
+
+    async def body(run):
+        event = asyncio.Event()
+
+        async def subscribe():
+            await run.awaiting("a", int)
+            contextvars.Context().run(asyncio.get_running_loop().call_later, 0.05, event.set)
+            await run.awaiting("b", int)
+
+        async def react():
+            await event.wait()
+            await run.step("react", reaction)
+
+        await asyncio.gather(subscribe(), react())
+
+    reaction = Effect(1)
+    async with caching(body) as world:
+        await world.answer("a")
+        assert reaction.runs == 1
 
 
 async def test_the_log_suggests_the_option_once(tune, caplog):

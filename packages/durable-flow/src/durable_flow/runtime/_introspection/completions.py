@@ -1,4 +1,7 @@
-"""Finds the `asyncio.as_completed` that has called the loop. Tests: `test_as_completed.py`."""
+"""Finds the `asyncio.as_completed` that has called the loop, or in which a task waits.
+
+Tests: `test_as_completed.py`.
+"""
 
 import inspect
 from collections.abc import Collection
@@ -6,9 +9,10 @@ from dataclasses import dataclass
 from typing import cast
 
 from durable_flow.runtime._introspection.owners import is_of_user
-from durable_flow.runtime._introspection.tasks import format_line
+from durable_flow.runtime._introspection.tasks import Task, format_line, frames_of
 
 _TAKER = "_AsCompletedIterator.__init__"  # the function that takes the awaitables, as `aws`
+_WAITER = "_AsCompletedIterator._wait_for_one"
 _EMPTY: dict[object, object] = {}
 _ORDERED: tuple[type, ...] = (list, tuple, dict, type(_EMPTY.keys()), type(_EMPTY.values()))
 _MOST_FRAMES = 10  # between that function and the lane: asyncio's, the engine's, and a tool's
@@ -43,6 +47,17 @@ def calling_completion() -> Completion | None:
             line = format_line(frame.f_code, frame.f_lineno) if is_of_user(frame) else None
             return Completion(given, line)
     return None
+
+
+def awaited_completion(task: Task) -> object | None:
+    """Returns the iterator of the `as_completed` in which a task waits, if any."""
+    waiting = (frame for frame in frames_of(task) if frame.f_code.co_qualname == _WAITER)
+    return next((frame.f_locals.get("self") for frame in waiting), None)
+
+
+def pending_tasks_of(completion: object) -> Collection[object]:
+    """Returns the futures that such an iterator has yet to get; none if it does not say."""
+    return getattr(completion, "_todo", ())
 
 
 def _if_ordered(given: object) -> Collection[object]:

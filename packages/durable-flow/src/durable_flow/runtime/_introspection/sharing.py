@@ -39,6 +39,7 @@ from durable_flow.runtime._introspection.references import (
 from durable_flow.runtime._introspection.tasks import Task
 
 _MOST_OBJECTS = 50_000
+_PER_BRANCH = 50  # objects more, or no primitive of a wide workflow would be found to be its own
 _NOT_FOLLOWED = (type, ModuleType, CodeType, asyncio.AbstractEventLoop)
 # the event loop holds these, and lends nothing out of them
 _NEVER_SHARED = (asyncio.Future, FrameType)
@@ -68,7 +69,7 @@ def shared_among(
     unless a search cannot change the verdict.
     """
     roots = {id(root): root for root in own}
-    objects, edges = _reachable(roots)
+    objects, edges = _reachable(roots, _MOST_OBJECTS + _PER_BRANCH * len(branches))
     references = Counter(target for targets in edges.values() for target in targets)
     holders: defaultdict[int, list[int]] = defaultdict(list)
     for holder, targets in edges.items():
@@ -131,12 +132,14 @@ def _references_from_contexts(targets: list[object], counted: Container[int]) ->
     return Counter(id(referent) for part in uncounted for referent in containers_in(part))
 
 
-def _reachable(roots: dict[int, object]) -> tuple[dict[int, object], dict[int, list[int]]]:
+def _reachable(
+    roots: dict[int, object], most: int
+) -> tuple[dict[int, object], dict[int, list[int]]]:
     """Returns the objects that the roots lead to, and what each object or root refers to."""
     objects: dict[int, object] = {}
     edges: dict[int, list[int]] = {}
     unvisited = deque(roots.values())
-    while unvisited and len(objects) < _MOST_OBJECTS:
+    while unvisited and len(objects) < most:
         holder = unvisited.popleft()
         targets = edges[id(holder)] = []
         for referent in containers_in(holder):

@@ -6,7 +6,7 @@ import asyncio
 import dis
 import gc
 import sys
-from collections.abc import Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from itertools import pairwise
@@ -196,7 +196,7 @@ def bare_futures(task: Task) -> set[int]:
     if is_direct and (blocked_at(task) or not waits_for_peer(task)):
         return set()
     plain: list[object] = [future for future in awaited if type(future) is asyncio.Future]
-    return {id(future) for future in plain if not _is_in_weak_container(future)}
+    return {id(future) for future in plain if not is_in_weak_container(future)}
 
 
 def _is_in_wait_for(task: Task) -> bool:
@@ -215,7 +215,8 @@ def functions_in_wait_for(task: Task) -> Iterator[str]:
             yield getattr(frame.f_locals.get("fut"), "__name__", "")
 
 
-def _is_in_weak_container(value: object) -> bool:
+def is_in_weak_container(value: object) -> bool:
+    """Returns whether others may find an object without referring to it."""
     references = (one for one in getweakrefs(value) if issubclass(type(one), ref))
     return any(one.__callback__ is not None for one in references)
 
@@ -337,11 +338,13 @@ def _coroutine_behind(proxy: object) -> object:
     return next(inner, None)
 
 
-def suspended_frames(task: Task) -> list[tuple[FrameType, int]] | None:
-    """Returns the application's frames in a task, each with the number of its open task groups.
+def suspended_frames(
+    task: Task, is_passive: Callable[[object], bool]
+) -> list[tuple[FrameType, int]] | None:
+    """Returns the application's frames in a task, each with the number of its passive blocks.
 
-    The frames include the generators that the task iterates over. The result is `None` if some are
-    hidden.
+    Those are its open task groups, and each `async with` of a manager that `is_passive`. The frames
+    include the generators that the task iterates over. The result is `None` if some are hidden.
     """
     stack = list(coroutines_of(task))
     innermost = stack[-1] if stack else None
@@ -357,7 +360,7 @@ def suspended_frames(task: Task) -> list[tuple[FrameType, int]] | None:
         if frame is None or not is_of_application(frame):
             continue
         groups = sum(type(manager) is asyncio.TaskGroup for manager in _managers_of(running))
-        frames.append((frame, groups))
+        frames.append((frame, groups + sum(map(is_passive, _entered_managers_of(running)))))
         for referent in gc.get_referents(running):
             if type(referent) in (GeneratorType, AsyncGeneratorType) and id(referent) not in seen:
                 seen.add(id(referent))
@@ -387,6 +390,29 @@ def _is_running(one: object) -> bool:
 
 def _managers_of(running: _Running | _Iterating) -> Iterator[object]:
     """Returns the context managers that a coroutine is in, also inside an `asynccontextmanager`."""
+    for manager in _own_managers_of(running):
+        yield manager
+        if isinstance(generator := getattr(manager, "gen", None), AsyncGeneratorType):
+            yield from _managers_of(cast("_Running", generator))
+
+
+def _entered_managers_of(running: _Running | _Iterating) -> list[object]:
+    """Returns the `_own_managers_of` a coroutine, except one that it is entering.
+
+        with connection:
+            async with slots:  # waits for a slot
+
+    If the semaphore counted, it would stand in for the only open block, which is the connection's.
+    Test: `test_a_body_whose_code_a_suspension_would_run_is_replayed`.
+    """
+    managers = list(_own_managers_of(running))
+    awaited = None if isinstance(running, GeneratorType) else _awaited_in(running)
+    is_entering = getattr(awaited, "__name__", "") == "__aenter__"
+    return managers[:-1] if is_entering else managers
+
+
+def _own_managers_of(running: _Running | _Iterating) -> Iterator[object]:
+    """Returns the managers of the `async with` statements in a coroutine, the innermost last."""
     # It refers to the `__aexit__` of each: to the function and then to its object, or to a method
     # that a descriptor has returned.
     referents: list[object] = [*gc.get_referents(running), None]
@@ -398,10 +424,7 @@ def _managers_of(running: _Running | _Iterating) -> Iterator[object]:
             isinstance(referent, MethodType)
             or getattr(type(following), "__aexit__", None) is referent
         ):
-            manager = referent.__self__ if isinstance(referent, MethodType) else following
-            yield manager
-            if isinstance(generator := getattr(manager, "gen", None), AsyncGeneratorType):
-                yield from _managers_of(cast("_Running", generator))
+            yield referent.__self__ if isinstance(referent, MethodType) else following
 
 
 def _innermost_library_frame(task: Task) -> FrameType | None:

@@ -14,7 +14,7 @@ never too little.
 import asyncio
 import dis
 import traceback
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import takewhile
@@ -35,6 +35,13 @@ _HARMLESS = frozenset(
     {"PUSH_EXC_INFO", "POP_EXCEPT", "COPY", "SWAP", "POP_TOP", "NOP", "EXTENDED_ARG", "BUILD_TUPLE"}
     | {"LOAD_CONST", "LOAD_COMMON_CONSTANT", "STORE_FAST", "STORE_FAST_STORE_FAST", "DELETE_FAST"}
 )
+_VARIABLES = frozenset({"LOAD_FAST", "LOAD_FAST_BORROW", "LOAD_FAST_CHECK", "LOAD_DEREF"})
+# These put the arguments of a call together, and call no function for that.
+_ARGUMENTS = _VARIABLES | frozenset(
+    {"LOAD_FAST_LOAD_FAST", "LOAD_FAST_BORROW_LOAD_FAST_BORROW", "LOAD_GLOBAL", "LOAD_ATTR"}
+    | {"LOAD_CONST", "LOAD_COMMON_CONSTANT", "LOAD_SMALL_INT", "EXTENDED_ARG"}
+    | {"BUILD_TUPLE", "BUILD_LIST", "BUILD_STRING", "FORMAT_SIMPLE"}
+)
 
 
 @dataclass(slots=True)
@@ -43,42 +50,56 @@ class _Handlers:
 
     Attributes:
         handled: The names whose block does not always raise.
+        steppers: The variable `run` of each cleanup that begins with `await run.step(...)`. It is
+            taken to raise, so the rest of that cleanup is not followed.
     """
 
     caught: list[list[str]]
     blocks: int = 0
     handled: list[list[str]] = field(default_factory=list[list[str]])
+    steppers: list[str] = field(default_factory=list[str])
 
 
-def obstacle_in(task: Task, passed_on_by: str = "") -> str | None:
+def _never(_: object) -> bool:
+    return False
+
+
+def obstacle_in(
+    task: Task, passed_on_by: str = "", *, is_passive: Callable[[object], bool] = _never
+) -> str | None:
     """Returns the line at which a suspension would run the application's code, if any.
 
-    The blocks of the module `passed_on_by` do not count.
+    The blocks of the module `passed_on_by` do not count. Nor does an `async with` of an object that
+    `is_passive`, or a cleanup that begins by awaiting the `step` of one.
     """
-    frames = suspended_frames(task)
+    frames = suspended_frames(task, is_passive)
     if frames is None:
         return task.get_name()
-    return _obstacle_among(pair for pair in frames if _module_of(pair[0]) != passed_on_by)
+    own = (pair for pair in frames if _module_of(pair[0]) != passed_on_by)
+    return _obstacle_among(own, is_passive)
 
 
 def obstacle_in_thread(innermost: FrameType | None, begun_by: str) -> str | None:
     """Is `obstacle_in` for the frames of a thread, below those of the module `begun_by`."""
     stack = (frame for frame, _ in traceback.walk_stack(innermost))
     own = takewhile(lambda frame: _module_of(frame) != begun_by, stack)
-    return _obstacle_among((frame, 0) for frame in own)
+    return _obstacle_among(((frame, 0) for frame in own), _never)
 
 
 def _module_of(frame: FrameType) -> object:
     return frame.f_globals.get("__name__")
 
 
-def _obstacle_among(frames: Iterable[tuple[FrameType, int]]) -> str | None:
-    """Is `obstacle_in` for frames, each with the number of its open task groups."""
-    for frame, task_groups in frames:
+def _obstacle_among(
+    frames: Iterable[tuple[FrameType, int]], is_passive: Callable[[object], bool]
+) -> str | None:
+    """Is `obstacle_in` for frames, each with the number of its passive blocks."""
+    for frame, passive_blocks in frames:
         handlers = _handlers_around(frame.f_code, frame.f_lasti)
         may_run = (
             handlers is None
-            or handlers.blocks > task_groups
+            or handlers.blocks > passive_blocks
+            or not all(is_passive(frame.f_locals.get(name)) for name in handlers.steppers)
             or any(_may_catch_suspension(frame, name) for name in handlers.caught)
         )
         if may_run:
@@ -89,7 +110,7 @@ def _obstacle_among(frames: Iterable[tuple[FrameType, int]]) -> str | None:
 def may_run_code(frame: FrameType, error: BaseException) -> bool:
     """Returns whether an error from a frame's instruction may enter a block of its function."""
     handlers = _handlers_around(frame.f_code, frame.f_lasti)
-    if handlers is None or handlers.blocks:
+    if handlers is None or handlers.blocks or handlers.steppers:
         return True
     classes = [one for name in handlers.caught for one in classes_named(frame, name)]
     return any(not isinstance(one, type) or isinstance(error, one) for one in classes)
@@ -101,29 +122,27 @@ def classes_handled(frame: FrameType) -> list[type]:
     return [one for name in names for one in classes_named(frame, name) if isinstance(one, type)]
 
 
-def uses_later(frame: FrameType, value: object) -> bool:
-    """Returns whether the code behind a frame's instruction names a variable that has a value.
+def used_later(frame: FrameType) -> Iterator[int]:
+    """Yields the ids of the values in the variables that a frame names behind its instruction.
 
-    A list, a set or a tuple that contains the value counts too.
+    The items of a list, a set or a tuple count in its place.
     """
-    names = {name for name, held in frame.f_locals.items() if _is_or_contains(held, value)}
-    for instruction in dis.get_instructions(frame.f_code) if names else ():
+    variables = frame.f_locals
+    for name in _variables_behind(frame.f_code, frame.f_lasti):
+        value: object = variables.get(name)
+        is_container = type(value) in (list, set, tuple)
+        yield from map(id, cast("Iterable[object]", value) if is_container else [value])
+
+
+@lru_cache(maxsize=1_000)
+def _variables_behind(code: CodeType, offset: int) -> frozenset[str]:
+    names: set[str] = set()
+    for instruction in dis.get_instructions(code):
         is_variable = "FAST" in instruction.opname or "DEREF" in instruction.opname
-        if is_variable and instruction.offset > frame.f_lasti:
-            named: object = instruction.argval  # it may be a pair of names
-            if any(name == named or _is_pair_with(named, name) for name in names):
-                return True
-    return False
-
-
-def _is_or_contains(held: object, value: object) -> bool:
-    if type(held) in (list, set, tuple):
-        return any(item is value for item in cast("Iterable[object]", held))  # as just checked
-    return held is value
-
-
-def _is_pair_with(named: object, name: str) -> bool:
-    return isinstance(named, tuple) and name in named
+        if is_variable and instruction.offset > offset:
+            named: str | tuple[str, str] = instruction.argval
+            names.update([named] if isinstance(named, str) else named)
+    return frozenset(names)
 
 
 def classes_named(frame: FrameType, name: list[str]) -> tuple[object, ...]:
@@ -210,8 +229,30 @@ def _follow_handler(
                 handlers.handled += handlers.caught[first_name:]
             first_name = len(handlers.caught)
             index = indexes[jump.argval]
+        elif operation in _VARIABLES and (awaiting := _awaited_step(instructions[index:])):
+            handlers.steppers.append(instruction.argval)
+            return awaiting.offset
         elif operation not in _HARMLESS:
             return None
+
+
+def _awaited_step(instructions: list[dis.Instruction]) -> dis.Instruction | None:
+    """Returns the `await` of `await run.step(...)`, if that follows the load of a variable.
+
+        finally:
+            await run.step("release", release, order.id)
+
+    Once the pass is suspended, this raises the suspension again. An argument such as `pool.pop()`
+    would run first. Test: `test_a_body_whose_code_a_suspension_would_run_is_replayed`.
+    """
+    loads = list(takewhile(lambda one: one.opname in _ARGUMENTS, instructions))
+    if not loads or loads[0].opname != "LOAD_ATTR" or loads[0].argval != "step":
+        return None
+    call, awaiting = instructions[len(loads) : len(loads) + 2]
+    if call.opname not in ("CALL", "CALL_KW") or awaiting.opname != "GET_AWAITABLE":
+        return None
+    is_in_arguments = sum(dis.stack_effect(one.opcode, one.arg) for one in (*loads, call)) > 0
+    return None if is_in_arguments else awaiting
 
 
 def awaits_only_once(frame: FrameType) -> bool:

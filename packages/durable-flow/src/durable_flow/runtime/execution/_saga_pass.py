@@ -149,11 +149,19 @@ class SagaPass:
         """Returns the branches that are in a call."""
         return self._replay.order.callers()
 
-    def tasks(self) -> dict[Task, Context]:
-        """Returns the unfinished branches, the oldest first, with their context variables."""
-        tasks = dict.fromkeys([*self._calls.lane.branches(), *self.callers()])
-        contexts = [(task, task.get_context()) for task in tasks]
-        return dict(sorted(contexts, key=lambda pair: pair[1][branch].created_at))
+    def watch_branches(self, note: Callable[[Task, Context], None]) -> None:
+        """Has `note` called for each new branch. An eager task may make a call before that."""
+        self._calls.lane.when_adopting = note
+
+    def branches_among(self, tasks: Collection[Task]) -> list[Task]:
+        """Returns those of some tasks that are unfinished branches, the oldest first."""
+        living = [task for task in tasks if not task.done()]
+        in_calls = {
+            task for task in living if task.get_context().get(scope) is not self._calls.mark
+        }
+        others = in_calls.difference(self.callers()) if in_calls else in_calls
+        branches = (task for task in living if task not in others)
+        return sorted(branches, key=lambda task: task.get_context()[branch].created_at)
 
     async def errors_of_groups_around(self) -> list[BaseException]:
         """Returns the exceptions for which task groups have cancelled the calling task."""
@@ -184,9 +192,10 @@ class SagaPass:
         """Returns the name of a call or, for one of its steps, the engine's name of an `each`."""
         return self._calls.ordered_as(key)
 
-    def waiting_calls(self) -> list[Call]:
-        """Returns the calls that wait for anything but `Cancelled`."""
-        return [call for call, wait in self._calls.all_waits().items() if not is_gate(wait)]
+    def waiting_calls(self, tasks: Collection[Task]) -> list[Call]:
+        """Returns the calls of some tasks that wait for anything but `Cancelled`."""
+        waits = self._calls.all_waits()
+        return [call for call in waits if call.task in tasks and not is_gate(waits[call])]
 
     def interrupt(self, call: Call, error: BaseException) -> None:
         """Ends the wait of a call with an error."""

@@ -21,9 +21,16 @@ class WorkflowCache(Value):
     A workflow is not cached while it waits inside a block whose cleanup may release a lock or a
     connection, unless you set `defer_cleanup`. These blocks are:
 
-    - a `with` or `async with`, including `run.hold`, but not an `asyncio.TaskGroup`;
+    - a `with` or `async with`, including `run.hold`;
     - a `try` with `finally`, `except*` or a bare `except`;
     - a `try` that catches `BaseException`, `Suspended` or `asyncio.CancelledError`.
+
+    An async workflow is still cached inside these:
+
+    - an `asyncio.TaskGroup` or a `Saga`;
+    - an `asyncio.Semaphore` or `asyncio.Lock` that nothing outside the workflow refers to;
+    - a `try` whose `finally` begins with `await run.step(...)`, if the arguments are only
+      variables, attributes, constants, f-strings, and lists or tuples of those.
 
     In a cached workflow, context variables keep the values that they had when the function was
     called, and observers do not get `StepReplayed`.
@@ -32,10 +39,11 @@ class WorkflowCache(Value):
         max_workflows: The maximum number of cached workflows. The workflow that has waited longest
             is evicted first.
         max_bytes: How much memory the cached workflows may take, estimated from their recorded
-            results and the waits that they are in.
+            results and their waiting tasks.
         max_idle: How long a workflow is kept without a wakeup.
         min_records: How many records, such as results of steps, a workflow must have to be cached.
-            With fewer, it is replayed. With 0, even the shortest workflow is cached.
+            As many waiting tasks do too. With fewer, it is replayed. With 0, even the shortest
+            workflow is cached.
         defer_cleanup: Also keep workflows that wait inside a `finally`, a `with`, or an `except`
             that catches `Suspended`. The cleanup code then runs when the workflow leaves the cache,
             and not at each wait. Until then the workflow holds its locks and connections.

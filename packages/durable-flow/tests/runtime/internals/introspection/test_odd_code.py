@@ -165,8 +165,8 @@ def test_a_value_is_used_later_through_a_list():
     task = object()
     waiting = cancels([task])
     next(waiting)
-    assert unwinding.uses_later(waiting.gi_frame, task)
-    assert not unwinding.uses_later(waiting.gi_frame, object())
+    assert id(task) in unwinding.used_later(waiting.gi_frame)
+    assert id(object()) not in unwinding.used_later(waiting.gi_frame)
 
 
 def test_a_function_without_handlers_handles_nothing():

@@ -84,6 +84,24 @@ def _(real, lane, task):
 
 
 @breaks(
+    "RUN-CACHE-COST",
+    "durable_flow.runtime._engine.lane.resting:Resting.add",
+    "every branch is looked at",
+)
+def _(real, resting, tasks):
+    return None
+
+
+@breaks(
+    "RUN-CACHE-SAME",
+    "durable_flow.runtime._engine.passes.passive:Passive._is_own",
+    "a shared lock is held",
+)
+def _(real, passive, lock, *, presumes_own):
+    return True
+
+
+@breaks(
     "RUN-SIGNAL-COST",
     "durable_flow.runtime.history.signals:_SignalIndex.of",
     "a wait reads all signals",

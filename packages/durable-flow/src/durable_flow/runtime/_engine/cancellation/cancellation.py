@@ -744,8 +744,8 @@ class Cancellation:
         if history.child_failure_kind(records.get(child_end)) != "Cancelled":
             return False
         is_deleting = keys.DELETING in records and not self._has_former_rules
-        is_by_deletion = is_deleting and child_end in records.after(keys.DELETING)
-        return is_by_deletion or child_end in records.after(keys.CANCEL)
+        is_by_deletion = is_deleting and records.is_after(child_end, keys.DELETING)
+        return is_by_deletion or records.is_after(child_end, keys.CANCEL)
 
     async def wait_at_gate(self, call: Call) -> None:
         """Raises `Cancelled` in the chosen call, and then in the calls of strays."""
@@ -890,7 +890,7 @@ class Cancellation:
         if key in self._calls.each_of:
             return self._lacks_result(key)
         caught = self._records.caught.upcoming(self._records, key)
-        return not caught or caught[0] in self._records.after(keys.TOLD + key)
+        return not caught or self._records.is_after(caught[0], keys.TOLD + key)
 
     def _lacks_result(self, key: str) -> bool:
         """Returns whether a call has no result.

@@ -55,7 +55,7 @@ from durable_flow.runtime._introspection.tasks import (
     shielded_scopes,
     tasks_awaited_by,
 )
-from durable_flow.runtime._introspection.unwinding import may_run_code, uses_later
+from durable_flow.runtime._introspection.unwinding import may_run_code, used_later
 from durable_flow.runtime.history._cancellation import IN_SHIELD
 from durable_flow.runtime.history._interruptions import read_interruptions
 
@@ -310,10 +310,15 @@ class Shields:
         has_others = any(call.task in foreground for call in others)
         if len(self._since_request) > (_MOST_BESIDE if has_others else _MOST_CALLS):
             return
+        outside = (task for task in foreground if not self._strays.is_shielded(task))
+        frames = (frame for task in outside for frame in waiting_frames(task))
+        used = {
+            one for frame in frames if may_run_code(frame, cancelled) for one in used_later(frame)
+        }
         for call in protected:
             is_short = call.key in self._cleanups.protectable
             goes_first = is_short or not has_others or self._is_in_reach_of_group(call)
-            if goes_first and self._is_awaited(call, foreground, cancelled):
+            if goes_first and self._is_awaited(call, foreground, used):
                 self.survey.awaited.add(call.key)
 
     def _is_in_reach_of_group(self, call: Call) -> bool:
@@ -328,7 +333,7 @@ class Shields:
         lineage = self._strays.lineage(call.task)
         return self.saga_protects(call) and any(map(members_of_groups, lineage))
 
-    def _is_awaited(self, call: Call, foreground: Collection[Task], cancelled: Cancelled) -> bool:
+    def _is_awaited(self, call: Call, foreground: Collection[Task], used: Collection[int]) -> bool:
         """Returns whether `Cancelled` waits for the end of a call's shield.
 
             try:
@@ -336,6 +341,7 @@ class Shields:
             except Cancelled:
                 polling.cancel()  # this would never run
 
+        `used` has the ids of the objects that such handlers may use.
         Tests: `test_a_handler_that_uses_the_task_gets_it_at_the_shield`,
         `test_a_shielded_wait_does_not_hold_up_the_cancellation`.
         """
@@ -352,11 +358,7 @@ class Shields:
         is_only_sleep = keys.SLEEP + call.key in self._records and not waiting_frames(outermost)
         if call.key in self.waits or is_only_sleep:
             return False
-        outside = (task for task in foreground if not self._strays.is_shielded(task))
-        frames = (frame for task in outside for frame in waiting_frames(task))
-        return not any(
-            may_run_code(one, cancelled) and uses_later(one, outermost) for one in frames
-        )
+        return id(outermost) not in used
 
     # From the delivery on
 

@@ -151,6 +151,7 @@ class Strays:
         """
         places = {task: task.get_context().get(branch) for task in tasks}
         by_path = {place.path: task for task, place in reversed(places.items()) if place}
+        awaited: dict[Task, set[object]] = {}  # by each creator, which may have thousands of tasks
         for task, place in places.items():
             if self._node_of(task).creator is not None:  # it has the place of an older task
                 continue
@@ -162,7 +163,9 @@ class Strays:
             creator = by_path[above]
             node = self._node_of(task)
             node.creator = self._node_of(creator)
-            is_awaited = task in awaited_futures(creator)
+            if creator not in awaited:
+                awaited[creator] = set(awaited_futures(creator))
+            is_awaited = task in awaited[creator]
             frames = waiting_frames(creator)[:1] if is_awaited else waiting_frames(task)
             node.is_of_framework = is_only_framework(frames)
 

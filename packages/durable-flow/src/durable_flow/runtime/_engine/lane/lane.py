@@ -4,7 +4,7 @@ import asyncio
 import sys
 from asyncio.tasks import sleep
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from contextvars import Context, copy_context
 from functools import partial
 from time import monotonic
@@ -18,6 +18,7 @@ from durable_flow.runtime._engine.lane.groups import order_calling_group
 from durable_flow.runtime._engine.lane.habits import Habits
 from durable_flow.runtime._engine.lane.host import Arguments, Function, LoopHost, guest
 from durable_flow.runtime._engine.lane.onlookers import Onlooker, mark_onlookers
+from durable_flow.runtime._engine.lane.resting import Resting
 from durable_flow.runtime._engine.lane.timers import Callback, Timer, Timers
 from durable_flow.runtime._engine.lane.wait_tasks import create_wait_task, is_wait
 from durable_flow.runtime._engine.lane.wrapped_tasks import (
@@ -46,6 +47,17 @@ def context_for_step() -> Context:
     return context
 
 
+def _living_among(tasks: dict[ref[Task], Context]) -> list[tuple[Task, Context]]:
+    """Returns the tasks that have not ended, and removes the others."""
+    living: list[tuple[Task, Context]] = []
+    for reference, context in list(tasks.items()):
+        if (task := reference()) is None or task.done():
+            del tasks[reference]
+        else:
+            living.append((task, context))
+    return living
+
+
 class Lane:
     """Runs the callbacks of one pass, and lets in one cause at a time.
 
@@ -64,7 +76,9 @@ class Lane:
         when_due: Is called when a timer is due. Without this callback, timers fire by themselves.
         when_set: Is called when a branch has set a timer.
         when_shielding: Is called for each call of `asyncio.shield`.
+        when_adopting: Is called for each branch that the lane learns of, with its context.
         around_creation: Creates each task of a branch, by calling the given function.
+        resting: The branches that have not run since `rest`. Set it to `None` to forget that.
     """
 
     def __init__(self, mark: object) -> None:
@@ -83,7 +97,9 @@ class Lane:
         self.when_due: Callable[[], None] | None = None
         self.when_set: Callable[[], None] | None = None
         self.when_shielding: Callable[[], None] | None = None
+        self.when_adopting: Callable[[Task, Context], None] | None = None
         self.around_creation: Callable[[Callable[[], Task]], Task] | None = None
+        self.resting: Resting | None = None
         self._ready: deque[Callback] = deque()
         self._arrived: deque[Callback] = deque()  # from outside, while the lane did not run
         self._paused: list[Callback] = []
@@ -135,10 +151,11 @@ class Lane:
     def close(self) -> None:
         """Leaves all that comes later to the event loop."""
         self.when_due = self.when_set = None  # `when_quiet` may yet have calls to release
-        self.around_creation = self.when_shielding = None
+        self.around_creation = self.when_shielding = self.when_adopting = None
         self.timers.is_expected = self.timers.when_ended = None
         self.completions.close()
         self._tasks.clear()
+        self.resting = None
         self._end_reservation()
         self.resume()
         self.fire_due()
@@ -197,6 +214,8 @@ class Lane:
         """
         if args and isinstance(args[0], asyncio.Task):
             self._note_ended(cast("Task", args[0]))  # of any result
+        if self.resting is not None:
+            self.resting.note_callback(function)
         owner = None if args else getattr(function, "__self__", None)
         if context is None:
             context = copy_context()
@@ -406,12 +425,31 @@ class Lane:
     def adopt(self, task: Task, context: Context) -> None:
         """Notes a task of the pass."""
         self._tasks[ref(task)] = context
+        if self.resting is not None:
+            self.resting.others[ref(task)] = context
+        if self.when_adopting is not None and context.get(scope) is self.mark:
+            self.when_adopting(task, context)
         if len(self._tasks) > self._prune_at:
             self._prune_at = _FEW_TASKS + 2 * len(self._living())
 
     def set_aside(self, task: Task) -> Context | None:
         """Forgets a task, and returns the context with which to `adopt` the task again."""
+        if self.resting is not None:
+            self.resting.others.pop(ref(task), None)
         return self._tasks.pop(ref(task), None)
+
+    def rest(self, branches: Iterable[Task]) -> None:
+        """Leaves branches out of `awake_branches` until they run again."""
+        if self.resting is None:
+            self.resting = Resting(self._tasks.copy())
+        self.resting.add(branches)
+
+    def awake_branches(self) -> list[Task]:
+        """Returns the `branches` that are not resting."""
+        if self.resting is None:
+            return self.branches()
+        awake = _living_among(self.resting.others)
+        return [task for task, context in awake if context.get(scope) is self.mark]
 
     def branches(self) -> list[Task]:
         """Returns the workflow's tasks that are not inside a call, in order of starting."""
@@ -422,13 +460,7 @@ class Lane:
         return {task: context[branch].path for task, context in self._living() if branch in context}
 
     def _living(self) -> list[tuple[Task, Context]]:
-        living: list[tuple[Task, Context]] = []
-        for reference, context in list(self._tasks.items()):
-            if (task := reference()) is None or task.done():
-                del self._tasks[reference]
-            else:
-                living.append((task, context))
-        return living
+        return _living_among(self._tasks)
 
     # Timers
 

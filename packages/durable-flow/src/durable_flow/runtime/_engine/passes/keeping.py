@@ -4,16 +4,19 @@ To the order of calls, a kept workflow is one long pass whose waits end late. So
 writes the same records as such a pass, and a replay takes the same path.
 
 [RUN-CACHE-SAME] By default a workflow is cached only if suspending would run none of the workflow's
-    code: no `finally`, no `with` other than a `TaskGroup`, and no `except` that could catch the
-    suspension is around a wait. A workflow that is cancelled, waits for anything outside the run,
-    has an asyncio timer pending, or has a background step to retry is never cached. A workflow that
-    runs code while cached is suspended immediately, and begins nothing.
+    code: no `finally`, no `with`, and no `except` that could catch the suspension is around a wait.
+    Exempt are a `TaskGroup`, an `async with` of a saga or of a lock or semaphore that only the pass
+    refers to, and a `finally` that begins by awaiting `run.step` with arguments that call nothing.
+    A workflow that is cancelled, waits for anything outside the run, has an asyncio timer pending,
+    or has a background step to retry is never cached. A workflow that runs code while cached is
+    suspended immediately, and begins nothing.
 [RUN-CACHE-FRESH] A cached workflow resumes only if the stored history is still the cached history,
     and others have added only messages, ends of children, and answers that the workflow waits for
     or has read. After anything else, such as a record of another pass, a cancellation, a restart or
     a deletion, and after the deadline, the workflow is replayed.
 [RUN-CACHE-COST] A turn of a cached workflow loads only the records since the last turn, and does
-    not inspect the calls that keep waiting.
+    not inspect the calls that keep waiting, nor the branches that keep waiting for other branches
+    or for a slot that one of those holds.
 """
 
 import asyncio
@@ -31,12 +34,12 @@ from durable_core.engines.stores import thresholds
 from durable_core.errors import NotParsed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.passes.continuity import Continuity
+from durable_flow.runtime._engine.passes.passive import Passive
 from durable_flow.runtime._engine.records.memory import memory_of
 from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.suspension.call import Call
 from durable_flow.runtime._engine.suspension.dormant import RETRY
 from durable_flow.runtime._introspection.tasks import Task
-from durable_flow.runtime._introspection.unwinding import obstacle_in
 from durable_flow.runtime._operations.cancelled_above import cancelled_above
 from durable_flow.runtime.history._slot_ledger import SLOTS
 from durable_flow.runtime.history.signals import holds_signals, signals_at
@@ -76,6 +79,7 @@ class Keeping:
         self._calls = replay.calls
         self._records = replay.records
         self._policy = policy
+        self._passive = Passive(replay.calls)
         self.stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._loaded_size: int | None = None
         self._roll_call_at = replay.records.claim.holder.at
@@ -95,7 +99,7 @@ class Keeping:
             self._loaded_size = _size_of(records.loaded, records.loaded_without_backlog)
             if records.backlog is not None:
                 self._loaded_size += records.backlog.size
-        waits = len(self._calls.dormant.calls)
+        waits = self._count_with(())
         new_size = _size_of(records.since, records.since)
         return _PER_WORKFLOW + waits * _PER_WAIT + self._loaded_size + new_size
 
@@ -103,9 +107,9 @@ class Keeping:
 
     def keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool:
         """Makes the calls dormant if the workflow may be kept, and returns whether it may."""
-        if not self._is_worthwhile(waits.values()) or not self._is_at_rest():
-            return False
         tasks = {*branches, *(call.task for call in waits)}
+        if not self._is_worthwhile(waits.values(), tasks) or not self._is_at_rest():
+            return False
         if self._has_obstacle(tasks):
             return False
         causes = [self._cause_of(call, wait) for call, wait in waits.items()]
@@ -116,15 +120,22 @@ class Keeping:
         self.stop()
         return True
 
-    def _is_worthwhile(self, waits: Collection[Wait]) -> bool:
+    def _is_worthwhile(self, waits: Collection[Wait], tasks: Collection[Task]) -> bool:
         """Returns whether a replay is expensive, and a wakeup may come before the eviction."""
-        if len(self._records) < self._policy.min_records:
+        # a task that waits for a signal has no record, and a replay has to create it all the same
+        if max(len(self._records), self._count_with(tasks)) < self._policy.min_records:
             return False
         evicted_at = self._records.claim.now() + self._policy.max_idle
         # a wait for a limit has a type, and may end before its deadline
         timers = [wait.due for wait in waits if wait.kind == "time" and not wait.type]
         ends_soon = any(due is None or due <= evicted_at for due in timers)
         return ends_soon or len(timers) < len(waits) + len(self._calls.dormant.calls)
+
+    def _count_with(self, awake: Collection[Task]) -> int:
+        """Returns how many tasks the workflow has, given those that are not set aside."""
+        resting = self._calls.lane.resting
+        set_aside = len(self._calls.dormant.tasks) + (0 if resting is None else len(resting.tasks))
+        return len(awake) + set_aside
 
     def _is_at_rest(self) -> bool:
         """Returns whether the replay is over, and only the end of a wait can move the workflow.
@@ -161,7 +172,7 @@ class Keeping:
             return self.obstacle_in_thread(tasks) or self._failure_beside(tasks)
         if self._policy.defer_cleanup:
             return None
-        line = next(filter(None, map(obstacle_in, tasks)), None)
+        line = self._passive.obstacle_among(tasks)
         deferring = "or give the worker cache=WorkflowCache(defer_cleanup=True)"
         return None if line is None else Obstacle.around(line, deferring)
 
@@ -170,7 +181,7 @@ class Keeping:
 
         Test: `test_twin_a_collected_failure_that_waits_is_logged`.
         """
-        has_branches = len(tasks) > 1 or bool(self._calls.dormant.calls)
+        has_branches = self._count_with(tasks) > 1
         if has_branches and self._replay.collected.failed:
             reason = "the function waits in parallel after a failed call"
             return Obstacle(reason, "Return `Again` to begin a new history")

@@ -200,6 +200,10 @@ class Stopped(BaseException):
 class SagaHooks(Protocol):
     """Keeps the calls inside a saga from going on, once it is being undone. Flow implements it."""
 
+    def is_saga(self, manager: object, /) -> bool:
+        """Returns whether a context manager is a saga, which passes a suspension on."""
+        ...
+
     @property
     def is_unsaved(self) -> bool:
         """Whether a saga has completed, and `save` has yet to record that."""

@@ -363,6 +363,7 @@ class Calls:
     def _restore_dormant(self) -> None:
         self.state.note_not_kept()
         self.dormant.restore_all()
+        self.lane.resting = None
 
     def _keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool:
         """Suspends the pass without raising anything, if the pass may be kept."""
@@ -371,11 +372,16 @@ class Calls:
             return False
         if not self._keeper.keep(waits, branches):
             return False
+        self.lane.rest(self._waiters.able_to_rest(branches, self._with_callers(branches)))
         self.dormant.stop_timer()
         self.state.note_kept(self.dormant.summary())
         if self.order is not None:
             self.order.suspending()
         return True
+
+    def shared_among(self, locks: Collection[int]) -> set[int]:
+        """Returns which of some locks, given by their ids, anybody outside the pass refers to."""
+        return self._waiters.find_shared(locks, self._with_callers(self.lane.awake_branches()))
 
     # How a pass is interrupted
 
@@ -566,10 +572,10 @@ class Calls:
             # get ahead of it. Test: `test_an_added_step_that_retries_keeps_such_a_race`.
             self._suspend_replay(Outside())
             return
-        branches: dict[Task, object] = {task: task for task in self.lane.branches()}
-        callers: dict[Task, object] = {call.task: call for call in self._calls}
-        dormant = cast("dict[Task, object]", self.dormant.tasks)  # only its keys are read
-        known = ChainMap(branches, callers, dormant)
+        if state.has_returned or state.is_over or self.cancellation is not None:
+            self.lane.resting = None  # the pass is not kept again, and deals with every branch
+        branches = self.lane.awake_branches()
+        known = self._with_callers(branches)
         stall = None if state.is_over else self._stall
         is_blocked = stall is not None and stall.is_blocked() and not state.has_returned
         outside = self._find_outside(branches, known, self._idle_since, is_blocked=is_blocked)
@@ -594,6 +600,15 @@ class Calls:
             self._handle_idle(branches, outside)
         elif not state.is_over:
             outside.log_skipped(self._workflow)
+
+    def _with_callers(self, branches: Collection[Task]) -> Collection[Task]:
+        """Returns all tasks of the pass, given the awake branches. It copies no others."""
+        awake: dict[Task, object] = {task: task for task in branches}
+        callers: dict[Task, object] = {call.task: call for call in self._calls}
+        resting = {} if self.lane.resting is None else self.lane.resting.tasks
+        # only the keys are read
+        set_aside = cast("list[dict[Task, object]]", [self.dormant.tasks, resting])
+        return ChainMap(awake, callers, *set_aside)
 
     def _patience_left(self, waited: float) -> float:
         """Returns how many more seconds an idle pass waits for its branches.
@@ -697,7 +712,7 @@ class Calls:
         waits_only_in_run = not (outside.tasks or outside.at_shared)
         if waits_only_in_run and self._keep(waits, branches):
             return
-        if self.dormant.calls:
+        if self.dormant.calls or self.lane.resting is not None:
             self._restore_dormant()
             self._check_soon()
             return
@@ -721,10 +736,12 @@ class Calls:
         if self.when_suspending is not None:
             self.when_suspending()
         outside.log_suspension(self._workflow, self._patience)
-        for task in (*self.lane.branches(), *(call.task for call in self._calls)):
-            for future in (task, *futures_around(task)):
-                remove_shield_log(future)
-                future.add_done_callback(_retrieve_suspension)
+        tasks = (*self.lane.branches(), *(call.task for call in self._calls))
+        # Each only once: `futures_around` reads all callbacks of a `gather` for each of its tasks.
+        # Test: `test_a_suspension_leaves_one_callback_on_a_gather`.
+        for future in dict.fromkeys(one for task in tasks for one in (task, *futures_around(task))):
+            remove_shield_log(future)
+            future.add_done_callback(_retrieve_suspension)
         if self.order is not None:
             self.order.suspending()
         for call, wait in waits.items():

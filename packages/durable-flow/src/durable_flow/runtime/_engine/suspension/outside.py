@@ -8,11 +8,13 @@ import time
 from collections.abc import Collection, Iterator, Mapping
 from contextvars import copy_context
 from dataclasses import dataclass
+from weakref import WeakSet
 
 from durable_core.engines.failures import log
 from durable_flow.runtime._engine.branches import waits_outside
 from durable_flow.runtime._engine.lane.lane import Lane
 from durable_flow.runtime._functions.scope import running
+from durable_flow.runtime._introspection.completions import awaited_completion, pending_tasks_of
 from durable_flow.runtime._introspection.futures import is_shared_with_thread
 from durable_flow.runtime._introspection.heap import HEAP, TASK_WALKS
 from durable_flow.runtime._introspection.sharing import shared_among
@@ -38,6 +40,7 @@ from durable_flow.runtime._introspection.tasks import (
 # bound the pass would wait for a whole lease duration in vain.
 # Test: `test_a_pass_that_holds_a_slot_does_not_wait_a_lease_for_another`.
 _SLOT = 1.0
+_WITH_SLOTS = ("Lock", "Semaphore")
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +114,7 @@ class Waiters:
         self._since: float | None = None
         self._deadlines: dict[Task, float] = {}
         self._acquired_outside: dict[int, bool] | None = None  # by the last walk since then
+        self._own_completions: WeakSet[object] = WeakSet()  # the `as_completed` of branches
 
     def outside(
         self, branches: Collection[Task], known: Collection[Task], since: float, *, is_blocked: bool
@@ -140,6 +144,35 @@ class Waiters:
         tasks += [task for task, will_be_free in contended.items() if will_be_free]
         return Outside(tasks, at_shared, bool(contended))
 
+    def able_to_rest(self, branches: Collection[Task], known: Collection[Task]) -> list[Task]:
+        """Returns the branches that only other branches can wake, whatever those do later.
+
+            await run.step("subscribe", subscribe, event)  # another branch waits for the event
+
+        So an event, a queue or a future of the workflow may become shared. At a lock that the pass
+        holds, a branch is ahead of whoever comes later.
+        Test: `test_an_event_that_becomes_shared_is_waited_for`.
+        """
+        able: list[Task] = []
+        queued: dict[Task, int] = {}
+        for task in branches:
+            primitive = blocked_at(task)
+            if primitive is None and not waits_outside(task, known):
+                able.append(task)
+            elif primitive is not None and primitive.kind in _WITH_SLOTS:
+                queued[task] = primitive.id
+        if queued:
+            own = _acquired_among(known) - self._shared
+            able += [task for task, lock in queued.items() if lock in own]
+        return able
+
+    def find_shared(
+        self, candidates: Collection[int], known: Collection[Task], *, thorough: bool = False
+    ) -> set[int]:
+        """Returns which of some objects, by their ids, anybody outside the pass refers to."""
+        roots = _roots(known, self._lane)
+        return shared_among(candidates, known, roots, self._inherited, thorough=thorough)
+
     def not_at_own_futures(
         self, branches: Collection[Task], known: Collection[Task], since: float
     ) -> Collection[Task]:
@@ -160,9 +193,7 @@ class Waiters:
             id(one) for one in map(awaited_by, awaited) if is_shared_with_thread(one)
         }
         if unknown := futures - self._shared_futures:
-            self._shared_futures |= shared_among(
-                unknown, known, _roots(known, self._lane), self._inherited, thorough=False
-            )
+            self._shared_futures |= self.find_shared(unknown, known)
         own = futures - self._shared_futures
         inside = {
             task
@@ -202,7 +233,7 @@ class Waiters:
         needed: dict[Task, int] = {}
         for task in at_shared:
             primitive = blocked_at(task)
-            if primitive is not None and primitive.kind in ("Lock", "Semaphore"):
+            if primitive is not None and primitive.kind in _WITH_SLOTS:
                 needed[task] = primitive.id
         is_last_chance = self._acquired_outside is None and waited >= self._patience / 2
         is_walk_due = bool(needed) and (is_last_chance or TASK_WALKS.is_due(waited))
@@ -255,12 +286,13 @@ class Waiters:
         """
         blocked: dict[Task, Primitive] = {}
         for task in branches:
-            if (primitive := blocked_at(task)) is not None:
+            primitive = blocked_at(task)
+            if primitive is not None and not self._is_in_own_completion(task, known):
                 blocked[task] = primitive
         if not blocked:
             return {}
-        self._find_shared({primitive.id for primitive in blocked.values()}, known, waited)
-        acquired = {manager for task in known for manager in _acquired_by(task)}
+        self._update_shared({primitive.id for primitive in blocked.values()}, known, waited)
+        acquired = _acquired_among(known) if self._shared else set[int]()
         at_shared: dict[Task, bool] = {}
         for task, primitive in blocked.items():
             has_slot = primitive.id in acquired
@@ -269,7 +301,23 @@ class Waiters:
                 at_shared[task] = has_slot
         return at_shared
 
-    def _find_shared(self, primitives: set[int], known: Collection[Task], waited: float) -> None:
+    def _is_in_own_completion(self, task: Task, known: Collection[Task]) -> bool:
+        """Returns whether a task waits in an `as_completed` of branches.
+
+        Only those fill its queue, so it takes no walk to know who may. No task is added later.
+        Test: `test_a_wakeup_costs_the_same_among_more_calls`.
+        """
+        completion = awaited_completion(task)
+        if completion is None:
+            return False
+        if completion not in self._own_completions:
+            pending = pending_tasks_of(completion)
+            if not pending or not all(one in known for one in pending):
+                return False
+            self._own_completions.add(completion)
+        return True
+
+    def _update_shared(self, primitives: set[int], known: Collection[Task], waited: float) -> None:
         """Finds out which primitives are shared. [RUN-SUSPEND-HEAP]
 
             queue = asyncio.Queue()  # a reference cycle that is garbage refers to it too
@@ -291,20 +339,12 @@ class Waiters:
         if is_worthwhile and self._has_collected():
             doubted = self._shared & primitives
             self._doubted_since = None
-            self._shared = shared_among(
-                primitives, known, _roots(known, self._lane), self._inherited, thorough=True
-            )
+            self._shared = self.find_shared(primitives, known, thorough=True)
             HEAP.note_collection(doubted, self._shared)
 
     def _add_shared(self, primitives: set[int], known: Collection[Task]) -> None:
         if unknown := primitives - self._shared:
-            shared = shared_among(
-                unknown,
-                known,
-                _roots(known, self._lane),
-                self._inherited,
-                thorough=self._is_thorough,
-            )
+            shared = self.find_shared(unknown, known, thorough=self._is_thorough)
             self._shared |= shared
             if not all(map(HEAP.is_settled, shared)):
                 self._doubted_since = time.monotonic()
@@ -317,6 +357,10 @@ def _acquired_by(task: Task) -> set[int]:
     """Returns the ids of the context managers that a task has entered, and is not waiting for."""
     wanted = blocked_at(task)
     return entered_by(task) - (set[int]() if wanted is None else {wanted.id})
+
+
+def _acquired_among(tasks: Collection[Task]) -> set[int]:
+    return {manager for task in tasks for manager in _acquired_by(task)}
 
 
 def _is_parked(task: Task) -> bool:
