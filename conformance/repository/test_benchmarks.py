@@ -141,7 +141,7 @@ def test_every_shape_of_growth_runs_to_its_end() -> None:
     command = [sys.executable, "-m", "conformance.benchmarks.growth", "sqlite", "--quick"]
     header, *rows = subprocess.check_output(command, text=True).splitlines()
     assert header.split()[:2] == ["shape", "N"]
-    assert len(rows) == 36
+    assert len(rows) == 92
 
 
 @pytest.mark.slow

@@ -39,12 +39,12 @@ from dataclasses import asdict, dataclass
 from enum import IntEnum
 
 import durable_core
-from conformance.benchmarks.growth import backlogs, beside, plans, postgres_load, trees
+from conformance.benchmarks.growth import backlogs, beside, plans, postgres_load, trees, wide
 from conformance.benchmarks.growth.bench import Bench
 from conformance.benchmarks.growth.shapes import SHAPES
 from durable_conformance import servers
 
-MORE_SHAPES = (backlogs, beside, plans, postgres_load, trees)  # importing them adds to `SHAPES`
+MORE_SHAPES = (backlogs, beside, plans, postgres_load, trees, wide)  # each adds to `SHAPES`
 MOST = 15
 MOST_BESIDE = 2
 FLOOR_BESIDE = 10
@@ -124,7 +124,7 @@ def measure_apart(url: str, name: str, size: int, seconds: float) -> Measured:
 
 def print_row(name: str, size: object, cells: Iterable[str], note: str = "") -> None:
     row = "".join(f"{cell:>9}" for cell in cells)
-    print(f"{name:<17}{size!s:>7}{row}  {note}".rstrip(), flush=True)
+    print(f"{name:<26}{size!s:>7}{row}  {note}".rstrip(), flush=True)
 
 
 def run_and_print(url: str, name: str, size: int, seconds: float) -> Measured:
@@ -180,7 +180,7 @@ def url_of(store: str) -> Generator[str]:
 
 def main() -> int:
     shapes = "\n".join(
-        f"  {name:<17}{one.size:>5}  {one.run.__doc__}" for name, one in SHAPES.items()
+        f"  {name:<26}{one.size:>5}  {one.run.__doc__}" for name, one in SHAPES.items()
     )
     parser = argparse.ArgumentParser(
         description=__doc__,

@@ -13,7 +13,7 @@ from types import FrameType
 from typing import TypeAlias, cast
 
 from durable_core import Finished, Store
-from durable_core.contract import Pass, Turn
+from durable_core.contract import Catalog, Pass, Turn
 from durable_flow.runtime import Run, Worker, result, start
 
 Body: TypeAlias = Callable[[Run], Awaitable[object]]
@@ -26,6 +26,10 @@ async def call_for_each(call: Callable[[int], Awaitable[object]], count: int) ->
     """Calls a function with each number below `count`, some at a time."""
     for first in range(0, count, _CONCURRENT_CALLS):
         await asyncio.gather(*map(call, range(first, min(first + _CONCURRENT_CALLS, count))))
+
+
+def _workflow_of(turn_or_pass: object) -> str:
+    return cast("Pass", getattr(turn_or_pass, "holder", turn_or_pass)).workflow
 
 
 class Bench:
@@ -63,9 +67,9 @@ class Bench:
                 self.cost["records"] += len(cast("Mapping[str, object]", answer))
                 self.cost["kB"] += len(str(answer)) / 1000
             elif name == "restart":
-                holder = cast("Pass", getattr(args[0], "holder", args[0]))
-                self._sizes.pop(holder.workflow, None)
+                self._sizes.pop(_workflow_of(args[0]), None)
             elif name in ("finish", "pause"):
+                self._answered[f"{name} {_workflow_of(args[0])}"] += 1
                 self._has_answer.set()
             return answer
 
@@ -112,11 +116,24 @@ class Bench:
         """Starts workflows whose inputs are their numbers."""
         await call_for_each(lambda number: start(self.store, self.id(body, number), number), count)
 
+    async def has_work(self) -> bool:
+        """Returns whether a workflow is due or running."""
+        catalog = cast("Catalog", self.store)  # as each of our stores is
+        due = await catalog.workflows(state="due", limit=1)
+        return bool(due or await catalog.workflows(state="running", limit=1))
+
     async def until(self, method: str, count: int) -> None:
         """Waits until the store has taken so many of `finish` or `pause`, without asking it."""
         while self._answered[method] < count:
             self._has_answer.clear()
             await self._has_answer.wait()
+
+    async def until_paused(self, body: Body, wake: Callable[[], Awaitable[None]]) -> None:
+        """Wakes a workflow, and waits until it pauses again."""
+        pause = f"pause {self.id(body)}"
+        before = self._answered[pause]
+        await wake()
+        await self.until(pause, before + 1)
 
     async def expect(self, body: Body, value: object, number: int = 0) -> None:
         """Waits for the end of a workflow, and checks its result."""
