@@ -5,7 +5,7 @@ import asyncio
 from cached_workflows import W, caching
 
 from durable_flow.runtime._engine.cancellation import late_shields
-from durable_flow.runtime._engine.lane.lane import Lane
+from durable_flow.runtime._engine.lane import lane
 
 
 async def test_a_wakeup_does_not_look_at_the_other_waits(monkeypatch):
@@ -20,8 +20,8 @@ async def test_a_wakeup_does_not_look_at_the_other_waits(monkeypatch):
 
     found = []
 
-    def living(lane, real=Lane._living):
-        found.append(len(tasks := real(lane)))
+    def living(known, real=lane._living_among):
+        found.append(len(tasks := real(known)))
         return tasks
 
     async with caching(body, lean=True) as world:
@@ -32,7 +32,7 @@ async def test_a_wakeup_does_not_look_at_the_other_waits(monkeypatch):
             found.append(len(records := await load(workflow, skip=skip)))
             return records
 
-        monkeypatch.setattr(Lane, "_living", living)
+        monkeypatch.setattr(lane, "_living_among", living)
         monkeypatch.setattr(world.store.checkpointer, "load", counted)
         await world.answer("go", workflow="w/c1")
         assert 0 < max(found) < 15
