@@ -23,8 +23,6 @@ DIFFERENCES = {
     "timeout_in_a_handler {'pay': 99}": "failed: NeedsFlow",
     # It cannot tell `finally` from `except`, so the cleanup makes the first failure final.
     "finally_without_retry {'work': 1}": "failed: Away",
-    # Its gather has ended when it raises. Under flow, the loop may repeat a step that still runs.
-    "gather_in_a_retry_loop {'flight': 99}": "Finished(value='confirm')",
     # Its gather waits for the step in backoff, and meanwhile repeats the one without a record.
     "exception_beside_a_backoff {'mail': 1, 'seat': 1}": "Finished(value=['mail', 'seat'])",
 }
@@ -36,6 +34,7 @@ ONLY_IN_CORE = {
     "loop_with_one_name {'ship': 1}": ["again:1:ship"],
     "gather_in_a_retry_loop {'flight': 1}": ["again:1:flight"],
     "gather_in_a_retry_loop {'hotel': 1}": ["again:1:hotel"],
+    "gather_in_a_retry_loop {'flight': 1, 'hotel': 1}": ["again:1:flight", "again:1:hotel"],
     "gather_in_a_retry_loop {'flight': 2, 'hotel': 1}": [
         "again:1:flight",
         "again:2:flight",

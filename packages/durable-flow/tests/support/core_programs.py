@@ -289,7 +289,14 @@ async def loop_with_one_name(run):
     return "refunded"
 
 
-@program({"flight": 1}, {"hotel": 1}, {"flight": 2, "hotel": 1}, {"flight": ALWAYS})
+@program(
+    {"flight": 1},
+    {"hotel": 1},
+    {"flight": 1, "hotel": 1},
+    {"flight": 2, "hotel": 1},
+    {"flight": ALWAYS},
+    {"hotel": ALWAYS},
+)
 async def gather_in_a_retry_loop(run):
     for _ in range(3):
         with suppress(Away):

@@ -18,9 +18,13 @@ from durable_flow.runtime._introspection.tasks import (
 )
 
 _LONGEST_PATH = 120
+_LONGEST_LINEAGE = 8  # deeper tasks share it, or it would grow in a chain of tasks
 
 ticks = count()
 """Rising numbers, which show whether a task was created before or after some event."""
+
+type Lineage = tuple[int, ...]
+"""When a task's ancestors were created, from the outermost on, and then the task, in `ticks`."""
 
 
 class Branch:
@@ -38,6 +42,7 @@ class Branch:
         former: The place in a stored order that names tasks and timers after the wrappers of a
             monitoring tool, if different. [RUN-LOOP-WRAPPED]
         is_marked: Whether the history shows that the shield around the task has begun.
+        lineage: Tells which round of a loop the task belongs to. [RUN-STEP-NAME]
         site: Where the application has created the task, or else the nearest ancestor.
         task: The task that was created for this place.
     """
@@ -50,13 +55,14 @@ class Branch:
         "follows_bug",
         "former",
         "is_marked",
+        "lineage",
         "parent",
         "path",
         "site",
         "task",
     )
 
-    def __init__(self, path: str = "", parent: str | None = None) -> None:
+    def __init__(self, path: str = "", parent: str | None = None, ancestry: Lineage = ()) -> None:
         self.parent = parent  # its path
         self.path = path
         self.bug_at: int | None = None
@@ -65,6 +71,7 @@ class Branch:
         self.follows_bug: bool = False
         self.former: Branch | None = None
         self.is_marked: bool = False
+        self.lineage: Lineage = (*ancestry, self.created_at)[:_LONGEST_LINEAGE]
         self.site: Site | None = None
         self.task: ref[Task] | None = None
         self._counts: dict[str, int] = {}
@@ -132,7 +139,7 @@ class Branch:
         path = self.path
         if len(path) > _LONGEST_PATH:
             path = "/" + hashlib.sha256(path.encode()).hexdigest()[:16]
-        return Branch(f"{path}/{function}#{self._count(function)}", self.path)
+        return Branch(f"{path}/{function}#{self._count(function)}", self.path, self.lineage)
 
     def name_timer(self, setter: str) -> str:
         """Returns the name of the next timer that this task sets in some way.
@@ -149,6 +156,12 @@ class Branch:
 
 branch: ContextVar[Branch] = ContextVar("durable_branch")
 """The place of the current task, in a lane."""
+
+
+def lineage_of_caller() -> Lineage:
+    """Returns the lineage of the current task, which is empty outside a lane."""
+    place = branch.get(None)
+    return () if place is None else place.lineage
 
 
 def waits_outside(task: Task, branches: Collection[Task]) -> bool:

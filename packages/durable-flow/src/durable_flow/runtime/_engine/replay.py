@@ -6,7 +6,8 @@
     nothing. The name is free again when the call was cancelled, for example by a timeout in the
     workflow, or raised and recorded nothing. Then the workflow may also repeat earlier calls, as a
     loop around a `TaskGroup` does: the same function with equal arguments returns the recorded
-    result.
+    result. If the earlier call has not returned yet, as after a `gather` has raised, the
+    repetition waits for it first.
 
 Reason for RUN-STEP-NAME: A second step of the same name would get the first one's result. Repeating
 the same step with the same values after a failure is allowed.
@@ -21,6 +22,7 @@ the same step with the same values after a failure is allowed.
 
 import asyncio
 import sys
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Generator, Mapping, Sequence
 from datetime import datetime
 from enum import Enum, auto
@@ -32,7 +34,7 @@ from durable_core import keys
 from durable_core.contract import Durable, E_contra, Recorded, T, Torn, Wait
 from durable_core.engines.failures import mark_step
 from durable_core.engines.records import step_failed
-from durable_core.engines.steps import NotAwaited, Planned, Unawaited
+from durable_core.engines.steps import NotAwaited, Planned
 from durable_core.engines.values import ANY, metadata_of
 from durable_core.errors import (
     Cancelled,
@@ -53,7 +55,7 @@ from durable_flow.runtime._engine.added.missed import CancellationRefused, Misse
 from durable_flow.runtime._engine.added.required import RequiredCalls
 from durable_flow.runtime._engine.added.skipped import steps_to_skip
 from durable_flow.runtime._engine.added.telling import Telling
-from durable_flow.runtime._engine.branches import branch
+from durable_flow.runtime._engine.branches import Lineage, branch, lineage_of_caller
 from durable_flow.runtime._engine.cancellation.cancellation import Cancellation
 from durable_flow.runtime._engine.cancellation.cleanups import Cleanups
 from durable_flow.runtime._engine.cancellation.late_shields import LateShields
@@ -80,6 +82,7 @@ from durable_flow.runtime._engine.records.revival import (
 from durable_flow.runtime._engine.reuse import Reuse
 from durable_flow.runtime._engine.suspension import Call, Calls, Stopped
 from durable_flow.runtime._failure_report import failed_steps_in
+from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._functions.step_transaction import attempted
 from durable_flow.runtime._introspection.cleanup_blocks import line_at
 from durable_flow.runtime.history._children import why_not_stored
@@ -91,9 +94,9 @@ from durable_flow.runtime.hooks.gate import Guard
 Ts = TypeVarTuple("Ts")
 Work: TypeAlias = Callable[[Call, *Ts], Awaitable[T]]
 
-# How many names had been freed, what was called, and its arguments. It is a plain tuple because
-# each replayed step makes one, and because `sharing` does not look into the engine's own classes.
-_Reservation: TypeAlias = tuple[int, object, object]
+# How many names had been freed, what was called, its arguments, and from which task. It is a plain
+# tuple because each replayed step makes one, and `sharing` does not look into the engine's classes.
+_Reservation: TypeAlias = tuple[int, object, object, Lineage]
 
 NOTHING = object()  # `None` is a value like any other
 
@@ -241,9 +244,10 @@ class Replay(Generic[E_contra]):
                 raise DuplicateStep(self.workflow, key)
             self._repeated = key
         freed = self._reuse.freed
+        lineage: Lineage = ()
         if freed:
             self._refuse_if_reused(key)
-            freed = self._reuse.made_earlier.pop(key, freed)
+            lineage = lineage_of_caller()
         self.not_awaited.pop(key, None)
 
         # 3. What led to the call: timers, and exceptions that have no record. `note_call` may
@@ -254,7 +258,7 @@ class Replay(Generic[E_contra]):
             self.failures.note_call(key, self._names)
 
         # 4. The reservation. A later stage that raises frees the name, as a failed call does.
-        self._names[key] = (freed, what, given)
+        self._names[key] = (freed, what, given, lineage)
         if self.calls.sagas is not None:
             self.calls.sagas.note_call(key, is_protectable=is_protectable)
         if self.required.held:
@@ -295,26 +299,58 @@ class Replay(Generic[E_contra]):
         If the arguments cannot be compared, the workflow gets `DuplicateStep` and not the error of
         the comparison. Test: `test_arguments_whose_comparison_raises_are_no_repetition`.
         """
-        earlier = self._names[key]
+        if self._names[key] is None:
+            return True
+        return self._is_repetition(key, what, given) and not self.calls.is_under_way(key)
+
+    def _is_repetition(self, key: str, what: object, given: object) -> bool:
+        """Returns whether a name is free, or a call equals its last one from an earlier round."""
+        earlier = self._names.get(key)
         if earlier is None:
             return True
-        freed_then, what_then, given_then = earlier
-        if freed_then == self._reuse.freed:
+        freed_then, what_then, given_then, lineage = earlier
+        if self._reuse.freed_before_round(freed_then, lineage) == self._reuse.freed:
             return False
         try:
-            is_same = (what_then, given_then) == (what, given)
+            return (what_then, given_then) == (what, given)
         except Exception:  # an array of numpy compares each of its elements
             return False
-        return is_same and not self.calls.is_under_way(key)
+
+    async def before_reserve(self, key: str, what: object, given: object = None) -> None:
+        """Makes a repetition wait until the earlier call has returned.
+
+            for _ in range(3):
+                with suppress(ConnectionError):
+                    return await asyncio.gather(run.step("a", a), run.step("b", b))  # "a" raises
+
+        "b" may still run, or be parked. Which it is differs between passes, so it must not decide
+        whether the call is refused. Test: `test_every_pass_leaves_the_loop_alike`.
+
+        An eager task that replays such an exception first lets its siblings be created, or they
+        would seem to belong to the next round. Test: `test_eager_tasks_leave_the_loop_alike`.
+        """
+        if type(key) is not str:  # `reserve` refuses it
+            return
+        if self.records.has_failures and self.failures.has_repeated(key):
+            place = branch.get(None)
+            if place is not None and place.is_starting:
+                await sleep(0)
+        if key not in self.order.parking.by_key:
+            return
+        is_in_workflow = scope.get() is self.calls.mark  # a step would wait for itself
+        if is_in_workflow and self._is_repetition(key, what, given):
+            await self.order.wait_until_closed(key)
 
     def _refuse_if_reused(self, key: str) -> None:
         """Refuses a call that would get an earlier result, unless in a retry. [RUN-STEP-REUSED]"""
         handled = sys.exception() if self.failures.thread is None else self.failures.thread[0]
         self._reuse.note_call(key, handled, is_new=key not in self._names)
         earlier = self._names.get(key)
-        if earlier is None or key in self.repeated_waits or self._reuse.is_retry(key, earlier[0]):
+        if earlier is None or key in self.repeated_waits:
             return
-        raise DuplicateStep(self.workflow, key, self._reuse.advice(key, self.line_of_call()))
+        freed_then, _, _, lineage = earlier
+        if not self._reuse.is_retry(key, self._reuse.freed_before_round(freed_then, lineage)):
+            raise DuplicateStep(self.workflow, key, self._reuse.advice(key, self.line_of_call()))
 
     def is_free(self, key: str) -> bool:
         """Returns whether no call holds a name."""
@@ -324,14 +360,8 @@ class Replay(Generic[E_contra]):
         """Frees a name for another use, after a call that was cancelled or recorded nothing."""
         self._names[key] = None
         self.required.freed.add(key)
-        if self.not_awaited and self._is_own_task():
-            self._reuse.note_unbegun(self.not_awaited)
         self._reuse.note_freed(key, has_failed=has_failed)
         self.failures.unrecorded.repeating.discard(key)
-
-    def _is_own_task(self) -> bool:
-        """Returns whether the current task runs nothing but one call, as in a gather."""
-        return isinstance(self.calls.current_task().get_coro(), Unawaited)
 
     def note_raised(self, error: Exception, causes: Mapping[str, Exception]) -> None:
         """Notes that a call raises an error in the workflow, caused by these steps' exceptions."""
@@ -480,6 +510,7 @@ class Replay(Generic[E_contra]):
     ) -> T:
         """Makes a call whose result is under `record`: `reserve`, then `resolve` in order."""
         identity = cast("tuple[object, ...]", args)[:2]  # type checkers cannot slice `*Ts`
+        await self.before_reserve(key, identity)
         route = self.reserve(key, identity, is_protectable=is_protectable)
         if is_wait:
             self._reuse.waits.add(key)

@@ -9,9 +9,10 @@
 Test: `test_one_signal_does_not_answer_each_wait_after_a_timeout`.
 """
 
-from collections.abc import Iterable
+from bisect import bisect
 
 from durable_core.engines.failures import step_of
+from durable_flow.runtime._engine.branches import Lineage, lineage_of_caller, ticks
 
 
 class Reuse:
@@ -19,33 +20,37 @@ class Reuse:
 
     Attributes:
         freed: How many times a name was freed. After each, a workflow may repeat what it did.
-        made_earlier: `freed` when a call was made, if a name was freed before that call began.
         waits: The names of the calls that wait for a signal or a message.
     """
 
     def __init__(self) -> None:
         self.freed: int = 0
-        self.made_earlier: dict[str, int] = {}
         self.waits: set[str] = set()
+        self._freed_at: list[int] = []  # in `ticks`
         self._after_failure = 0  # `freed` after the last call that has failed
         self._after_work = 0  # and after the last interrupted call that was no wait
         self._last = ""  # the name that was freed last
         self._reactions: set[str] = set()  # the calls that only its `except` block has made
 
-    def note_unbegun(self, keys: Iterable[str]) -> None:
-        """Notes the calls that were made and have not begun, just before a name is freed.
+    def freed_before_round(self, freed_then: int, lineage_then: Lineage) -> int:
+        """Returns `freed` as of the round of a loop to which an earlier call belongs.
 
-            await asyncio.gather(run.step("a", a), run.step("b", b))  # in a retry loop
+            await asyncio.gather(book_flight(run), book_hotel(run))  # in a retry loop
 
-        Core's engine records no order, so a replay of its history raises at "a" before "b" begins.
-        Test: `test_it_ends_as_under_flow_after_a_crash_or_a_hand_over_at_any_store_call`.
+        `book_hotel` may make a call only after `book_flight` has raised. That call still belongs to
+        the round that has created its task, so the next round's task may repeat it.
+        Test: `test_every_pass_leaves_the_loop_alike`.
         """
-        if not self.made_earlier:  # or they are those of the same gather
-            self.made_earlier = dict.fromkeys(keys, self.freed)
+        for then, now in zip(lineage_then, lineage_of_caller(), strict=False):
+            rounds = {bisect(self._freed_at, then), bisect(self._freed_at, now)}
+            if len(rounds) > 1:
+                return min(rounds)
+        return freed_then
 
     def note_freed(self, key: str, *, has_failed: bool) -> None:
         """Notes that a call has failed, or else was interrupted."""
         self.freed += 1
+        self._freed_at.append(next(ticks))
         self._last = key
         if has_failed:
             self._after_failure = self.freed

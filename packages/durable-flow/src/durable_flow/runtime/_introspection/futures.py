@@ -120,6 +120,14 @@ def callback_names(future: object) -> list[str]:
     ]
 
 
+def has_failed_sibling(task: object) -> bool:
+    """Returns whether a task of the same `TaskGroup` has raised, and the group has yet to react."""
+    owners = (getattr(callback, "__self__", None) for callback, _ in callbacks_of(task))
+    groups = (owner for owner in owners if isinstance(owner, asyncio.TaskGroup))
+    siblings = (sibling for group in groups for sibling in getattr(group, "_tasks", None) or ())
+    return any(error_in(sibling) is not None for sibling in siblings)
+
+
 def is_awaited(future: object) -> bool:
     """Returns whether a branch waits for a future. A task group does once its block has ended."""
     for callback, _ in callbacks_of(future):

@@ -8,6 +8,8 @@ breaks = MUTANTS.breaks
 
 FAILURES = "durable_flow.runtime._engine.failures.failures:Failures"
 UNRECORDED = "durable_flow.runtime._engine.failures.unrecorded:Unrecorded"
+ORDER = "durable_flow.runtime._engine.order.order:Order"
+REUSE = "durable_flow.runtime._engine.reuse:Reuse"
 
 
 @breaks("RUN-CAUGHT", f"{UNRECORDED}.make_due", "a caught exception is not recorded")
@@ -18,6 +20,21 @@ def _(real, *arguments, **options):
 @breaks("RUN-CAUGHT", f"{FAILURES}.take_repeated", "each attempt of a loop waits for a position")
 def _(real, failures, key):
     return None
+
+
+@breaks("RUN-CAUGHT", f"{UNRECORDED}._record_overcome", "a replay has a round left")
+async def _(real, unrecorded):
+    return None
+
+
+@breaks("RUN-STEP-NAME", f"{ORDER}.wait_until_closed", "a repetition does not wait")
+async def _(real, order, key):
+    return None
+
+
+@breaks("RUN-STEP-NAME", f"{REUSE}.freed_before_round", "a late call counts for the next round")
+def _(real, reuse, freed_then, lineage_then):
+    return freed_then
 
 
 @breaks(

@@ -115,6 +115,7 @@ class Children:
         if returns is not None:
             check_parser(returns)
         self._records.reserve(keys.CHILD, key)
+        await self._replay.before_reserve(key, child, value)
         route = self._replay.reserve(key, child, value)
         self._replay.abandoned.forget(child)
         self._replay.note_effect(key)

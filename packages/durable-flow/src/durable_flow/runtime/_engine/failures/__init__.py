@@ -11,7 +11,8 @@ decides:
 
 [RUN-CAUGHT] The exception is recorded before any call that may follow from the exception, other
     than a repetition of the step. Every replay raises the exception again. The step's name stays
-    free, so a loop can repeat the step.
+    free, so a loop can repeat the step. If a repetition succeeds, the step's exceptions are
+    recorded only before another exception is, so that a replay counts the same rounds.
 [RUN-CAUGHT-CLEANUP] If the exception passes through a `finally` or the end of a `with`, and the
     workflow is retried, a call there does not run. The call runs once the block really ends: after
     the last attempt, or if the workflow catches the exception further out. The exception is

@@ -21,7 +21,7 @@ from durable_flow.runtime._introspection.blocks import (
     blocks_around,
     blocks_around_caller,
 )
-from durable_flow.runtime._introspection.futures import error_in
+from durable_flow.runtime._introspection.futures import error_in, has_failed_sibling
 from durable_flow.runtime._introspection.tasks import Task, handled_exceptions
 
 _MOST_REFUSALS = 200  # in one pass; see `Failures._refuse`
@@ -92,15 +92,19 @@ class Failures:
             await run.step("refund", refund)
 
         Test: `test_all_attempts_of_a_loop_are_replayed_before_its_fallback`.
+
+        A `TaskGroup` gets one exception in each round, so a task that it is about to cancel takes
+        none. Test: `test_a_replay_has_no_round_left_if_several_steps_have_used_them_up`.
         """
-        upcoming = self._records.caught.upcoming(self._records, key)
-        record = self._records[upcoming[0]] if upcoming else None
-        caught = read_caught(record)
-        is_repeated = caught is not None and caught.is_repeated
-        if not is_repeated or key in self._calls.each_of:
+        if not self.has_repeated(key) or has_failed_sibling(self._calls.current_task()):
             return None
-        upcoming.popleft()
-        return record
+        return self._records[self._records.caught.upcoming(self._records, key).popleft()]
+
+    def has_repeated(self, key: str) -> bool:
+        """Returns whether a step's next recorded exception is one after which it was repeated."""
+        upcoming = self._records.caught.upcoming(self._records, key)
+        caught = read_caught(self._records[upcoming[0]]) if upcoming else None
+        return caught is not None and caught.is_repeated and key not in self._calls.each_of
 
     def note_raised(self, error: Exception, causes: Mapping[str, Exception]) -> list[str]:
         """Notes that a call raises an error in the workflow. Returns the steps that replayed one.

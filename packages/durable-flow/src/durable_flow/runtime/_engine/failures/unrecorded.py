@@ -33,7 +33,6 @@ class Raised:
     path: str
     cause: int
     at: float
-    first_position: int = 0  # among the step's `again:` records, once a write is sent
 
 
 class Unrecorded:
@@ -68,6 +67,8 @@ class Unrecorded:
         self.due: dict[str, None] = {}
         self.recorded: dict[str, Exception] = {}
         self.for_cleanup: set[str] = set()
+        self._overcome: dict[str, list[Caught]] = {}  # by the steps that have succeeded after all
+        self._first_positions: dict[str, int] = {}  # among a step's `again:` records, in a write
         self._protected = protected
         self._admitted = admitted
 
@@ -137,7 +138,8 @@ class Unrecorded:
         looked at the exception.
         """
         for step in [step for step in self.repeating if step in self._records]:
-            self._forget(step)  # it has succeeded after all
+            self._overcome[step] = self.raised[step].caught
+            self._forget(step)
         return [
             step
             for step, raised in self.raised.items()
@@ -165,12 +167,37 @@ class Unrecorded:
         self._writing = self._writing or asyncio.Lock()
         async with self._writing:
             while self.due:
+                await self._record_overcome()
                 step = next(iter(self.due))
                 await self._record(step)
                 del self.due[step]
 
+    async def _record_overcome(self) -> None:
+        """Records the exceptions of the steps that have succeeded after all.
+
+            for _ in range(3):
+                with suppress(ConnectionError):
+                    await run.step("pack", pack)  # raises once
+                    return await run.step("ship", ship)  # raises twice
+            await run.step("refund", refund)
+
+        Without the exception of "pack", a replay would have a round left, and ship.
+        Test: `test_a_replay_has_no_round_left_if_several_steps_have_used_them_up`.
+        """
+        while self._overcome:
+            step, exceptions = next(iter(self._overcome.items()))
+            await self._write(step, exceptions)
+            del self._overcome[step]
+
     async def _record(self, step: str) -> None:
-        """Writes a record for each exception that a step has raised since its last record.
+        """Records the exceptions that a step has raised since its last record."""
+        raised = self.raised[step]
+        await self._write(step, raised.caught)
+        self.note_recorded(step, self.errors[step], raised.caught[-1].is_for_cleanup)
+        self._forget(step)
+
+    async def _write(self, step: str, exceptions: list[Caught]) -> None:
+        """Writes a record for each exception.
 
             raise ConnectionError("away", huge_response)  # in a step function
 
@@ -179,18 +206,16 @@ class Unrecorded:
         Test: `test_an_exception_that_the_store_refuses_is_recorded_in_short`.
         """
         records = self._records
-        raised = self.raised[step]
-        if not raised.first_position:  # a write that was cancelled may have arrived
-            raised.first_position = history.attempt_count(records, step) + 1
+        if step not in self._first_positions:  # a write that was cancelled may have arrived
+            self._first_positions[step] = history.attempt_count(records, step) + 1
         records.caught.skip_own(step)
-        for position, caught in enumerate(raised.caught, raised.first_position):
+        for position, caught in enumerate(exceptions, self._first_positions[step]):
             key = history.attempt_key(step, position)
             try:
                 await records.record(key, caught.as_record(position))
             except NotEncodable:  # it is too large, or the codec refuses an attribute
                 await records.record(key, shorten(caught).as_record(position))
-        self.note_recorded(step, self.errors[step], raised.caught[-1].is_for_cleanup)
-        self._forget(step)
+        del self._first_positions[step]
 
     def ended_tasks(self) -> list[Task]:
         """Returns the tasks that have ended, and that this object keeps."""

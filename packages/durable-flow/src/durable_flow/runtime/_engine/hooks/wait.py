@@ -32,6 +32,7 @@ class WaitsOfPass:
         return self._replay.reading_result(result)
 
     async def call(self, key: str, look: _Look, /, *, other: str = "") -> object:
+        await self._replay.before_reserve(key, WaitsOfPass, other)
         route = self._replay.reserve(key, WaitsOfPass, other)
         self._replay.abandoned.forget(other)
         work = self._resolve(key, route, look, other)

@@ -429,6 +429,16 @@ class Order:
             self.log.require_existence()
         if parking.by_key.get(ticket.key) is ticket:
             del parking.by_key[ticket.key]
+        for closed in ticket.awaited_by:
+            if not closed.done():
+                closed.set_result(None)
+
+    async def wait_until_closed(self, key: str) -> None:
+        """Waits until no call of a name is open."""
+        while (ticket := self.parking.by_key.get(key)) is not None:
+            closed = self._loop.create_future()
+            ticket.awaited_by += (closed,)
+            await self._calls.park(keys.AGAIN + key, closed)  # the name itself is not under way
 
     # 4. Whenever the pass is quiet, one call is released
 

@@ -65,6 +65,7 @@ class Ticket:
     interrupted_in: int | None = None  # the `causes` of the lane by then
     is_timed_out: bool = False  # a timeout of the workflow has interrupted it
     rounds: int = 0  # of the event loop, since it was interrupted
+    awaited_by: tuple[asyncio.Future[None], ...] = ()  # see `Order.wait_until_closed`
 
 
 @dataclass(order=True, slots=True)

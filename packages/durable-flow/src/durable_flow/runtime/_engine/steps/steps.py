@@ -141,6 +141,9 @@ class Steps(StepTables[E_contra]):
         is_protectable = not (options and options.get("cancellable"))
         if not is_protectable:
             replay.cancellation.cancellable.add(key)
+        is_open = type(key) is str and key in replay.order.parking.by_key
+        if is_open or self._records.has_failures:  # most steps save the call
+            await replay.before_reserve(key, function, args)
         route = replay.reserve(key, function, args, is_protectable=is_protectable)
         replay.note_effect(key, function)
         try:
@@ -446,6 +449,7 @@ class Steps(StepTables[E_contra]):
         at_once = options.pop("at_once", _AT_ONCE)
         keys.check_limit(at_once, "at_once")
         listed = items_of(self._records, key, items)
+        await self._replay.before_reserve(keys.EACH + key, function)
         names = [f"{key} {number}" for number in range(len(listed))]
         window = Window(
             lambda name, item: step(name, function, item, **options), names, listed, at_once
@@ -502,6 +506,7 @@ class Steps(StepTables[E_contra]):
             keys.check_duration(within, "within")
         parse = check_parser(returns)
         replay = self._replay
+        await replay.before_reserve(key, (effect, within))
         route = replay.reserve(key, (effect, within), is_protectable=True)
         replay.note_effect(key)
         replay.note_retried(key, (key,))

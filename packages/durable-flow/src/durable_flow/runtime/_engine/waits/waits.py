@@ -103,6 +103,7 @@ class Waits:
         """
         end = check_end(self._workflow, key, duration)
         self._records.adopt(keys.SLEEP, key)
+        await self._replay.before_reserve(key, duration)
         route = self._replay.reserve(key, duration)
         await self._replay.in_order(key, self._sleep(key, route, end))
 
