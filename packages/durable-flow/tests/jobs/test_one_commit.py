@@ -15,6 +15,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Finished
 from durable_flow import checkpoint
 from durable_flow.runtime import Worker
+from durable_flow.runtime.events import PassEnded
 
 
 @pytest.fixture
@@ -131,6 +132,38 @@ async def test_a_lost_reply_runs_nothing_again(bench, around_commit, caplog):
     job = bench.job(lambda: calls.append(1), name="job")
     assert await run(bench.store(), job) == Finished(None)
     assert (calls, replies, caplog.messages) == ([1], [True, True], [])
+
+
+async def test_a_result_is_kept_if_its_worker_has_taken_the_job_again(bench, around_commit):
+    """RUN-WORK-OVERRUN: the store has not answered the commit for a whole lease."""
+    store, calls = bench.store(lease=timedelta(milliseconds=300)), []
+    is_taken_again = asyncio.Event()
+
+    async def outlast_lease(_call):
+        if len(calls) > 1:
+            return False
+        if not is_taken_again.is_set():
+            bench.clock.advance(timedelta(seconds=1))
+            await is_taken_again.wait()
+        raise ConnectionError
+
+    async def begin(*arguments, **options):
+        turns = await MemoryDurable.begin(store, *arguments, **options)
+        if turns and calls:
+            is_taken_again.set()
+        return turns
+
+    store.begin = begin
+    around_commit(outlast_lease)
+    job = bench.job(lambda: calls.append(1), name="job")
+    await job.workflow.start(store, 1, {})
+    events = asyncio.Queue()
+    async with Worker(store, observer=events.put_nowait).running(job):
+        while not isinstance(await events.get(), PassEnded):
+            pass
+    bench.clock.advance(timedelta(hours=1))
+    await Worker(store).settle(job)
+    assert (await job.workflow.result(store, 1), calls) == (Finished(None), [1])
 
 
 @pytest.mark.parametrize("is_declined", [False, True])

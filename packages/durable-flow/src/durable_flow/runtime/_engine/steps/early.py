@@ -8,7 +8,7 @@ from functools import partial
 
 from durable_core.contract import Recorded
 from durable_core.engines.values import is_plain
-from durable_core.errors import TooLarge
+from durable_core.errors import Fenced, TooLarge
 from durable_core.parsing import as_declared
 from durable_flow.runtime._engine.steps.attempt import AttemptOwner, StepAttempt
 from durable_flow.runtime._engine.suspension import Call
@@ -137,8 +137,14 @@ class EarlyAttempt(StepAttempt):
         if finish_with is None:
             return False
         claim = self._records.claim
-        sent = claim.monotonic()
-        if not await claim.insist(self._key, partial(finish_with, self._key, held.value, took)):
+        holder, sent = claim.holder, claim.monotonic()
+        write = partial(finish_with, self._key, held.value, took)
+        try:
+            is_finished = await claim.insist(self._key, write)
+        except Fenced:  # as in `Records.record`, a later claim may still take the result
+            if not await claim._is_replaced(holder):  # pyright: ignore[reportPrivateUsage]
+                raise
             return False
-        self._records.wrote(sent, self._key, held)
-        return True
+        if is_finished:
+            self._records.wrote(sent, self._key, held)
+        return is_finished
