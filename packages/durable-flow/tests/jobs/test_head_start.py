@@ -276,6 +276,22 @@ async def test_a_lost_claim_stops_the_function(on_both_paths):
     assert any("with the job in flight" in line for _, line, _ in traces.lines)
 
 
+async def test_a_claim_that_is_lost_before_the_pass_begins_names_the_job(monkeypatch, caplog):
+    """RUN-HEAD-START: the pass has not yet called the workflow function, which sets the policy."""
+    begin_pass = _turn.ActiveTurn._begin_pass
+
+    def lose_claim(turn, active):
+        monkeypatch.undo()
+        begin_pass(turn, active)
+        asyncio.get_running_loop().call_soon(turn.abandon)
+
+    monkeypatch.setattr(_turn.ActiveTurn, "_begin_pass", lose_claim)
+    stage = Stage(in_loop(raising_once(ConnectionError)), retry=Retry(attempts=2))
+    await stage.job.workflow.start(stage.store, 1, {"number": 7})
+    await stage.settle()
+    assert "job/1: this worker lost the workflow, with the job in flight" in caplog.messages
+
+
 @pytest.mark.parametrize(
     "options",
     [

@@ -109,6 +109,7 @@ class Steps(StepTables[E_contra]):
         """Takes over the tables of a head start, which its step function goes on to use."""
         self.attempts = self._replay.cancellation.attempts = earlier.attempts
         self._checkpoints = earlier._checkpoints
+        self.policies.update(earlier.policies)  # the pass may end before its function sets them
 
     async def step(
         self,
