@@ -5,8 +5,9 @@ from uuid import uuid4
 
 import pytest
 
-from durable_core.contract import Start
-from durable_flow.runtime import start_many
+from durable_core.contract import Finished, Start
+from durable_flow import BlockingClient
+from durable_flow.runtime import Worker, start_many
 from durable_postgres import PostgresDurable, _schema
 from durable_postgres._migrations import expected_version, latest_version, made
 
@@ -82,7 +83,7 @@ async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
 
 
 @pytest.mark.parametrize("create", [False, True])
-@pytest.mark.parametrize("number", [14, 15, 17, 18, 19, 20])
+@pytest.mark.parametrize("number", [14, 15, 17, 18, 19, 20, 22])
 async def test_the_diagnosis_says_if_it_is_missing(pool, create, number):
     verdicts = [] if create else ["bad" if number == 15 else "warning"]
     async with PostgresDurable.on(pool, create=create) as store:
@@ -100,3 +101,12 @@ async def test_without_it_messages_arrive_and_nothing_is_filed(pool):
         assert not await store.file(turn.holder, {"k": 1}, {"request": {"outcome:": 1}})
         assert not await store.file_and_restart(turn, 2, {}, {}, None)
         assert list((await store.checkpointer.load("line")).values())[-1] == "message"
+
+
+async def test_without_it_a_job_finishes(pool):
+    """DUR-WITH-DECLINED"""
+    job = BlockingClient("memory://").job(lambda: 7, name="job")
+    async with PostgresDurable.on(pool, create=False) as store:
+        await job.workflow.start(store, 1, {})
+        await Worker(store).settle(job)
+        assert await job.workflow.result(store, 1) == Finished(7)

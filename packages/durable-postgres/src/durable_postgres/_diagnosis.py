@@ -59,6 +59,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings.append(_warn_of_long_restarts(layout))
     if 0 < connections.version < _IDS_KEPT_LONGER_IN:
         findings.append(_warn_of_repeats(layout))
+    if 0 < connections.version < _sql.FINISH_WITH_ADDED_IN and not layout.is_distributed:
+        findings.append(_warn_of_costly_jobs(layout))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings
@@ -191,6 +193,13 @@ def _warn_of_slow_messages(layout: Layout) -> Finding:
     return "warning", (
         f"{missing}, so an entity with steps=False is as slow as one with steps, and {slower}: "
         f"have the owner run {layout.command()}, and restart the workers and the senders"
+    )
+
+
+def _warn_of_costly_jobs(layout: Layout) -> Finding:
+    return "warning", (
+        f"migration {_sql.FINISH_WITH_ADDED_IN} is missing, so each job takes one more commit: "
+        f"have the owner run {layout.command()}, and restart the workers"
     )
 
 
