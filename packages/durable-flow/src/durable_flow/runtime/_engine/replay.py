@@ -267,6 +267,7 @@ class Replay(Generic[E_contra]):
         # 5. A recorded exception. An earlier pass raised it here, so it outranks `Cancelled`.
         if self.records.has_failures and (repeated := self.failures.take_repeated(key)) is not None:
             self._free(key)
+            self.order.note_replayed_failure()
             raise self._recorded_error(key, repeated)
 
         # 6. The cancellation.

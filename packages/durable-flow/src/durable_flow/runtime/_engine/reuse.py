@@ -40,11 +40,18 @@ class Reuse:
         `book_hotel` may make a call only after `book_flight` has raised. That call still belongs to
         the round that has created its task, so the next round's task may repeat it.
         Test: `test_every_pass_leaves_the_loop_alike`.
+
+        So may the creator itself. Test: `test_the_creator_of_the_tasks_may_repeat_their_calls`.
         """
-        for then, now in zip(lineage_then, lineage_of_caller(), strict=False):
+        lineage = lineage_of_caller()
+        for then, now in zip(lineage_then, lineage, strict=False):
             rounds = {bisect(self._freed_at, then), bisect(self._freed_at, now)}
             if len(rounds) > 1:
                 return min(rounds)
+        depth = len(lineage)
+        is_of_descendant = len(lineage_then) > depth and lineage_then[:depth] == lineage
+        if is_of_descendant:
+            return bisect(self._freed_at, lineage_then[depth])
         return freed_then
 
     def note_freed(self, key: str, *, has_failed: bool) -> None:

@@ -126,6 +126,41 @@ async def test_eager_tasks_leave_the_loop_alike(shop, shape, a, b):
     assert await shop.run(shop.order(shape), a=a, b=b) == Finished(False)
 
 
+@pytest.mark.parametrize("shape", [two_steps, helpers])
+async def test_the_creator_of_the_tasks_may_repeat_their_calls(shop, shape):
+    """RUN-STEP-NAME: the exception of "mail" has that of "a" recorded, which a replay raises."""
+
+    async def order(run):
+        try:
+            await shape(shop, run)
+        except ConnectionError:
+            await sequence(shop, run)
+        with suppress(ConnectionError):
+            await shop.step(run, "mail")
+        await run.sleep("think", HOUR)
+
+    assert await shop.run(order, a=1, mail=1) == Finished(None)
+    assert len(shop.done) == len(set(shop.done))
+
+
+@pytest.mark.parametrize("a", [2, ALWAYS])
+async def test_a_loop_around_a_group_may_sleep_between_its_rounds(shop, a):
+    """RUN-CAUGHT: in a replay, the group cancels "b" just after the timer has fired."""
+
+    async def order(run):
+        for _ in range(3):
+            with suppress(ConnectionError):
+                await task_group(shop, run)
+                break
+            await asyncio.sleep(0.001)
+        with suppress(ConnectionError):
+            await shop.step(run, "mail")
+        await run.sleep("think", HOUR)
+
+    assert await shop.run(order, a=a, mail=1) == Finished(None)
+    assert len(shop.done) == len(set(shop.done))
+
+
 async def test_a_def_workflow_leaves_the_loop_alike(shop):
     """RUN-STEP-NAME"""
 

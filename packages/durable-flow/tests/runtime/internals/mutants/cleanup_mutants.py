@@ -27,6 +27,11 @@ async def _(real, unrecorded):
     return None
 
 
+@breaks("RUN-CAUGHT", f"{ORDER}.note_replayed_failure", "a timer is blamed for a group's cancel")
+def _(real, order):
+    return None
+
+
 @breaks("RUN-STEP-NAME", f"{ORDER}.wait_until_closed", "a repetition does not wait")
 async def _(real, order, key):
     return None

@@ -612,6 +612,10 @@ class Order:
         """Notes that a replay raises the error of a call too, even if the workflow repeats it."""
         self._recovery.unrecorded.discard(key)
 
+    def note_replayed_failure(self) -> None:
+        """Notes that a step raises a recorded exception immediately, without a position."""
+        self.outside.has_replayed_failure = self.outside.is_spontaneous
+
     def note_passed_over(self, key: str) -> None:
         """Gives a position to a `Cancelled` that passes over a shielded call, as if that raised it.
 

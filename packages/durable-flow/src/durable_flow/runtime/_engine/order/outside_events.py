@@ -55,6 +55,7 @@ class OutsideEvents:
     Attributes:
         is_spontaneous: The workflow is moving, though no call was released.
         is_unexplained: The order does not say so yet.
+        has_replayed_failure: In that movement, a step has raised an exception without a position.
         interrupted: The calls that the workflow has cancelled since the pass was last quiet.
     """
 
@@ -69,6 +70,7 @@ class OutsideEvents:
         self._maybe_moved: set[tuple[str, str]] = set()
         self.is_spontaneous: bool = False
         self.is_unexplained: bool = False
+        self.has_replayed_failure: bool = False
         self.interrupted: list[Ticket] = []
 
     # On the pass in which it happens
@@ -92,13 +94,18 @@ class OutsideEvents:
 
         This method returns an error in that case, because the workflow may have acted on the
         result. Test: `test_a_timer_that_fires_only_on_replay_fails_the_pass`.
+
+        A timer may also begin a loop's next round, in which a replayed exception makes a task group
+        cancel a call. That call returns in a later round.
+        Test: `test_a_loop_around_a_group_may_sleep_between_its_rounds`.
         """
         is_unexplained = self.is_unexplained  # for all of them
         for ticket in filter(self._is_unexpected, self.interrupted):
             returned = Event("returned", ticket.key)
             has_position = self._log.expects(returned)
             had_returned = has_position and self._log.is_replaying and ticket.rank is not LIVE
-            if self.is_spontaneous and had_returned:
+            is_by_failure = self.has_replayed_failure and not ticket.is_timed_out
+            if self.is_spontaneous and had_returned and not is_by_failure:
                 reason = "a timer has cancelled it, and on an earlier pass it returned in time"
                 return Nondeterministic(self._workflow, ticket.key, reason)
             if is_unexplained:
@@ -110,7 +117,7 @@ class OutsideEvents:
 
     def settle(self) -> None:
         """Notes that the pass is quiet again."""
-        self.is_spontaneous = self.is_unexplained = False
+        self.is_spontaneous = self.is_unexplained = self.has_replayed_failure = False
         self.interrupted.clear()
 
     def _is_unexpected(self, ticket: Ticket) -> bool:
