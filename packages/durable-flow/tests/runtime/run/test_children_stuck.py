@@ -1,5 +1,6 @@
 """A child of `run.children` that retries or waits holds up no other item."""
 
+import asyncio
 import random
 
 import pytest
@@ -160,6 +161,39 @@ async def test_revived_groups_keep_to_at_once(sellers):
 
     await revive(shop.store, "parent")
     await shop.settle_rounds(shop.bodies | {"pay": slow_pay}, sellers, HOUR)
+    await shop.check_result()
+
+
+async def test_a_group_is_not_revived_while_others_use_its_slots():
+    """RUN-CHILDREN-STUCK: the parent fails for another reason, and is retried."""
+    shop = Payouts(12, 3, stuck=range(0, 12, 3), bad=[1])
+    is_audit_broken = True
+
+    async def audit(run: Run):
+        await run.sleep("audit", HOUR)
+        if is_audit_broken:
+            raise GiveUp("the audit is broken")
+
+    async def parent(run: Run):
+        paid, _ = await asyncio.gather(shop.parent(run), audit(run))
+        return paid
+
+    shop.bodies["parent"] = parent
+    await shop.begin()
+    await shop.settle(shop.bodies, HOUR)
+    assert "audit" in (await shop.result("parent")).reason
+    is_audit_broken = False
+    shop.bad.clear()
+    shop.stuck.add(1)
+
+    await revive(shop.store, "parent")
+    await shop.settle(shop.bodies)
+    assert shop.peak == 3
+    await shop.release_all()
+    assert "bad" in (await shop.result("parent")).reason
+    await revive(shop.store, "parent")
+    await shop.settle(shop.bodies)
+    await shop.release_all()
     await shop.check_result()
 
 

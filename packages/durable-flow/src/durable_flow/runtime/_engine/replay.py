@@ -112,6 +112,8 @@ class Replay(Generic[E_contra]):
     """The names that a workflow has used in one pass, and the way from a name to its result."""
 
     dry_run: DryRun | None = None
+    # the failed calls of a `run.children` that still runs, whose slots others may have now
+    replaced: frozenset[str] = frozenset()
 
     def __init__(
         self,
@@ -782,7 +784,8 @@ class Replay(Generic[E_contra]):
         records = self.records
         refusal = self.refusal_of(error)
         unrefused = self.followers.unrefused
-        failed = set(unrefused(self.just_failed | self.cancellation.exhausted_cleanups(error)))
+        just_failed = self.just_failed - self.replaced
+        failed = set(unrefused(just_failed | self.cancellation.exhausted_cleanups(error)))
         final = unrefused(self.failures.final_steps)
         is_undone = refusal is not None and not refusal.may_force
         left_behind = set[str]() if is_undone else self._left_behind(error) - failed - set(final)

@@ -165,6 +165,16 @@ def _(real, batch, records):
 
 @breaks(
     "RUN-CHILDREN-STUCK",
+    "durable_flow.runtime._engine.children.fan_out:FanOut._note_failure",
+    "a group is revived beside its siblings",
+)
+def _(real, fan_out, positions, failed):
+    real(fan_out, positions, failed)
+    fan_out._replay.replaced = frozenset()
+
+
+@breaks(
+    "RUN-CHILDREN-STUCK",
     "durable_flow.runtime.worker._features.groups:Group.release",
     "a failed group keeps its slots",
 )

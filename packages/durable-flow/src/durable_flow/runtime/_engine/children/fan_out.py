@@ -165,6 +165,8 @@ class FanOut:
         else:
             waiting = iter(groups)
             await _run_all([self._run_groups(waiting) for _ in range(min(slots, len(groups)))])
+        if not self._replay.calls.state.is_over:  # or the end of the pass has cut the branches off
+            self._replay.replaced -= {failed.key for failed in self._failures.values()}
         if self._failures and not self._batch.settings["return_failures"]:
             # so that reviving this workflow revives them
             for failed in self._failures.values():
@@ -219,6 +221,14 @@ class FanOut:
             self._ends[positions] = ends
 
     def _note_failure(self, positions: slice, failed: StepFailed) -> None:
+        """Notes a failed call, which a revival leaves alone until all other calls have ended.
+
+            await asyncio.gather(run.children(...), audit(run))  # `audit` fails the workflow
+
+        The call would run again while others use its slots.
+        Test: `test_a_group_is_not_revived_while_others_use_its_slots`.
+        """
+        self._replay.replaced |= {failed.key}
         self._failures[positions.start] = failed
         end = history.RecordedFailure(failed.kind, failed.message).as_record()
         end |= as_field(details_of(failed))
