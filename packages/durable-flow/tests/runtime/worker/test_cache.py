@@ -3,13 +3,14 @@
 import asyncio
 import contextlib
 import contextvars
+import threading
 import weakref
 from datetime import timedelta
 
 import pytest
 from cached_workflows import W, caching
 
-from durable_core import Cancelled, Failed, Finished, Retry, Suspended
+from durable_core import Cancelled, Failed, Finished, GiveUp, Retry, Suspended
 from durable_flow.runtime import (
     Again,
     Worker,
@@ -412,6 +413,28 @@ async def test_the_step_of_a_cleanup_runs_once_and_only_at_the_end(ending):
             await cancel(world.store, W)
             await world.work()
     assert release.runs == (ending != "eviction")
+
+
+async def test_a_group_that_is_ending_does_not_stand_in_for_the_block_around_it():
+    """RUN-CACHE-SAME: the group waits for the cleanup of its task."""
+    connection = threading.Lock()
+
+    async def watch(run):
+        try:
+            await run.awaiting("never", int)
+        finally:
+            await run.step("release", Effect(ConnectionError()), retry=Retry(first=MINUTE))
+
+    async def body(run):
+        with connection:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(watch(run))
+                await run.awaiting("a", int)
+                raise GiveUp("no")
+
+    async with caching(body) as world:
+        await world.answer("a")
+        assert not connection.locked()
 
 
 async def test_an_event_that_becomes_shared_is_waited_for():

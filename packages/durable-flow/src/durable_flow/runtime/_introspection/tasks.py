@@ -6,7 +6,7 @@ import asyncio
 import dis
 import gc
 import sys
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from itertools import pairwise
@@ -359,8 +359,9 @@ def suspended_frames(
         frame = frame_of(running)
         if frame is None or not is_of_application(frame):
             continue
-        groups = sum(type(manager) is asyncio.TaskGroup for manager in _managers_of(running))
-        frames.append((frame, groups + sum(map(is_passive, _entered_managers_of(running)))))
+        entered = _entered_managers_of(running)
+        groups = sum(type(manager) is asyncio.TaskGroup for manager in _with_inner(entered))
+        frames.append((frame, groups + sum(map(is_passive, entered))))
         for referent in gc.get_referents(running):
             if type(referent) in (GeneratorType, AsyncGeneratorType) and id(referent) not in seen:
                 seen.add(id(referent))
@@ -390,25 +391,41 @@ def _is_running(one: object) -> bool:
 
 def _managers_of(running: _Running | _Iterating) -> Iterator[object]:
     """Returns the context managers that a coroutine is in, also inside an `asynccontextmanager`."""
-    for manager in _own_managers_of(running):
+    return _with_inner(_own_managers_of(running))
+
+
+def _with_inner(managers: Iterable[object]) -> Iterator[object]:
+    """Yields managers, and behind each `asynccontextmanager` those that its generator is in."""
+    for manager in managers:
         yield manager
         if isinstance(generator := getattr(manager, "gen", None), AsyncGeneratorType):
             yield from _managers_of(cast("_Running", generator))
 
 
 def _entered_managers_of(running: _Running | _Iterating) -> list[object]:
-    """Returns the `_own_managers_of` a coroutine, except one that it is entering.
+    """Returns the `_own_managers_of` a coroutine, except one that it is entering or leaving.
 
         with connection:
             async with slots:  # waits for a slot
 
     If the semaphore counted, it would stand in for the only open block, which is the connection's.
     Test: `test_a_body_whose_code_a_suspension_would_run_is_replayed`.
+
+    A coroutine also refers to a manager that it is leaving, but only with an exception.
+    Test: `test_a_group_that_is_ending_does_not_stand_in_for_the_block_around_it`.
     """
     managers = list(_own_managers_of(running))
     awaited = None if isinstance(running, GeneratorType) else _awaited_in(running)
-    is_entering = getattr(awaited, "__name__", "") == "__aenter__"
-    return managers[:-1] if is_entering else managers
+    method = getattr(awaited, "__name__", "")
+    is_leaving = method == "__aexit__" and _is_given_exception(awaited)
+    return managers[:-1] if method == "__aenter__" or is_leaving else managers
+
+
+def _is_given_exception(leaving: object) -> bool:
+    """Returns whether the coroutine of an `__aexit__` has got the class of an exception."""
+    frame: FrameType | None = getattr(leaving, "cr_frame", None)
+    values: Iterable[object] = () if frame is None else frame.f_locals.values()
+    return any(isinstance(one, type) and issubclass(one, BaseException) for one in values)
 
 
 def _own_managers_of(running: _Running | _Iterating) -> Iterator[object]:
