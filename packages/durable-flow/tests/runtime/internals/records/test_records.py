@@ -40,6 +40,16 @@ def test_an_exception_with_an_endless_argument_is_recorded_in_part():
     assert isinstance(part, PartlyRecorded)
 
 
+async def test_a_loaded_key_that_is_written_again_keeps_all_positions(probe):
+    records = await records_of(probe)
+    await records.note("life:old", None)
+    records.extend({"life:old": None})
+    for key in "life:first", "life:old", "life:last":
+        await records.note(key, None)
+    assert records.is_after("life:first", "life:old")
+    assert records.is_after("life:last", "life:first")
+
+
 async def test_a_result_is_rejected_only_once(probe):
     """RUN-REJECT"""
     rejections = Rejections(await records_of(probe))

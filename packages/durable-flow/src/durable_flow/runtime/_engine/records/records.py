@@ -116,6 +116,7 @@ class Records(Generic[E_contra]):
     last_entry: str = ""  # a signal or a message
     _unchecked_entries = 0  # messages and signals since the unread ones were counted
     _attempt_records = 0  # as last counted
+    _positioned = 0  # how many keys of `since` `is_after` has seen
     follows_unfinished_pass = True  # unless the worker knows that none has crashed or failed
 
     def __init__(
@@ -226,6 +227,7 @@ class Records(Generic[E_contra]):
         self.written.clear()
         self.refreshed.clear()
         self._positions.clear()
+        self._positioned = 0
         self._add_entries(unknown)
         self._count = len(self.loaded)
         self._refreshed_at = self.claim.monotonic()
@@ -392,8 +394,10 @@ class Records(Generic[E_contra]):
         positions = self._positions
         if not positions:
             positions.update(zip(self._loaded_keys, count()))
-        unknown = takewhile(lambda one: one not in positions, reversed(self.since))
-        positions.update(zip(reversed(list(unknown)), count(len(positions))))
+        unseen = list(islice(reversed(self.since), len(self.since) - self._positioned))
+        for one in reversed(unseen):
+            positions.setdefault(one, len(positions))  # a loaded key may be written again
+        self._positioned = len(self.since)
         return positions.get(key, -1) > positions[earlier]
 
     @property
