@@ -25,6 +25,7 @@ from durable_flow.entities._errors import OnceReused
 from durable_flow.entities._messages import stored_message
 from durable_flow.runtime import Run
 from durable_flow.runtime._introspection.futures import retrieve_error
+from durable_flow.runtime._introspection.unwinding import unnoticed
 from durable_flow.runtime._operations.carrying import attempting
 from durable_flow.runtime._turns_of import turns_of
 from durable_flow.runtime._values.narrowing import deferring_refusals
@@ -83,6 +84,7 @@ class EntityCall(ABC):
                 "send()"
             )
 
+    @unnoticed
     async def make(self) -> None:
         """Returns once the step has its record. A cancellation waits for a call that has begun."""
         begins = f"{self.name} (begins)"
@@ -101,6 +103,7 @@ class EntityCall(ABC):
             self._warn_if_abandoned()
             raise
 
+    @unnoticed
     async def _run_step(self) -> None:
         run, name = self._run, self.name
         since = await run.now(begun_name(name))

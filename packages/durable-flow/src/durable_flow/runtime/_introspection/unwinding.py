@@ -43,6 +43,8 @@ _ARGUMENTS = _VARIABLES | frozenset(
     | {"BUILD_TUPLE", "BUILD_LIST", "BUILD_STRING", "FORMAT_SIMPLE"}
 )
 
+_unnoticed: set[tuple[object, str]] = set()  # the modules and names of functions
+
 
 @dataclass(slots=True)
 class _Handlers:
@@ -58,6 +60,12 @@ class _Handlers:
     blocks: int = 0
     handled: list[list[str]] = field(default_factory=list[list[str]])
     steppers: list[str] = field(default_factory=list[str])
+
+
+def unnoticed[F: Callable[..., object]](function: F) -> F:
+    """Declares that nobody notices a suspension that passes the blocks of a function of flow."""
+    _unnoticed.add((function.__module__, function.__qualname__))
+    return function
 
 
 def _never(_: object) -> bool:
@@ -95,6 +103,8 @@ def _obstacle_among(
 ) -> str | None:
     """Is `obstacle_in` for frames, each with the number of its passive blocks."""
     for frame, passive_blocks in frames:
+        if (_module_of(frame), frame.f_code.co_qualname) in _unnoticed:
+            continue
         handlers = _handlers_around(frame.f_code, frame.f_lasti)
         may_run = (
             handlers is None

@@ -150,7 +150,9 @@ class ActivePass(Generic[E_contra]):
         self._hidden: tuple[str, ...] = ()  # as in `PassResult`
         # whether a cancellation is left to a version of the function that reads more records
         self.waits_for_other_code: bool = True
-        self._keeping = None if cache is None else Keeping(self.replay, cache, self.early.read)
+        self._keeping = (
+            None if cache is None else Keeping(self.replay, self.steps, cache, self.early.read)
+        )
         stall = Stall(self.calls, records, self.replay.order)
         self.calls.connect(self.replay.order, stall, self._listening, self._keeping)
         self._left_behind: list[Task] = []  # by a workflow function that has raised `Cancelled`

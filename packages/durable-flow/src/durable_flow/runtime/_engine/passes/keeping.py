@@ -37,6 +37,7 @@ from durable_flow.runtime._engine.passes.continuity import Continuity
 from durable_flow.runtime._engine.passes.passive import Passive
 from durable_flow.runtime._engine.records.memory import memory_of
 from durable_flow.runtime._engine.replay import Replay
+from durable_flow.runtime._engine.steps.steps import Steps
 from durable_flow.runtime._engine.suspension.call import Call
 from durable_flow.runtime._engine.suspension.dormant import RETRY
 from durable_flow.runtime._introspection.tasks import Task
@@ -73,7 +74,10 @@ class Keeping:
         obstacle_in_thread: Looks for an obstacle, if the workflow function runs in a thread.
     """
 
-    def __init__(self, replay: Replay, policy: Policy, answered: Container[str]) -> None:
+    def __init__(
+        self, replay: Replay, steps: Steps, policy: Policy, answered: Container[str]
+    ) -> None:
+        self._steps = steps
         self._replay = replay
         self._answered = answered  # the keys of the answers that the workflow has got
         self._calls = replay.calls
@@ -201,6 +205,8 @@ class Keeping:
             return None if is_revived else records.child_end_key(wait.key)
         if keys.SLEEP + wait.key in records:
             return keys.SLEEP
+        if (notice := self._steps.record_that_ends(call.key, wait)) is not None:
+            return notice
         return RETRY if wait.due == history.next_attempt_due(records, wait.key) else _EVERY_TURN
 
     async def mark_history(self) -> None:

@@ -396,8 +396,14 @@ class Steps(StepTables[E_contra]):
         snooze = await policy.snooze_wait(self._records)
         if snooze is None:
             return self._backoff(key) if self._records.has_failures else None
-        self._calls.never_keep()  # a cached pass would miss a request to end the snooze
+        if policy.ends_snooze(snooze) is None:
+            self._calls.never_keep()  # a cached pass would miss a request to end the snooze
         return snooze
+
+    def record_that_ends(self, key: str, wait: Wait) -> str | None:
+        """Returns the key of a record that ends the snooze of a step early, if there is one."""
+        news = self.policies.get(key, ORDINARY).ends_snooze(wait)
+        return None if news is None else news[0]
 
     def _backoff(self, key: str) -> Wait | None:
         """Returns the wait until a step is retried, or `None` if no attempt has failed."""
