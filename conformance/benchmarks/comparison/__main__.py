@@ -1,9 +1,9 @@
-"""Compares durable with DBOS, Absurd, Temporal and a floor of bare writes, in interleaved rounds.
+"""Compares durable and its core alone with DBOS, Absurd, Temporal and a floor of bare writes.
 
     uv run --with dbos,absurd-sdk,absurdctl,temporalio python -m conformance.benchmarks.comparison
 
 Temporal also needs its `temporal` program on the PATH. A system that is not installed is left out.
-Each round of a system has a process and a datastore of its own.
+Rounds are interleaved, and each round of a system has a process and a datastore of its own.
 """
 
 from __future__ import annotations
@@ -42,10 +42,13 @@ class Contender(NamedTuple):
 
 CONTENDERS = {
     "durable, Postgres": Contender("with_durable", "postgres"),
-    "DBOS, Postgres": Contender("with_dbos", "postgres", "dbos"),
+    "durable-core alone, Postgres": Contender("with_core", "postgres"),
+    "DBOS, Postgres": Contender("with_dbos_async", "postgres", "dbos"),
+    "DBOS plain functions, Postgres": Contender("with_dbos", "postgres", "dbos"),
     "Absurd, Postgres": Contender("with_absurd", "postgres", "absurd_sdk"),
     "floor, Postgres": Contender("with_bare_writes", "postgres"),
     "durable, SQLite": Contender("with_durable", "sqlite"),
+    "durable-core alone, SQLite": Contender("with_core", "sqlite"),
     "Temporal dev server, SQLite": Contender("with_temporal", "sqlite", "temporalio", "temporal"),
     "Temporal local activities, SQLite": Contender(
         "with_temporal_local", "sqlite", "temporalio", "temporal"

@@ -1,7 +1,7 @@
 """DBOS Transact on Postgres, with plain functions in threads, or async ones for a `gather`.
 
-`run` calls the workflow directly, without a queue. Its queues poll every 50 ms instead of every
-second. Both favour it.
+In `with_dbos_async` all functions are async. `run` calls the workflow directly, without a queue.
+Its queues poll every 50 ms instead of every second. Both favour it. It exports no telemetry.
 """
 
 from __future__ import annotations
@@ -43,7 +43,17 @@ async def async_step() -> dict[str, int]:
 
 
 @DBOS.step()
+async def async_typed_step() -> Receipt:
+    return RECEIPT
+
+
+@DBOS.step()
 def note_time() -> None:
+    _began.put(time.perf_counter())
+
+
+@DBOS.step()
+async def async_note_time() -> None:
     _began.put(time.perf_counter())
 
 
@@ -51,6 +61,12 @@ def note_time() -> None:
 def in_sequence(count: int, shape: Shape) -> None:
     for _ in range(count):
         (typed_step if shape == "typed" else step)()
+
+
+@DBOS.workflow()
+async def async_in_sequence(count: int, shape: Shape) -> None:
+    for _ in range(count):
+        await (async_typed_step if shape == "typed" else async_step)()
 
 
 @DBOS.workflow()
@@ -63,18 +79,26 @@ def first() -> None:
     note_time()
 
 
+@DBOS.workflow(name="async first")
+async def async_first() -> None:
+    await async_note_time()
+
+
 def _register(queue: str) -> None:
     DBOS.register_queue(queue, worker_concurrency=AT_ONCE, polling_interval_sec=0.05)
 
 
 class Dbos:
-    def __init__(self, client: DBOSClient, threads: ThreadPoolExecutor) -> None:
+    def __init__(self, client: DBOSClient, threads: ThreadPoolExecutor, *, is_async: bool) -> None:
         self._client = client
         self._threads = threads
+        self._is_async = is_async
 
     async def run(self, steps: int, shape: Shape) -> None:
         if shape == "gathered":
             await gathered(steps)
+        elif self._is_async:
+            await async_in_sequence(steps, shape)
         else:
             loop = asyncio.get_running_loop()
             await loop.run_in_executor(self._threads, in_sequence, steps, shape)
@@ -93,18 +117,20 @@ class Dbos:
         return times[-1] - times[0]
 
     def _enqueue(self, queue: str) -> None:
-        self._client.enqueue({"workflow_name": "first", "queue_name": queue})
+        name = "async first" if self._is_async else "first"
+        self._client.enqueue({"workflow_name": name, "queue_name": queue})
 
 
 @asynccontextmanager
-async def opened(url: str) -> AsyncGenerator[System]:
-    DBOS(config={"name": "comparison", "system_database_url": url, "log_level": "ERROR"})
+async def opened(url: str, *, is_async: bool = False) -> AsyncGenerator[System]:
+    quiet = {"log_level": "ERROR", "enable_otlp": False}
+    DBOS(config={"name": "comparison", "system_database_url": url, **quiet})
     await asyncio.to_thread(DBOS.launch)
     await asyncio.to_thread(_register, "first")
     client = DBOSClient(system_database_url=url)
     try:
         with ThreadPoolExecutor(AT_ONCE) as threads:
-            yield Dbos(client, threads)
+            yield Dbos(client, threads, is_async=is_async)
     finally:
         client.destroy()
         await asyncio.to_thread(DBOS.destroy)

@@ -1,4 +1,7 @@
-"""durable as an application uses it: `start`, a default `Worker`, and `result`."""
+"""durable as an application uses it: `start`, a default `Worker`, and `result`.
+
+`engine` is the module that has these three: flow's runtime, or core in `with_core`.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ import time
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from datetime import timedelta
+from types import ModuleType
 
 import durable_core
 from conformance.benchmarks.comparison.workloads import (
@@ -18,7 +22,8 @@ from conformance.benchmarks.comparison.workloads import (
     new_id,
 )
 from durable_core import Finished, Store
-from durable_flow.runtime import Run, Worker, result, start, start_many
+lazy from durable_flow import runtime
+lazy from durable_flow.runtime import Run
 
 _PATIENCE = timedelta(minutes=5)
 
@@ -26,9 +31,10 @@ _PATIENCE = timedelta(minutes=5)
 class Durable:
     """`client` is not the worker's store object, so every start and result crosses the database."""
 
-    def __init__(self, url: str, client: Store) -> None:
+    def __init__(self, url: str, client: Store, engine: ModuleType) -> None:
         self._url = url
         self._client = client
+        self._engine = engine
         self._began = asyncio.Queue[float]()
 
     async def first(self, run: Run) -> None:
@@ -39,20 +45,21 @@ class Durable:
 
     async def run(self, steps: int, shape: Shape) -> None:
         workflow = f"{shape}/{new_id()}"
-        await start(self._client, workflow, steps)
-        ended = await result(self._client, workflow, wait=_PATIENCE)
+        await self._engine.start(self._client, workflow, steps)
+        ended = await self._engine.result(self._client, workflow, wait=_PATIENCE)
         assert isinstance(ended, Finished), ended
 
     async def first_step(self) -> float:
         began = time.perf_counter()
-        await start(self._client, f"first/{new_id()}")
+        await self._engine.start(self._client, f"first/{new_id()}")
         return await self._began.get() - began
 
     async def backlog(self, count: int) -> float:
         async with durable_core.open(self._url, queue="backlog") as store:
-            await start_many(store, {f"flat/{new_id()}": 1 for _ in range(count)})
+            for _ in range(count):
+                await self._engine.start(store, f"flat/{new_id()}", 1)
             began = time.perf_counter()
-            await Worker(store).settle({"flat": flat})
+            await self._engine.Worker(store).settle({"flat": flat})
             return time.perf_counter() - began
 
 
@@ -80,9 +87,10 @@ async def gathered(run: Run) -> None:
 
 
 @asynccontextmanager
-async def opened(url: str) -> AsyncGenerator[System]:
+async def opened(url: str, engine: ModuleType | None = None) -> AsyncGenerator[System]:
+    engine = engine or runtime
     async with durable_core.open(url) as store, durable_core.open(url) as client:
-        system = Durable(url, client)
+        system = Durable(url, client, engine)
         workflows = {"flat": flat, "typed": typed, "gathered": gathered, "first": system.first}
-        async with Worker(store).running(workflows):
+        async with engine.Worker(store).running(workflows):
             yield system

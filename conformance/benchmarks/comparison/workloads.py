@@ -75,7 +75,7 @@ async def _timed(work: Awaitable[None]) -> float:
 
 
 async def _ten_steps(system: System, scale: float) -> float:
-    return await _median_ms(lambda: _timed(system.run(10, "flat")), 20 * scale)
+    return await _median_ms(lambda: _timed(system.run(10, "flat")), 10 * scale)
 
 
 async def _hundred_steps(system: System, scale: float) -> float:
@@ -83,7 +83,7 @@ async def _hundred_steps(system: System, scale: float) -> float:
 
 
 async def _throughput(shape: Shape, system: System, scale: float) -> float:
-    """Counts the workflows that callers complete, each of which starts them for two seconds."""
+    """Counts the workflows that callers complete, each of which starts them for a second."""
     completed = 0
 
     async def caller(until: float) -> None:
@@ -95,7 +95,7 @@ async def _throughput(shape: Shape, system: System, scale: float) -> float:
     began = time.perf_counter()
     async with asyncio.TaskGroup() as group:
         for _ in range(AT_ONCE):
-            group.create_task(caller(began + 2 * scale))
+            group.create_task(caller(began + scale))
     return completed / (time.perf_counter() - began)
 
 
@@ -126,7 +126,7 @@ WORKLOADS = [
 
 async def measure(system: System, scale: float) -> dict[str, float | None]:
     """Warms a system up, and returns the figure of each workload."""
-    await _throughput("flat", system, 0.1 * scale)
+    await _throughput("flat", system, 0.2 * scale)
     await system.first_step()
     # A single workflow runs other statements than many do, and a server compiles each at first.
     await _ten_steps(system, scale)
