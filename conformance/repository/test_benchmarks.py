@@ -67,14 +67,21 @@ def test_the_comparison_prints_a_row_for_each_store_and_draws_a_chart(tmp_path) 
     command = [sys.executable, "-m", "conformance.benchmarks.comparison", *options]
     found = subprocess.check_output(command, text=True)
     assert (found.count("| durable, "), found.count("| floor, ")) == (3, 3)
-    assert chart.read_text("utf-8").count("durable, Postgres") == 2
+    assert found.count("| durable-core alone, ") == 2
+    for label in ("durable, Postgres", "durable-core alone, Postgres"):
+        assert chart.read_text("utf-8").count(label) == 2
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="reads the CPU time of processes from /proc")
 @pytest.mark.parametrize(
     ("workload", "system", "figures"),
-    [("cost", "durable, Redis", 5), ("snapshot", "durable, Postgres", 4)],
+    [
+        ("cost", "durable, Redis, plain", 5),
+        ("cost", "durable, Postgres, async", 5),
+        ("cost", "durable-core alone (a one-step workflow), Postgres, async", 5),
+        ("snapshot", "durable, Postgres, plain", 4),
+    ],
 )
 def test_the_benchmark_of_jobs_prints_a_row_of_figures(workload, system, figures) -> None:
     options = [workload, "--rounds=1", "--jobs=10", f"--only={system}"]

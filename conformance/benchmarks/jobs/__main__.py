@@ -6,6 +6,9 @@
 `cost` measures CPU, throughput and latency. `snapshot` counts the pages that Postgres touches for
 a job while another session keeps a snapshot open. A system that is not installed is left out.
 Rounds are interleaved, and each round of a system has a client, a worker and a server of its own.
+
+A row names the system, its server, and whether the job is a plain or an async function. A worker
+that logs a line for each job fails the run.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ import os
 import subprocess
 import sys
 import tempfile
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, closing
 from typing import NamedTuple
 
 from conformance.benchmarks.jobs.client import Client
@@ -38,15 +41,19 @@ class Contender(NamedTuple):
 
 
 CONTENDERS = {
-    "durable, Redis": Contender("with_durable", "redis", "durable_flow"),
-    "Celery with results, Redis": Contender("with_celery_results", "redis", "celery"),
-    "Celery, Redis": Contender("with_celery", "redis", "celery"),
-    "Dramatiq, Redis": Contender("with_dramatiq", "redis", "dramatiq"),
-    "huey, Redis": Contender("with_huey", "redis", "huey"),
-    "durable, Postgres": Contender("with_durable", "postgres", "durable_flow"),
-    "procrastinate, Postgres": Contender("with_procrastinate", "postgres", "procrastinate"),
-    "Oban, Postgres": Contender("with_oban", "postgres", "oban"),
-    "PgQueuer, Postgres": Contender("with_pgqueuer", "postgres", "pgqueuer"),
+    "durable, Redis, plain": Contender("with_durable", "redis", "durable_flow"),
+    "Celery with results, Redis, plain": Contender("with_celery_results", "redis", "celery"),
+    "Celery, Redis, plain": Contender("with_celery", "redis", "celery"),
+    "Dramatiq, Redis, plain": Contender("with_dramatiq", "redis", "dramatiq"),
+    "huey, Redis, plain": Contender("with_huey", "redis", "huey"),
+    "durable, Postgres, plain": Contender("with_durable", "postgres", "durable_flow"),
+    "procrastinate, Postgres, plain": Contender("with_procrastinate", "postgres", "procrastinate"),
+    "durable, Postgres, async": Contender("with_durable_async", "postgres", "durable_flow"),
+    "durable-core alone (a one-step workflow), Postgres, async": Contender(
+        "with_core", "postgres", "durable_core"
+    ),
+    "Oban, Postgres, async": Contender("with_oban", "postgres", "oban"),
+    "PgQueuer, Postgres, async": Contender("with_pgqueuer", "postgres", "pgqueuer"),
 }
 
 
@@ -96,7 +103,7 @@ def compare(names: list[str], workload: str, rounds: int, jobs: int) -> str:
         [name, *(format_rounds([figures[title] for figures in results[name]]) for title in titles)]
         for name in names
     ]
-    return format_table(["", *titles], rows)
+    return format_table(["system, server, function", *titles], rows)
 
 
 def main() -> None:
@@ -113,7 +120,9 @@ def main() -> None:
         parser.error("--rounds and --jobs must be at least 1")
     if options.here:
         module, server = options.here
-        print(json.dumps(WORKLOADS[options.workload](Client(module), int(server), options.jobs)))
+        with closing(Client(module)) as client:
+            figures = WORKLOADS[options.workload](client, int(server), options.jobs)
+        print(json.dumps(figures))
         return
     names = choose_contenders(options.workload, options.only)
     if not names:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import importlib
+import inspect
 import os
 import random
 import signal
@@ -11,7 +13,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Generator
-from contextlib import contextmanager
+from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path
 
 from conformance.benchmarks.jobs.job import LINE_BYTES, STARTS_VARIABLE
@@ -20,15 +22,24 @@ _PATIENCE = 300  # seconds
 
 
 class Client:
-    """`module` has `enqueue`, the `WORKER` command after `python -m`, and perhaps `prepare`."""
+    """`module` has `enqueue`, the `WORKER` command after `python -m`, and perhaps `prepare`.
+
+    `enqueue` is plain or async, like the system's job. `prepare` is async, and takes an exit stack.
+    """
 
     def __init__(self, module: str) -> None:
         self._system = importlib.import_module(f"{__package__}.{module}")
         self._starts = Path(os.environ[STARTS_VARIABLE])
         self._worker: subprocess.Popen[bytes] | None = None
+        self._runner = asyncio.Runner()
+        self._exits = AsyncExitStack()
         self.enqueued = 0
         if hasattr(self._system, "prepare"):
-            self._system.prepare()
+            self._runner.run(self._system.prepare(self._exits))
+
+    def close(self) -> None:
+        with self._runner:
+            self._runner.run(self._exits.aclose())
 
     @property
     def started(self) -> int:
@@ -39,9 +50,21 @@ class Client:
         return float(self._starts.read_bytes().splitlines()[position])
 
     def enqueue(self, count: int) -> None:
-        for _ in range(count):
-            self._system.enqueue(self.enqueued)
-            self.enqueued += 1
+        numbers = range(self.enqueued, self.enqueued + count)
+        if inspect.iscoroutinefunction(self._system.enqueue):
+            self._runner.run(self._enqueue_async(numbers))
+        else:
+            for number in numbers:
+                self._system.enqueue(number)
+        self.enqueued += count
+
+    async def _enqueue_async(self, numbers: range) -> None:
+        for number in numbers:
+            await self._system.enqueue(number)
+
+    def _sleep(self, seconds: float) -> None:
+        """Keeps the event loop running, since a client may notify the worker in the background."""
+        self._runner.run(asyncio.sleep(seconds))
 
     def wait_for_starts(self, count: int) -> None:
         deadline = time.monotonic() + _PATIENCE
@@ -49,13 +72,13 @@ class Client:
             is_alive = self._worker is not None and self._worker.poll() is None
             if not is_alive or time.monotonic() > deadline:
                 raise RuntimeError(f"the worker has begun only {self.started} of {count} jobs")
-            time.sleep(0.01)
+            self._sleep(0.01)
 
     def run_one_by_one(self, count: int) -> list[float]:
         """Enqueues jobs for an idle worker. Returns the seconds until each of them began."""
         waits = list[float]()
         for _ in range(count):
-            time.sleep(random.uniform(0.05, 0.15))  # out of step with any poll
+            self._sleep(random.uniform(0.05, 0.15))  # out of step with any poll
             enqueued_at = time.monotonic()
             self.enqueue(1)
             self.wait_for_starts(self.enqueued)
@@ -71,6 +94,8 @@ class Client:
             self._worker = worker
             try:
                 yield worker.pid
+                if Path(log.name).read_bytes().count(b"\n") > self.started / 2:
+                    raise RuntimeError("the worker logs a line for each job: lower its verbosity")
             except RuntimeError:
                 print(Path(log.name).read_text()[-4000:], file=sys.stderr)
                 raise

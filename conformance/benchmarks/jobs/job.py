@@ -15,5 +15,9 @@ def note_start(number: int) -> None:
     os.close(file)
 
 
+async def async_note_start(number: int) -> None:
+    note_start(number)
+
+
 def server_url() -> str:
     return os.environ[URL_VARIABLE]

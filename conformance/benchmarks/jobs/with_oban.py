@@ -1,7 +1,5 @@
 """Oban with 50 concurrent jobs, and without its two log lines for each job."""
 
-import asyncio
-import atexit
 from contextlib import AsyncExitStack
 
 import oban
@@ -11,8 +9,6 @@ from conformance.benchmarks.jobs.job import note_start, server_url
 
 WORKER = ["oban", "start", f"--dsn={server_url()}", "--queues=default:50", "--log-level=WARNING"]
 
-_loop = asyncio.new_event_loop()
-
 
 @oban.worker(queue="default")
 class NoteStart:
@@ -20,17 +16,11 @@ class NoteStart:
         note_start(job.args["number"])
 
 
-async def _connect(exits: AsyncExitStack) -> None:
+async def prepare(exits: AsyncExitStack) -> None:
     pool = await exits.enter_async_context(await oban.Oban.create_pool(server_url()))
     await install(pool)
     await exits.enter_async_context(oban.Oban(pool=pool))
 
 
-def prepare() -> None:
-    exits = AsyncExitStack()
-    _loop.run_until_complete(_connect(exits))
-    atexit.register(lambda: _loop.run_until_complete(exits.aclose()))
-
-
-def enqueue(number: int) -> None:
-    _loop.run_until_complete(NoteStart.enqueue({"number": number}))
+async def enqueue(number: int) -> None:
+    await NoteStart.enqueue({"number": number})

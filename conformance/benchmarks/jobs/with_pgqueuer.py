@@ -1,8 +1,7 @@
 """PgQueuer over asyncpg, with 50 concurrent jobs."""
 
-import asyncio
 import json
-from functools import cache
+from contextlib import AsyncExitStack
 
 import asyncpg
 import uvloop
@@ -14,7 +13,7 @@ from conformance.benchmarks.jobs.job import note_start, server_url
 
 WORKER = [__name__]
 
-_loop = asyncio.new_event_loop()
+_queries: Queries
 
 
 async def _connect() -> AsyncpgDriver:
@@ -31,17 +30,14 @@ async def _work() -> None:
     await queuer.run(batch_size=25, max_concurrent_tasks=50)
 
 
-@cache
-def _queries() -> Queries:
-    return Queries(_loop.run_until_complete(_connect()))
+async def prepare(exits: AsyncExitStack) -> None:
+    global _queries
+    _queries = Queries(await _connect())
+    await _queries.install()
 
 
-def prepare() -> None:
-    _loop.run_until_complete(_queries().install())
-
-
-def enqueue(number: int) -> None:
-    _loop.run_until_complete(_queries().enqueue("job", json.dumps(number).encode()))
+async def enqueue(number: int) -> None:
+    await _queries.enqueue("job", json.dumps(number).encode())
 
 
 if __name__ == "__main__":

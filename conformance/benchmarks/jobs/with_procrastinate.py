@@ -1,6 +1,6 @@
 """procrastinate with eight concurrent jobs, and without its two log lines for each job."""
 
-import atexit
+from contextlib import AsyncExitStack
 
 import procrastinate
 
@@ -12,9 +12,9 @@ app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=server
 task = app.task(name="job")(note_start)
 
 
-def prepare() -> None:
+async def prepare(exits: AsyncExitStack) -> None:
     app.open()
-    atexit.register(app.close)
+    exits.callback(app.close)
     app.schema_manager.apply_schema()
 
 
