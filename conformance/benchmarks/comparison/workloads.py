@@ -108,7 +108,7 @@ async def _first_step(system: System, scale: float) -> float:
 
 
 async def _backlog(system: System, scale: float) -> float | None:
-    count = round(1_000 * scale)
+    count = round(500 * scale)
     seconds = await system.backlog(count)
     return None if seconds is None else count / seconds
 
@@ -129,7 +129,7 @@ async def measure(system: System, scale: float) -> dict[str, float | None]:
     await _throughput("flat", system, 0.2 * scale)
     await system.first_step()
     # A single workflow runs other statements than many do, and a server compiles each at first.
-    await _ten_steps(system, scale)
+    await _ten_steps(system, 0.5 * scale)
     figures = dict[str, float | None]()
     for workload in WORKLOADS:
         gc.collect()
