@@ -9,6 +9,10 @@ from typing import cast
 
 from durable_core import keys
 from durable_core._again import Again
+
+# `Run` imports these lazily, and a pass must not wait for that.
+from durable_core._engine import steps as steps
+from durable_core._engine import waits as waits
 from durable_core._engine.active_pass import ActivePass
 from durable_core._engine.failures import is_worth_retrying
 from durable_core._engine.foreign import refuse_counted_limits

@@ -16,8 +16,8 @@ from typing import cast
 
 from durable_flow._history.markers import LOGGED
 from durable_flow.runtime._failure_report import failed_steps_in
-from durable_flow.runtime.history.reader._inspection import Inspection
 from durable_flow.runtime.hooks.note import Notes
+lazy from durable_flow.runtime.history.reader._inspection import Inspection
 
 _MOST_NOTES = 1_000
 _MOST_TEXTS = 10_000  # in all notes together

@@ -21,7 +21,7 @@ from durable_flow.runtime.history._cancellation import given_up
 from durable_flow.runtime.history._sagas import AWAITS as AWAITS
 from durable_flow.runtime.history._sagas import BLOCKED as BLOCKED
 from durable_flow.runtime.history._sagas import has_succeeded
-from durable_flow.runtime.history.reader._inspection import Inspection
+lazy from durable_flow.runtime.history.reader._inspection import Inspection
 
 Answer: TypeAlias = Literal["pending", "succeeded", "refused", "given up"]
 

@@ -11,8 +11,8 @@ from durable_flow.runtime.history._cancellation import cancel_reason
 from durable_flow.runtime.history._jobs import CANCELLED_JOB, TRIED
 from durable_flow.runtime.history._schedules import ADMITTED
 from durable_flow.runtime.history.bad_ends import count_bad_ends
-from durable_flow.runtime.history.reader._inspection import is_of_cancellation
 from durable_flow.runtime.history.reasons import JOB_STEP
+lazy from durable_flow.runtime.history.reader._inspection import is_of_cancellation
 
 WITHDRAWN = "withdrawn before it began"
 """The reason of the cancellation that withdraws a job."""

@@ -19,8 +19,8 @@ from durable_flow._saga.block import Block
 from durable_flow.runtime import history
 from durable_flow.runtime._failure_report import list_names
 from durable_flow.runtime.events import log
-from durable_flow.runtime.execution._saga_pass import SagaPass
 from durable_flow.runtime.history._results import WAITING_PREFIXES
+lazy from durable_flow.runtime.execution._saga_pass import SagaPass
 
 _KNOWN_BY = 20  # calls of a block that its decision names
 

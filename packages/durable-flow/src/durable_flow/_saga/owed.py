@@ -15,7 +15,7 @@ from durable_flow._history.sagas import (
     open_changes,
 )
 from durable_flow.runtime._marks import mark_caution
-from durable_flow.runtime.execution._saga_pass import SagaPass
+lazy from durable_flow.runtime.execution._saga_pass import SagaPass
 
 
 async def report_owed(

@@ -12,7 +12,6 @@ from django.db.models.signals import post_migrate, pre_migrate
 from durable_core.errors import Misconfigured
 from durable_flow.blocking import BlockingClient
 from durable_flow.django._client import client
-from durable_flow.django._schedules import declared_schedules
 from durable_flow.django._settings import (
     check_no_flat_settings,
     configuration,
@@ -104,6 +103,9 @@ def _check_settings(**_: object) -> list[checks.CheckMessage]:
 
 
 def _check_schedules(**_: object) -> list[checks.CheckMessage]:
+    # Django reads every name of this module at startup, so it would perform a `lazy import`.
+    from durable_flow.django._schedules import declared_schedules
+
     try:
         declared_schedules()
     except Misconfigured as error:

@@ -8,10 +8,10 @@ from durable_core.contract import Checkpointer
 from durable_core.engines.steps import as_stored
 from durable_core.engines.values import copy_of
 from durable_flow._history.entities import Report
-from durable_flow.runtime.execution.limits import Claim
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history._context import context_at
 from durable_flow.runtime.hooks.note import Notes
+lazy from durable_flow.runtime.execution.limits import Claim
 
 
 class RequestNotes(History, Protocol):

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import cast, overload
 
+from durable_flow.runtime._steps.transactional import TransactionalStep
 from durable_flow.runtime.events import log
-from durable_flow.runtime.execution.transactional import TransactionalStep
 
 
 @dataclass(frozen=True, slots=True)

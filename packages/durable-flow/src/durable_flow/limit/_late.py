@@ -32,8 +32,8 @@ from typing import Protocol, cast
 
 from durable_core.contract import Checkpointer, KeptSlots, Places, Recorded, Slot, offers
 from durable_flow.limit._slots import give_back, period_of, renumbered
-from durable_flow.runtime.execution.limits import Claim
 from durable_flow.runtime.hooks.gate import GatedCall
+lazy from durable_flow.runtime.execution.limits import Claim
 
 _TOLERATED_SHARE = 0.1  # of a rate's period
 _LONGEST_TOLERATED = 1.0  # seconds

@@ -13,9 +13,9 @@ from uuid import UUID
 from durable_core import keys
 from durable_core.codec import as_name
 from durable_core.errors import Misconfigured, shortened
-from durable_flow._timeline.status import read_status
 from durable_flow.runtime import client
 from durable_flow.runtime.events import log
+lazy from durable_flow._timeline.status import read_status
 
 Key: TypeAlias = int | str | UUID
 """The value that identifies one workflow of a function, such as the primary key of an order."""

@@ -28,7 +28,7 @@ from datetime import datetime
 from enum import Enum, auto
 from functools import partial
 from itertools import filterfalse
-from typing import Generic, NoReturn, TypeAlias, TypeVarTuple, cast
+from typing import Generic, NoReturn, TypeAlias, cast
 
 from durable_core import keys
 from durable_core.contract import Durable, E_contra, Recorded, T, Torn, Wait
@@ -82,6 +82,7 @@ from durable_flow.runtime._engine.records.revival import (
 from durable_flow.runtime._engine.reuse import Reuse
 from durable_flow.runtime._engine.suspension import Call, Calls, Stopped
 from durable_flow.runtime._failure_report import failed_steps_in
+from durable_flow.runtime._functions.arguments import NOTHING, Ts
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._functions.step_transaction import attempted
 from durable_flow.runtime._introspection.cleanup_blocks import line_at
@@ -91,14 +92,11 @@ from durable_flow.runtime.history._refusals import Refusal
 from durable_flow.runtime.history._sagas import FIRST_DECISION
 from durable_flow.runtime.hooks.gate import Guard
 
-Ts = TypeVarTuple("Ts")
 Work: TypeAlias = Callable[[Call, *Ts], Awaitable[T]]
 
 # How many names had been freed, what was called, its arguments, and from which task. It is a plain
 # tuple because each replayed step makes one, and `sharing` does not look into the engine's classes.
 _Reservation: TypeAlias = tuple[int, object, object, Lineage]
-
-NOTHING = object()  # `None` is a value like any other
 
 
 class Route(Enum):

@@ -24,7 +24,7 @@ Import each function from its module, so that a client loads only what it uses.
 | `exception_table` | in bytecode: where an exception goes from an instruction |
 | `decorators` | in bytecode: whether a plain decorator starts an event loop |
 | `variables` | in bytecode: how a function uses its outer variables, or the target of a `with` |
-| `compiled`, `lazy_imports` | whether a function has bytecode; what a lazy import stands for |
+| `compiled`, `lazy_imports` | whether a function has bytecode; the lazy imports of a module |
 | `stacks` | where a step function hangs |
 | `threads` | what other threads run, and their variables |
 | `receivers` | who has got the exception of a task |

@@ -16,6 +16,7 @@ from durable_flow.runtime._engine.interception import StepInterceptor
 from durable_flow.runtime._engine.passes import BUDGET, ActivePass, PassResult, prepare_restart
 from durable_flow.runtime._engine.passes.read_ahead import ReadAhead
 from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
 from durable_flow.runtime._operations.family import PARENT_ENDED
 from durable_flow.runtime.events import Observer
 from durable_flow.runtime.execution._holds import free_all, free_ended
@@ -96,6 +97,7 @@ async def resume(
             "holds the workflow"
         )
     arrived = monotonic()
+    finish_own_imports()
     claim = Claim(holder, budget, alive, monotonic, arrived, arrived)
     if records is None:
         records = await checkpointer.load(holder.workflow)

@@ -26,12 +26,7 @@ from durable_core.errors import Misconfigured, StepFailed, shortened
 from durable_core.keys import check_name
 from durable_core.parsing import Parser
 from durable_core.run import Run as SmallRun
-from durable_flow.runtime._engine.children.dropped import check_cancellable
-from durable_flow.runtime._engine.children.options import checked_options
-from durable_flow.runtime._engine.hooks import HooksOfPass
-from durable_flow.runtime._engine.records.rejections import Rejections
-from durable_flow.runtime._engine.replay import NOTHING, Ts
-from durable_flow.runtime._engine.steps.steps import AsyncStepFunction, StepFunction
+from durable_flow.runtime._functions.arguments import NOTHING, AsyncStepFunction, StepFunction, Ts
 from durable_flow.runtime._functions.workflow_functions import (
     NOT_GIVEN,
     TypedWorkflow,
@@ -44,6 +39,10 @@ from durable_flow.runtime._values.narrowing import deferring_refusals
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.runtime.history.tags import TagValue
 from durable_flow.runtime.hooks.gate import Limiting
+lazy from durable_flow.runtime._engine.children.dropped import check_cancellable
+lazy from durable_flow.runtime._engine.children.options import checked_options
+lazy from durable_flow.runtime._engine.hooks import HooksOfPass
+lazy from durable_flow.runtime._engine.records.rejections import Rejections
 
 if TYPE_CHECKING:
     # At run time each type form is a `Parser`. It gets overloads of its own, because mypy does not

@@ -17,6 +17,7 @@ from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
 from durable_core.keys import check_duration, check_wait
 from durable_core.parsing import signature_of
+from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
 from durable_flow.runtime.client import Store, monotonic_of, open
 from durable_flow.runtime.events import Observer, Serving, notify
 from durable_flow.runtime.execution import BUDGET
@@ -247,6 +248,7 @@ class Worker(Generic[E]):
             raise Misconfigured(
                 "this worker is already running: use one `run` or `settle` at a time"
             )
+        finish_own_imports()
         each = [on_view(self, view) for view in views_of(self.durable, self.queues)]
         served = cast("WorkflowFunctions[E]", functions)  # a job takes a `Run` too
         queues = [ServedQueue(one, Router(one, served, self._unrouted)) for one in each]

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Never
 
 from durable_flow.runtime._engine.hooks.turn import TurnsOfPass
 
-if TYPE_CHECKING:  # an import of `Run` loads no pass
+if TYPE_CHECKING:
     from durable_flow.runtime._engine.passes import ActivePass
     from durable_flow.runtime.hooks._turn import FlowTurns
     from durable_flow.runtime.hooks.attempt import Attempts

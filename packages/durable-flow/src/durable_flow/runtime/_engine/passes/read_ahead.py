@@ -16,7 +16,7 @@ from durable_core import keys
 from durable_core.contract import E_contra, Finished, Torn
 from durable_core.parsing import Parser, parsed
 from durable_flow.runtime._engine.passes.active_pass import ActivePass
-from durable_flow.runtime._engine.replay import NOTHING
+from durable_flow.runtime._functions.arguments import NOTHING
 from durable_flow.runtime._introspection.blocks import blocks_around_caller
 from durable_flow.runtime._introspection.callers import current_frame
 from durable_flow.runtime._step_options import Returns, parser_of_step

@@ -6,7 +6,6 @@ from datetime import timedelta
 from functools import cached_property, partial
 from itertools import repeat
 from types import MethodType
-from typing import TypeAlias
 
 from durable_core import Retry, keys
 from durable_core.contract import E_contra, Recorded, T, Torn, Wait
@@ -23,7 +22,7 @@ from durable_flow.runtime import history
 from durable_flow.runtime._engine.cancellation.shield_marks import mark_shield
 from durable_flow.runtime._engine.failures.followers import only_reports
 from durable_flow.runtime._engine.listening.listening import Listening
-from durable_flow.runtime._engine.replay import NOTHING, Replay, Route, Ts
+from durable_flow.runtime._engine.replay import Replay, Route
 from durable_flow.runtime._engine.steps.attempt import StepAttempt
 from durable_flow.runtime._engine.steps.cancellable import CancellableSteps
 from durable_flow.runtime._engine.steps.commits import Commit
@@ -34,6 +33,7 @@ from durable_flow.runtime._engine.steps.limits import Limits
 from durable_flow.runtime._engine.steps.neighbours import Neighbours
 from durable_flow.runtime._engine.steps.tables import StepTables
 from durable_flow.runtime._engine.suspension import Call, Each
+from durable_flow.runtime._functions.arguments import NOTHING, StepFunction, Ts
 from durable_flow.runtime._functions.step_transaction import attempted
 from durable_flow.runtime._step_options import (
     EachOptions,
@@ -47,9 +47,6 @@ from durable_flow.runtime._steps.transactions import WriteLock
 from durable_flow.runtime.hooks._policies import ORDINARY, FlowPolicy
 from durable_flow.runtime.hooks.attempt import StepPolicy
 from durable_flow.runtime.hooks.gate import Entrance, Limiting
-
-AsyncStepFunction: TypeAlias = Callable[[*Ts], Awaitable[T]]
-StepFunction: TypeAlias = Callable[[*Ts], object]  # async or plain
 
 _AT_ONCE = 10
 _SAVED = (

@@ -21,9 +21,10 @@ from durable_core.contract import Durable, Recorded, T, Wait, Written
 from durable_core.engines.steps import check_timeout
 from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, check_parser, parsed
-from durable_flow.runtime._engine.replay import NOTHING, Replay
+from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime._engine.waits.waits import Waits
+from durable_flow.runtime._functions.arguments import NOTHING
 from durable_flow.runtime._operations.cancelled_above import cancelled_above
 from durable_flow.runtime._operations.deciding_signals import deadline_in, is_in_time
 from durable_flow.runtime.history._cancellation import BEGUN

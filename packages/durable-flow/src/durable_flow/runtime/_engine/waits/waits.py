@@ -13,13 +13,14 @@ from durable_core.engines.values import copy_of, moment
 from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, as_declared, check_parser, optional, parsed
 from durable_flow.runtime._engine.listening.listening import Listening
-from durable_flow.runtime._engine.replay import NOTHING, Replay, Route
+from durable_flow.runtime._engine.replay import Replay, Route
 from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
 from durable_flow.runtime._engine.waits.later_waits import LaterWaits
 from durable_flow.runtime._engine.waits.read_answers import ReadAnswers
 from durable_flow.runtime._engine.waits.requests import Refusals
 from durable_flow.runtime._engine.waits.side_waits import SideWaits
+from durable_flow.runtime._functions.arguments import NOTHING
 from durable_flow.runtime._values.wait_types import type_stored
 from durable_flow.runtime.history import _by_hand
 from durable_flow.runtime.history._sagas import TIMED_OUT
