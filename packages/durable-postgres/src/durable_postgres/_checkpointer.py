@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
@@ -198,18 +199,27 @@ class PostgresCheckpointer:
     ) -> dict[str, object]:
         """Returns some records. Raises: `NotParsed`. [CKP-EXCERPT] [CKP-EXCERPT-COST]"""
         check_excerpt(workflow, keys, last)
-        if mentioning or last:
-            arguments = {
-                "workflow": workflow,
-                "keys": list(keys),
-                "texts": self.coding.spellings(mentioning),
-                "last": min(int(last), _LAST),
-            }
-            rows = await self.connections.call(_sql.EXCERPT, arguments, answer=READING)
-        else:
-            wanted = list(keys), workflow
-            rows = await self.connections.call(_sql.EXCERPT_OF_KEYS, wanted, answer=READING)
+        if not mentioning and not last:
+            return self.coding.decode_all(workflow, await self._read_keys(workflow, list(keys)))
+        arguments = {
+            "workflow": workflow,
+            "keys": list(keys),
+            "texts": self.coding.spellings(mentioning),
+            "last": min(int(last), _LAST),
+        }
+        rows = await self.connections.call(_sql.EXCERPT, arguments, answer=READING)
         return self.coding.decode_all(workflow, {text(key): text(value) for key, value in rows})
+
+    async def _read_keys(self, workflow: str, keys: list[str]) -> dict[str, str]:
+        """Lets concurrent reads of short records share a statement, and so a connection."""
+        if self.connections.is_plain:
+            params = workflow, json.dumps(keys)
+            ((found, values),) = await self.connections.call(_sql.EXCERPT_SHORT, params)
+            short = by_key(found or [], values)
+            if None not in short.values():
+                return short
+        rows = await self.connections.call(_sql.EXCERPT_OF_KEYS, (keys, workflow), answer=READING)
+        return {text(key): text(value) for key, value in rows}
 
     async def record(
         self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
