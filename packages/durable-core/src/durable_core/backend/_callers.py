@@ -8,15 +8,14 @@ import asyncio
 import sys
 import time
 from asyncio.tasks import sleep
-from collections.abc import Awaitable, Callable, Generator, Iterable
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
 from typing import Generic, Protocol, TypeVar, cast
 from weakref import ref
-
-from durable_core.frozen import contextmanager
 
 T = TypeVar("T")
 
@@ -64,14 +63,10 @@ class OpenTransactions(Generic[T]):
         others = [other for other in self._open() if other.transaction != transaction]
         self._noted.set((*others[1 - _MOST :], noted))
 
-    @contextmanager
-    def including(self, transactions: Iterable[T]) -> Generator[None]:
-        """Notes transactions for the duration of the block."""
-        token = self._noted.set((*self._noted.get(), *(_Noted(one, None) for one in transactions)))
-        try:
-            yield
-        finally:
-            self._noted.reset(token)
+    def including(self, transactions: Iterable[T]) -> AbstractContextManager[object]:
+        """Notes transactions from now until the end of a `with` block."""
+        added = [_Noted(one, None) for one in transactions]
+        return self._noted.set((*self._noted.get(), *added))
 
     async def any_blocks(self, blocks: Callable[[T], Awaitable[bool]]) -> bool:
         """Returns whether one of the caller's transactions has a lock that the call needs."""
@@ -172,13 +167,11 @@ def _django_connections() -> list[DjangoConnection]:
     return cast("list[DjangoConnection]", connections.all(initialized_only=True))  # untyped
 
 
-@contextmanager
-def blocking_call() -> Generator[None]:
+def blocking_call() -> AbstractContextManager[object]:
     """Adds this thread's connections of Django to `sqlite_connections`, for a call elsewhere."""
     watch_sqlalchemy()
     of_sqlite = [one for one in _django_connections() if one.vendor == "sqlite"]
-    with sqlite_connections.including(OrmConnection(ref(one), "connection") for one in of_sqlite):
-        yield
+    return sqlite_connections.including(OrmConnection(ref(one), "connection") for one in of_sqlite)
 
 
 def django_transaction() -> DjangoConnection | None:

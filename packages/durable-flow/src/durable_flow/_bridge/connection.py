@@ -61,4 +61,5 @@ def run_here(awaitable: Awaitable[T]) -> T:
 
 def is_async_connection(connection: object) -> bool:
     """Returns whether the methods of a connection or a session have to be awaited."""
-    return inspect.iscoroutinefunction(getattr(connection, "close", None))
+    close = getattr(connection, "close", None)
+    return close is not None and inspect.iscoroutinefunction(close)

@@ -1,13 +1,12 @@
 """The `call_timeout` of a blocking client: until when the caller waits for the store's thread."""
 
 import time
-from collections.abc import Generator
-from contextvars import ContextVar
+from contextlib import AbstractContextManager
+from contextvars import ContextVar, copy_context
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import TypeVar
 
-from durable_core.frozen import contextmanager
 from durable_flow._bridge.os_threads import Outcome
 
 T = TypeVar("T")
@@ -23,33 +22,25 @@ class CallTimedOut(TimeoutError):
     """The store has not answered within the `call_timeout`."""
 
 
-_deadline: ContextVar[_Deadline | None] = ContextVar("durable_call_deadline", default=None)
-_may_be_cut_off: ContextVar[bool] = ContextVar("durable_call_may_be_cut_off", default=False)
+# It has no value outside `within`, and is `None` there without a timeout.
+_deadline: ContextVar[_Deadline | None] = ContextVar("durable_call_deadline")
 
 
-@contextmanager
-def within(timeout: timedelta | None) -> Generator[None]:
-    """Limits the waits of `result_of` in the block, in total."""
-    deadline = None
-    if timeout is not None:
-        deadline = _Deadline(timeout, time.monotonic() + timeout.total_seconds())
-    token = _deadline.set(deadline)
-    cut_off_token = _may_be_cut_off.set(True)
-    try:
-        yield
-    finally:
-        _may_be_cut_off.reset(cut_off_token)
-        _deadline.reset(token)
+def within(timeout: timedelta | None) -> AbstractContextManager[object]:
+    """Limits the waits of `result_of` in total, from now until the end of a `with` block."""
+    if timeout is None:
+        return _deadline.set(None)
+    return _deadline.set(_Deadline(timeout, time.monotonic() + timeout.total_seconds()))
 
 
 def may_be_cut_off() -> bool:
     """Returns whether a `call_timeout` would apply to this call, as it does not to `fork`."""
-    return _may_be_cut_off.get()
+    return _deadline in copy_context()
 
 
 def result_of(outcome: Outcome[T], *, yields: bool) -> T:
     """Is `Outcome.result`, up to the deadline. Raises: `CallTimedOut`."""
-    deadline = _deadline.get()
+    deadline = _deadline.get(None)
     if deadline is not None:
         outcome.wait(max(deadline.ends - time.monotonic(), 0), yields=yields)
         if not outcome.is_set:
