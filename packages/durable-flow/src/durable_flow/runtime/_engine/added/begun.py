@@ -44,7 +44,10 @@ class BegunCalls:
         self._outer_steps: set[str] = set()  # those that may make calls themselves
         self._listed: Listed | None = None
         self._is_loaded = False
-        self._loading = asyncio.Lock()
+
+    @cached_property
+    def _loading(self) -> asyncio.Lock:
+        return asyncio.Lock()
 
     def note_step(self, key: str, function: object, args: Collection[object]) -> None:
         """Notes whether a step may have made the calls that seem to lie ahead of it.

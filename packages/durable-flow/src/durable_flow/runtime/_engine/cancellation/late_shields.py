@@ -18,6 +18,7 @@ import asyncio
 from collections.abc import Collection, Container
 from contextlib import suppress
 from contextvars import Context
+from functools import cached_property
 
 from durable_core import keys
 from durable_core.errors import Fenced
@@ -44,7 +45,10 @@ class LateShields:
         self._is_look_due = False
         self._unsaved: dict[str, str | None] = {}  # the markers
         self._saving: asyncio.Task[None] | None = None
-        self._writing = asyncio.Lock()
+
+    @cached_property
+    def _writing(self) -> asyncio.Lock:
+        return asyncio.Lock()
 
     def watch(self, child: Call) -> None:
         """Begins to watch the running task's child, until `forget`."""

@@ -13,6 +13,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from functools import cached_property
 from typing import Protocol, cast, runtime_checkable
 
 from durable_core import keys
@@ -69,9 +70,12 @@ class Limits:
         self._asking: dict[str, Entrance] = {}  # by the keys of the steps that want a slot
         self._cut_off: dict[str, Entrance] = {}  # those that the end of the pass has cancelled
         self._abandoned: list[Limiting] = []
-        self._withdrawing = asyncio.Lock()
         self._marker_count = 0  # how many of the markers of wait lists are known
         self._left: set[str] = set()  # the lists in which the workflow surely has no position
+
+    @cached_property
+    def _withdrawing(self) -> asyncio.Lock:
+        return asyncio.Lock()
 
     def entrance(self, limit: Limiting) -> Entrance:
         """Returns the entrance of a limit."""

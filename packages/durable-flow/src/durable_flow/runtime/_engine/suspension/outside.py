@@ -8,6 +8,7 @@ import time
 from collections.abc import Collection, Iterator, Mapping
 from contextvars import copy_context
 from dataclasses import dataclass
+from functools import cached_property
 from weakref import WeakSet
 
 from durable_core.engines.failures import log
@@ -114,7 +115,11 @@ class Waiters:
         self._since: float | None = None
         self._deadlines: dict[Task, float] = {}
         self._acquired_outside: dict[int, bool] | None = None  # by the last walk since then
-        self._own_completions: WeakSet[object] = WeakSet()  # the `as_completed` of branches
+
+    @cached_property
+    def _own_completions(self) -> WeakSet[object]:
+        """The `as_completed` of branches."""
+        return WeakSet()
 
     def outside(
         self, branches: Collection[Task], known: Collection[Task], since: float, *, is_blocked: bool
