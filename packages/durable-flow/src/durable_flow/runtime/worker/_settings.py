@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from datetime import timedelta
+from functools import partial
 from typing import Never, Protocol, TypeAlias
 
 from durable_core import Retry
@@ -61,6 +62,15 @@ class WorkerSettings(Protocol[E_contra]):
     def durable(self) -> Durable[E_contra]:
         """The store."""
         ...
+
+
+class PassObserver(partial[None]):
+    """An observer that ignores the events of steps, so that a pass need not make them."""
+
+
+def step_observer(settings: WorkerSettings[E]) -> Observer | None:
+    """Returns who gets the events of steps."""
+    return None if isinstance(settings.observer, PassObserver) else settings.observer
 
 
 def heartbeat_interval(settings: WorkerSettings[E]) -> float:

@@ -82,6 +82,7 @@ from durable_flow.runtime.worker._settings import (
     WorkflowFunction,
     heartbeat_interval,
     may_log_messages,
+    step_observer,
 )
 from durable_flow.runtime.worker._stop_signal import InterruptedAttempts, StopSignal
 from durable_flow.runtime.worker._timing import not_before, wake_by_deadline
@@ -450,7 +451,7 @@ class ActiveTurn(Generic[E]):
             return _after_failed_load(self.workflow, error)
         if self._shutdown.is_ending:  # a store's driver may swallow a cancellation in those calls
             raise asyncio.CancelledError
-        known = Records(checkpointer, self.lease.claim, records, self._settings.observer)
+        known = Records(checkpointer, self.lease.claim, records, step_observer(self._settings))
         self._adopt(known)
         if decision := await decide_without_pass(self._features, may_run=refusal is None):
             return decision
