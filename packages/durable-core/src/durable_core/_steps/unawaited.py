@@ -54,7 +54,10 @@ class Unawaited(Coroutine[object, object, object]):
     # The old form, `throw(type, value, traceback)`, is not supported.
     def throw(self, error: BaseException, /) -> object:  # type: ignore[override] # pyright: ignore[reportIncompatibleMethodOverride]
         """As a coroutine."""
-        return self.coroutine.throw(error)
+        try:
+            return self.coroutine.throw(error)
+        finally:
+            del error  # avoids a reference cycle through its traceback
 
     def close(self) -> None:
         """As a coroutine."""

@@ -226,6 +226,9 @@ class ActiveTurn(Generic[E]):
         else:
             await self.acknowledge(decision)
         # Breaks reference cycles, which would keep all records until the garbage collector runs.
+        del decision  # the traceback of its error has this frame
+        if isinstance(self.decision, Fail):
+            self.decision = replace(self.decision, error=None)
         self._pass = self._head = None
         self._records = None
         self._retries.active = None

@@ -262,4 +262,10 @@ async def _run_all(branches: Sequence[Coroutine[object, object, None]]) -> None:
             for branch in branches:
                 group.create_task(branch)
     except BaseExceptionGroup as errors:
-        raise min(leaves(errors), key=lambda error: isinstance(error, Suspended)) from None
+        first = min(leaves(errors), key=lambda error: isinstance(error, Suspended))
+        try:
+            raise first from None
+        finally:  # avoids reference cycles, through the group and through this frame
+            if isinstance(first, Suspended):
+                first.__context__ = None
+            del first
