@@ -104,7 +104,8 @@ class Steps(StepTables[E_contra]):
 
     def follow(self, earlier: StepTables) -> None:
         """Takes over the tables of a head start, which its step function goes on to use."""
-        self.attempts = self._replay.cancellation.attempts = earlier.attempts
+        self.attempts: dict[str, StepAttempt] = earlier.attempts
+        self._replay.cancellation.attempts = earlier.attempts
         self._checkpoints = earlier._checkpoints
         self.policies.update(earlier.policies)  # the pass may end before its function sets them
 
