@@ -164,9 +164,8 @@ async def test_revived_groups_keep_to_at_once(sellers):
     await shop.check_result()
 
 
-async def test_a_group_is_not_revived_while_others_use_its_slots():
-    """RUN-CHILDREN-STUCK: the parent fails for another reason, and is retried."""
-    shop = Payouts(12, 3, stuck=range(0, 12, 3), bad=[1])
+async def fail_beside(shop):
+    """Fails the parent while its children run. Then mends all, except that the seller 1 waits."""
     is_audit_broken = True
 
     async def audit(run: Run):
@@ -185,6 +184,33 @@ async def test_a_group_is_not_revived_while_others_use_its_slots():
     is_audit_broken = False
     shop.bad.clear()
     shop.stuck.add(1)
+
+
+async def test_without_groups_one_retry_revives_a_child_whose_slot_is_idle():
+    """RUN-CHILDREN: the parent fails for another reason, and is retried."""
+    shop = Payouts(3, 3, stuck=[0], bad=[1])
+    await fail_beside(shop)
+
+    await revive(shop.store, "parent")
+    await shop.settle(shop.bodies)
+    await shop.release_all()
+    await shop.check_result()
+
+
+async def test_without_groups_a_retry_revives_no_child_whose_slot_another_has():
+    """RUN-CHILDREN"""
+    shop = Payouts(3, 2, stuck=[0, 2], bad=[1])
+    await fail_beside(shop)
+
+    await revive(shop.store, "parent")
+    await shop.settle(shop.bodies)
+    assert shop.peak == 2
+
+
+async def test_a_group_is_not_revived_while_others_use_its_slots():
+    """RUN-CHILDREN-STUCK: the parent fails for another reason, and is retried."""
+    shop = Payouts(12, 3, stuck=range(0, 12, 3), bad=[1])
+    await fail_beside(shop)
 
     await revive(shop.store, "parent")
     await shop.settle(shop.bodies)

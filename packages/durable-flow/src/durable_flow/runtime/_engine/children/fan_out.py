@@ -165,7 +165,10 @@ class FanOut:
         else:
             waiting = iter(groups)
             await _run_all([self._run_groups(waiting) for _ in range(min(slots, len(groups)))])
-        if not self._replay.calls.state.is_over:  # or the end of the pass has cut the branches off
+        is_cut_off = self._replay.calls.state.is_over
+        unfinished = len(self._failures) + self._ends.count(None)
+        has_room = not groups and unfinished <= slots  # for the failed children beside all others
+        if has_room or not is_cut_off:
             self._replay.replaced -= {failed.key for failed in self._failures.values()}
         if self._failures and not self._batch.settings["return_failures"]:
             # so that reviving this workflow revives them
@@ -221,7 +224,7 @@ class FanOut:
             self._ends[positions] = ends
 
     def _note_failure(self, positions: slice, failed: StepFailed) -> None:
-        """Notes a failed call, which a revival leaves alone until all other calls have ended.
+        """Notes a failed call, which a revival leaves alone while other calls may have its slots.
 
             await asyncio.gather(run.children(...), audit(run))  # `audit` fails the workflow
 
