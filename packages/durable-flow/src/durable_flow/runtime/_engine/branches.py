@@ -37,6 +37,7 @@ class Branch:
             `ticks`, until the next step or child. [RUN-RETRY-GATHERED]
         created_at: When the task was created, in `ticks`.
         creator: The place of the task that has created this task. Use `living_creator`.
+        first_call: The name of the first call that the task has made, if any. [RUN-STEP-NAME]
         follows_bug: Whether the handler of what may be a bug has created the task, or an ancestor.
             [RUN-RETRY-HANDLER]
         former: The place in a stored order that names tasks and timers after the wrappers of a
@@ -52,6 +53,7 @@ class Branch:
         "bug_at",
         "created_at",
         "creator",
+        "first_call",
         "follows_bug",
         "former",
         "is_marked",
@@ -68,6 +70,7 @@ class Branch:
         self.bug_at: int | None = None
         self.creator: Branch | None = None
         self.created_at: int = next(ticks)
+        self.first_call: str | None = None
         self.follows_bug: bool = False
         self.former: Branch | None = None
         self.is_marked: bool = False
@@ -156,12 +159,6 @@ class Branch:
 
 branch: ContextVar[Branch] = ContextVar("durable_branch")
 """The place of the current task, in a lane."""
-
-
-def lineage_of_caller() -> Lineage:
-    """Returns the lineage of the current task, which is empty outside a lane."""
-    place = branch.get(None)
-    return () if place is None else place.lineage
 
 
 def waits_outside(task: Task, branches: Collection[Task]) -> bool:

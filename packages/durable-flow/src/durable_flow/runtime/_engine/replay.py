@@ -55,7 +55,7 @@ from durable_flow.runtime._engine.added.missed import CancellationRefused, Misse
 from durable_flow.runtime._engine.added.required import RequiredCalls
 from durable_flow.runtime._engine.added.skipped import steps_to_skip
 from durable_flow.runtime._engine.added.telling import Telling
-from durable_flow.runtime._engine.branches import Lineage, branch, lineage_of_caller
+from durable_flow.runtime._engine.branches import Branch, branch
 from durable_flow.runtime._engine.cancellation.cancellation import Cancellation
 from durable_flow.runtime._engine.cancellation.cleanups import Cleanups
 from durable_flow.runtime._engine.cancellation.late_shields import LateShields
@@ -96,7 +96,7 @@ Work: TypeAlias = Callable[[Call, *Ts], Awaitable[T]]
 
 # How many names had been freed, what was called, its arguments, and from which task. It is a plain
 # tuple because each replayed step makes one, and `sharing` does not look into the engine's classes.
-_Reservation: TypeAlias = tuple[int, object, object, Lineage]
+_Reservation: TypeAlias = tuple[int, object, object, Branch | None]
 
 
 class Route(Enum):
@@ -244,10 +244,11 @@ class Replay(Generic[E_contra]):
                 raise DuplicateStep(self.workflow, key)
             self._repeated = key
         freed = self._reuse.freed
-        lineage: Lineage = ()
         if freed:
             self._refuse_if_reused(key)
-            lineage = lineage_of_caller()
+        place = branch.get(None)
+        if place is not None and place.first_call is None:
+            place.first_call = key
         self.not_awaited.pop(key, None)
 
         # 3. What led to the call: timers, and exceptions that have no record. `note_call` may
@@ -258,7 +259,7 @@ class Replay(Generic[E_contra]):
             self.failures.note_call(key, self._names)
 
         # 4. The reservation. A later stage that raises frees the name, as a failed call does.
-        self._names[key] = (freed, what, given, lineage)
+        self._names[key] = (freed, what, given, place if freed else None)
         if self.calls.sagas is not None:
             self.calls.sagas.note_call(key, is_protectable=is_protectable)
         if self.required.held:
@@ -309,8 +310,8 @@ class Replay(Generic[E_contra]):
         earlier = self._names.get(key)
         if earlier is None:
             return True
-        freed_then, what_then, given_then, lineage = earlier
-        if self._reuse.freed_before_round(freed_then, lineage) == self._reuse.freed:
+        freed_then, what_then, given_then, place = earlier
+        if self._reuse.freed_before_round(key, freed_then, place) == self._reuse.freed:
             return False
         try:
             return (what_then, given_then) == (what, given)
@@ -349,8 +350,8 @@ class Replay(Generic[E_contra]):
         earlier = self._names.get(key)
         if earlier is None or key in self.repeated_waits:
             return
-        freed_then, _, _, lineage = earlier
-        if not self._reuse.is_retry(key, self._reuse.freed_before_round(freed_then, lineage)):
+        freed_then, _, _, place = earlier
+        if not self._reuse.is_retry(key, self._reuse.freed_before_round(key, freed_then, place)):
             raise DuplicateStep(self.workflow, key, self._reuse.advice(key, self.line_of_call()))
 
     def is_free(self, key: str) -> bool:

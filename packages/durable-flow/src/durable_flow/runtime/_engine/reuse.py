@@ -12,7 +12,7 @@ Test: `test_one_signal_does_not_answer_each_wait_after_a_timeout`.
 from bisect import bisect
 
 from durable_core.engines.failures import step_of
-from durable_flow.runtime._engine.branches import Lineage, lineage_of_caller, ticks
+from durable_flow.runtime._engine.branches import Branch, branch, ticks
 
 
 class Reuse:
@@ -30,9 +30,10 @@ class Reuse:
         self._after_failure = 0  # `freed` after the last call that has failed
         self._after_work = 0  # and after the last interrupted call that was no wait
         self._last = ""  # the name that was freed last
+        self._repeated: set[str] = set()  # the names that were called again
         self._reactions: set[str] = set()  # the calls that only its `except` block has made
 
-    def freed_before_round(self, freed_then: int, lineage_then: Lineage) -> int:
+    def freed_before_round(self, key: str, freed_then: int, then: Branch | None) -> int:
         """Returns `freed` as of the round of a loop to which an earlier call belongs.
 
             await asyncio.gather(book_flight(run), book_hotel(run))  # in a retry loop
@@ -42,17 +43,27 @@ class Reuse:
         Test: `test_every_pass_leaves_the_loop_alike`.
 
         So may the creator itself. Test: `test_the_creator_of_the_tasks_may_repeat_their_calls`.
+
+        A task that nobody has repeated from its first call on only runs beside the failure.
+        Test: `test_an_unrelated_failure_lets_no_two_tasks_share_a_name`.
         """
-        lineage = lineage_of_caller()
-        for then, now in zip(lineage_then, lineage, strict=False):
-            rounds = {bisect(self._freed_at, then), bisect(self._freed_at, now)}
-            if len(rounds) > 1:
-                return min(rounds)
-        depth = len(lineage)
-        is_of_descendant = len(lineage_then) > depth and lineage_then[:depth] == lineage
-        if is_of_descendant:
-            return bisect(self._freed_at, lineage_then[depth])
-        return freed_then
+        now = branch.get(None)
+        if then is None or now is None or (found := self._find_older(then, now)) is None:
+            return freed_then
+        older, freed = found
+        is_repeated = older.first_call in (None, key) or older.first_call in self._repeated
+        return freed if is_repeated else freed_then
+
+    def _find_older(self, then: Branch, now: Branch) -> tuple[Branch, int] | None:
+        """Returns the task that may be of an earlier round, and `freed` as of that round."""
+        for tick_then, tick_now in zip(then.lineage, now.lineage, strict=False):
+            round_then = bisect(self._freed_at, tick_then)
+            round_now = bisect(self._freed_at, tick_now)
+            if round_then != round_now:
+                return (then, round_then) if round_then < round_now else (now, round_now)
+        depth = len(now.lineage)
+        is_descendant = len(then.lineage) > depth and then.lineage[:depth] == now.lineage
+        return (then, bisect(self._freed_at, then.lineage[depth])) if is_descendant else None
 
     def note_freed(self, key: str, *, has_failed: bool) -> None:
         """Notes that a call has failed, or else was interrupted."""
@@ -66,6 +77,8 @@ class Reuse:
 
     def note_call(self, key: str, handled: BaseException | None, *, is_new: bool) -> None:
         """Notes a call that is made after a name was freed, and the exception around it."""
+        if not is_new:
+            self._repeated.add(key)
         is_timeout = isinstance(handled, TimeoutError) and self._after_work == self.freed
         if handled is None or not (is_timeout or step_of(handled) == self._last):
             self._reactions.discard(key)

@@ -208,3 +208,36 @@ async def test_twin_two_tasks_of_one_round_may_not_share_a_name(shop):
             await asyncio.gather(shop.step(run, "think"))
 
     assert await shop.run(order, a=1) == Finished(None)
+
+
+@pytest.mark.parametrize("hours", [1, 3])
+@pytest.mark.parametrize("begin", [asyncio.create_task, lambda coroutine: coroutine])
+async def test_an_unrelated_failure_lets_no_two_tasks_share_a_name(shop, begin, hours):
+    """RUN-STEP-NAME: nobody repeats the first task, which mails before or after the second."""
+
+    async def remind(run, hours):
+        await run.sleep(f"wait {hours}", hours * HOUR)
+        await shop.step(run, "mail")
+
+    async def order(run):
+        first = asyncio.create_task(remind(run, hours))
+        with suppress(ConnectionError):
+            await shop.step(run, "a")
+        await begin(remind(run, 2))
+        await first
+
+    assert "DuplicateStep" in (await shop.run(order, a=1)).reason
+
+
+async def test_a_loop_may_number_the_step_that_fails_and_repeat_its_siblings(shop):
+    """RUN-STEP-NAME: in a replay, the siblings begin after the exception."""
+
+    async def order(run):
+        for number in range(3):
+            with suppress(ConnectionError):
+                await asyncio.gather(shop.step(run, f"a{number}"), shop.steps(run, "b", "c"))
+                break
+        await run.sleep("think", HOUR)
+
+    assert await shop.run(order, a0=1, a1=1) == Finished(None)
+    assert sorted(shop.done) == ["a2", "b", "c"]

@@ -38,7 +38,7 @@ async def _(real, order, key):
 
 
 @breaks("RUN-STEP-NAME", f"{REUSE}.freed_before_round", "a late call counts for the next round")
-def _(real, reuse, freed_then, lineage_then):
+def _(real, reuse, key, freed_then, then):
     return freed_then
 
 
