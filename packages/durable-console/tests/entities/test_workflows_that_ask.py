@@ -7,9 +7,10 @@ import shlex
 import pytest
 from bank import HOUR, Deposit
 from desk import text_of
+from settling import caching_in_settle
 
 from durable_flow import Refused, entity, result_of, workflow
-from durable_flow.runtime import Run, status
+from durable_flow.runtime import Run, Worker, WorkflowCache, status
 
 
 @pytest.fixture
@@ -90,6 +91,20 @@ async def test_the_advised_wake_ends_the_wait_for_a_skipped_request(desk, bank, 
     await bank.work()
     await desk.cli("wake", "order/1")
     await bank.work()
+    assert f"{request} was skipped" in await desk.cli("show", "order/1")
+
+
+async def test_the_advised_wake_reaches_a_cached_workflow(desk, bank, order):
+    request = await order(Deposit(5, "before"))
+    cache = WorkflowCache(min_records=0)
+    worker = Worker(desk.store, cache=cache)
+    async with caching_in_settle(cache):
+        desk.clock.advance(HOUR)
+        await worker.settle(bank.functions)
+        await desk.cli("cancel", request, "--yes")
+        await worker.settle(bank.functions)
+        await desk.cli("wake", "order/1")
+        await worker.settle(bank.functions)
     assert f"{request} was skipped" in await desk.cli("show", "order/1")
 
 

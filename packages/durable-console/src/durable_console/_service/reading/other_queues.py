@@ -11,8 +11,10 @@ from durable_console._service.reading.catalogs import name_catalog
 from durable_console._service.reading.encoded import Revealing
 from durable_core import NotAsked, NotParsed, Store, keys
 from durable_core.contract import Listed, Locator, NamedQueue, Reviver, offers
+from durable_flow._history.answers import ASKED
 from durable_flow.runtime._operations.revivals import note_revival
 from durable_flow.runtime.history._backoffs import wake_request_key
+from durable_flow.runtime.history._snoozes import SNOOZE
 
 _AFTER_SURROGATES = 0xE000
 
@@ -61,11 +63,18 @@ async def make_due(
 
 
 async def _request_pass(store: Store, one: Listed) -> None:
-    """Keeps a worker from postponing the wakeup that follows. [RUN-WORK-THROTTLE-URGENT]"""
-    if one.state == "failed" or one.attempt == 1:
+    """Keeps a worker from postponing the wakeup that follows. [RUN-WORK-THROTTLE-URGENT]
+
+    It also makes a `run.ask` of a cached workflow look at its request.
+    Test: `test_the_advised_wake_reaches_a_cached_workflow`.
+    """
+    may_ask = any(wait.type == SNOOZE for wait in one.waiting)  # or it is a job that snoozes
+    if one.state == "failed" or (one.attempt == 1 and not may_ask):
         return
     with suppress(NotParsed):  # a client with another codec must not write to this history
-        if request := wake_request_key(await store.checkpointer.load(one.workflow)):
+        records = await store.checkpointer.load(one.workflow)
+        asks = may_ask and any(key.startswith(ASKED) for key in records)
+        if request := wake_request_key(records, replay=asks):
             await store.checkpointer.supply(one.workflow, request, None)
 
 

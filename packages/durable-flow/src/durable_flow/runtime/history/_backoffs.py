@@ -124,6 +124,10 @@ def postponed_key(records: History) -> str:
     return f"{BACKOFF}postponed:{count_numbered(records, _THROTTLE)}"
 
 
-def wake_request_key(records: Mapping[str, object]) -> str | None:
-    """Returns a new key that asks for a pass now, or `None` if any wakeup gets one."""
-    return None if last_throttle(records) is None else f"{WOKEN}{len(records)}"
+def wake_request_key(records: Mapping[str, object], *, replay: bool = False) -> str | None:
+    """Returns a new key that asks for a pass now, or `None` if any wakeup gets one.
+
+    With `replay` it always returns one, since a cached workflow is replayed only for news.
+    """
+    is_needed = replay or last_throttle(records) is not None
+    return f"{WOKEN}{len(records)}" if is_needed else None
