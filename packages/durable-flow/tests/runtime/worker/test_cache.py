@@ -437,6 +437,35 @@ async def test_a_group_that_is_ending_does_not_stand_in_for_the_block_around_it(
         assert not connection.locked()
 
 
+@pytest.mark.parametrize("holds_lock", [True, False])
+async def test_a_manager_around_a_group_is_cached_only_without_other_blocks(holds_lock):
+    """RUN-CACHE-SAME"""
+    connection = threading.Lock()
+    passes = []
+
+    @contextlib.asynccontextmanager
+    async def with_lock():
+        with connection:
+            async with asyncio.TaskGroup():
+                yield
+
+    @contextlib.asynccontextmanager
+    async def without_lock():
+        async with asyncio.TaskGroup():
+            yield
+
+    async def body(run):
+        passes.append(None)
+        async with with_lock() if holds_lock else without_lock():
+            await run.awaiting("a", int)
+            await run.awaiting("b", int)
+
+    async with caching(body) as world:
+        await world.answer("a")
+        assert not connection.locked()
+        assert (len(passes) > 1) == holds_lock
+
+
 async def test_an_event_that_becomes_shared_is_waited_for():
     """RUN-SUSPEND-SHARED: the branch at the event has not run since the workflow was cached."""
 

@@ -344,7 +344,8 @@ def suspended_frames(
     """Returns the application's frames in a task, each with the number of its passive blocks.
 
     Those are its open task groups, and each `async with` of a manager that `is_passive`. The frames
-    include the generators that the task iterates over. The result is `None` if some are hidden.
+    include the generators that the task iterates over, and each `asynccontextmanager` around a
+    group. The result is `None` if some are hidden.
     """
     stack = list(coroutines_of(task))
     innermost = stack[-1] if stack else None
@@ -360,13 +361,19 @@ def suspended_frames(
         if frame is None or not is_of_application(frame):
             continue
         entered = _entered_managers_of(running)
-        groups = sum(type(manager) is asyncio.TaskGroup for manager in _with_inner(entered))
-        frames.append((frame, groups + sum(map(is_passive, entered))))
-        for referent in gc.get_referents(running):
+        groups = list(filter(_is_or_wraps_group, entered))
+        frames.append((frame, len(groups) + sum(map(is_passive, entered))))
+        referents = gc.get_referents(running)
+        referents.extend(getattr(group, "gen", None) for group in groups)  # it may hold a lock too
+        for referent in referents:
             if type(referent) in (GeneratorType, AsyncGeneratorType) and id(referent) not in seen:
                 seen.add(id(referent))
                 unvisited.append(referent)
     return frames
+
+
+def _is_or_wraps_group(manager: object) -> bool:
+    return any(type(one) is asyncio.TaskGroup for one in _with_inner([manager]))
 
 
 def shielded_scopes(task: Task) -> Iterator[tuple[object, Task]]:
