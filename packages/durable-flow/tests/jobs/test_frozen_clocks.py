@@ -101,3 +101,26 @@ def test_dates_keep_their_types_in_a_frozen_test_and_after_it(tmp_path, library,
     command = [sys.executable, "-c", TESTS.format(library=library, first=first)]
     ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr
+
+
+LOADED_BY_FREEZEGUN = """
+from datetime import UTC, datetime, timedelta
+from itertools import islice
+
+from durable_flow import BlockingClient
+from freezegun import freeze_time
+
+with freeze_time("2020-01-01"):  # it reads every name of every module, also the lazy ones
+    pass
+
+from durable_flow.schedule._plan import Plan, times
+
+plan = Plan("", "Europe/Berlin", "last", every=timedelta(hours=1))
+for time in islice(times(plan, datetime(2026, 10, 24, 23, 30, tzinfo=UTC)), 3):
+    print(f"{time:%H:%M%z}")
+"""
+
+
+def test_an_interval_keeps_the_repeated_hour_when_freezegun_has_loaded_the_schedules():
+    printed = subprocess.check_output([sys.executable, "-c", LOADED_BY_FREEZEGUN], text=True)
+    assert printed.split() == ["02:00+0200", "02:00+0100", "03:00+0100"]

@@ -9,6 +9,8 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from cronsim import CronSim, CronSimError
 
+from durable_core.backend import microseconds
+
 _ALIASES = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
@@ -19,7 +21,8 @@ _ALIASES = {
     "@hourly": "0 * * * *",
     "@minutely": "* * * * *",
 }
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+# Core's, because freezegun may be the first to load this module, and its datetimes lose their fold.
+_EPOCH = microseconds.moment(0)
 _MONTHS = "january february march april may june july august september october november december"
 _WEEKDAYS = "sunday monday tuesday wednesday thursday friday saturday"
 _RANGE = re.compile(r"(?P<first>\d+)-(?P<last>\d+)(/(?P<step>[1-9]\d*))?", re.ASCII)
