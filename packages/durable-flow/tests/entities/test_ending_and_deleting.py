@@ -190,14 +190,15 @@ async def test_a_store_that_cannot_list_is_refused_before_anything_is_deleted():
 async def test_a_program_without_entities_refuses_to_delete_a_key():
     bank = Bank()
     await bank.handle(100)
-    deleter = line_deleters.pop()
+    deleters = line_deleters.copy()
+    line_deleters.clear()
     try:
         with pytest.raises(
             Misconfigured, match="is an entity, which this program has not imported"
         ):
             await durable_flow.runtime.delete(bank.store, "account/1")
     finally:
-        line_deleters.append(deleter)
+        line_deleters.extend(deleters)
     assert await bank.balance() == 100
 
 
