@@ -212,7 +212,7 @@ class PostgresCheckpointer:
 
     async def _read_keys(self, workflow: str, keys: list[str]) -> dict[str, str]:
         """Lets concurrent reads of short records share a statement, and so a connection."""
-        if self.connections.is_plain:
+        if keys and self.connections.is_plain:  # the statement divides by their number
             params = workflow, json.dumps(keys)
             ((found, values),) = await self.connections.call(_sql.EXCERPT_SHORT, params)
             short = by_key(found or [], values)
