@@ -14,6 +14,7 @@ from durable_core._engine.failures import is_worth_retrying
 from durable_core._engine.foreign import ForeignHistory
 from durable_core._engine.records import Halted, Records
 from durable_core._failure_report import MAX_REASON, reason_of, trace_of
+from durable_core._introspection.loop_crashes import has_loop_crashed
 from durable_core._log import log
 from durable_core._steps.storing import store_details
 from durable_core.contract import Catalog, Durable, Failed, Finished, Turn, Wait, offers
@@ -38,7 +39,7 @@ class _ForOtherWorker(Exception):
 
 
 class ActiveTurn[E]:
-    """Ends a turn in every case, unless the store is unavailable: then its lease expires."""
+    """Ends a turn in every case, unless the store or the loop fails: then its lease expires."""
 
     def __init__(
         self,
@@ -81,6 +82,10 @@ class ActiveTurn[E]:
     async def _wait_and_end(self) -> None:
         try:
             await self._keep_claim()
+            if self._work.cancelled() and has_loop_crashed():
+                # A requeue counts as nothing, so a step could end one worker after the other.
+                log.error("%s runs again after its lease: the event loop crashed", self._workflow)
+                return
             ended = self._work.result()
             await (self._finish(ended.value) if isinstance(ended, Finished) else self._pause(ended))
         except asyncio.CancelledError:  # the worker stops

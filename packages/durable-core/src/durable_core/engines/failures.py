@@ -21,6 +21,7 @@ lazy from durable_core._failure_report import (
     steps_behind,
     trace_of,
 )
+lazy from durable_core._introspection.loop_crashes import has_loop_crashed
 lazy from durable_core._introspection.tracebacks import (
     entries_of,
     innermost_file,
@@ -39,6 +40,7 @@ __all__ = [
     "details_of",
     "enable_loggers",
     "entries_of",
+    "has_loop_crashed",
     "innermost_file",
     "is_exception_group",
     "is_first",

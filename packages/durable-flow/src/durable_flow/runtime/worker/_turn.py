@@ -5,7 +5,6 @@
 """
 
 import asyncio
-import sys
 from asyncio.tasks import sleep
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -16,7 +15,13 @@ from typing import Generic, Protocol, cast
 
 import durable_flow.runtime.worker._overrun as overrun
 from durable_core.contract import E, Finished, Pass, Turn, Value, Wait
-from durable_core.engines.failures import MAX_REASON, needs_restart, reason_of, trace_of
+from durable_core.engines.failures import (
+    MAX_REASON,
+    has_loop_crashed,
+    needs_restart,
+    reason_of,
+    trace_of,
+)
 from durable_core.engines.records import kind_of, note_codec
 from durable_core.engines.steps import SOON
 from durable_core.engines.stores import finishes_with
@@ -627,10 +632,9 @@ class ActiveTurn(Generic[E]):
         The store then delivers the workflow again.
         """
         self.decision = decision
-        if isinstance(decision, HandBack) and isinstance(sys.exception(), SystemExit):
-            # `sys.exit()` in a task has ended the event loop, which now cancels all others. A step
-            # may have called it: so this has to count as a lease expiry, or the workflow would end
-            # one worker after the other. [RUN-WORK-SUSPECT]
+        if isinstance(decision, HandBack) and has_loop_crashed():
+            # A step may be the cause: so this has to count as a lease expiry, or the workflow would
+            # end one worker after the other. [RUN-WORK-SUSPECT]
             self._is_abandoned = True
         if self._shutdown.is_ending:
             self.stop()
