@@ -103,6 +103,13 @@ class ActivePass[E]:
             raise stop
         return task
 
+    @property
+    def errors(self) -> list[BaseException]:
+        """The exceptions that the pass still holds, and with them the variables of their frames."""
+        tasks = [] if self._task is None else [self._task, *self._gathered]
+        raised = (task.exception() for task in tasks if task.done() and not task.cancelled())
+        return [error for error in raised if error is not None] + self.failures.errors
+
     async def _call_function[T](self, function: Callable[[], Awaitable[T]]) -> T:
         running.set(self)
         is_in_call.set(False)
@@ -189,7 +196,8 @@ class ActivePass[E]:
         if is_in_call.get():
             self.refuse(f"calls {request.key!r} inside a step")
         task = asyncio.current_task()
-        if task is self._task:
+        is_direct = task is self._task
+        if is_direct:
             self._admit([request])
         else:
             await sleep(0)  # an eager task starts before the function awaits its gather
@@ -197,11 +205,12 @@ class ActivePass[E]:
                 self.refuse(
                     f"calls {request.key!r} in a task or a helper, not directly in a gather"
                 )
+        del task  # avoids a reference cycle: the traceback of its error has this frame
         outside = is_in_call.set(True)
         try:
             value = await self._perform(request, work)
         except _STOPS as stop:
-            if task is self._task:  # otherwise the gather decides
+            if is_direct:  # otherwise the gather decides
                 self._stop = self._stop or stop
             raise
         except asyncio.CancelledError:

@@ -56,6 +56,14 @@ class Failures[E]:
         self._just_failed: set[str] = set()  # with `StepFailed`, and no step has followed
         self._handler_steps: list[Request] = []
 
+    @property
+    def errors(self) -> list[BaseException]:
+        """The exceptions that are kept for `why_final`."""
+        handled = [
+            request.handled for request in self._handler_steps if request.handled is not None
+        ]
+        return [*self.unrecorded.values(), *self._recorded.values(), *handled]
+
     def raise_recorded(self, key: str) -> None:
         """Raises a call's recorded failure. One that the function has caught is raised once."""
         values, workflow = self._records.values, self._records.workflow

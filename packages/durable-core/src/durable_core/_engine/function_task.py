@@ -32,6 +32,7 @@ class FunctionTask(asyncio.Task[T_co]):
         frame = inspect.currentframe()
         if frame is not None and frame.f_back is not None:
             self._scopes = (*filter(_is_open, self._scopes), frame.f_back.f_locals.get("self"))
+        del frame  # avoids a reference cycle, which would keep the callers' variables
         return super().cancelling()
 
     @property

@@ -15,6 +15,7 @@ from durable_core._engine.foreign import ForeignHistory
 from durable_core._engine.records import Halted, Records
 from durable_core._failure_report import MAX_REASON, reason_of, trace_of
 from durable_core._introspection.loop_crashes import has_loop_crashed
+from durable_core._introspection.tracebacks import free_variables
 from durable_core._log import log
 from durable_core._steps.storing import store_details
 from durable_core.contract import Catalog, Durable, Failed, Finished, Turn, Wait, offers
@@ -78,6 +79,14 @@ class ActiveTurn[E]:
                 self._workflow,
                 kind_of(error),
             )
+        self._free_variables()  # only now, because Sentry reads them from the log's record
+
+    def _free_variables(self) -> None:
+        errors = [] if self._active is None else self._active.errors
+        has_result = self._work.done() and not self._work.cancelled()
+        if has_result and (error := self._work.exception()) is not None:
+            errors.append(error)
+        free_variables(errors)
 
     async def _wait_and_end(self) -> None:
         try:

@@ -3,8 +3,9 @@
 import os
 import sys
 import traceback
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from types import FrameType, TracebackType
+from typing import cast
 
 from durable_core._log import LIBRARY_PACKAGES
 
@@ -26,6 +27,25 @@ def without_library_frames(trace: TracebackType | None) -> TracebackType | None:
             entry.tb_next = kept
             kept = entry
     return kept
+
+
+def free_variables(errors: Iterable[BaseException]) -> None:
+    """Clears the frames that these exceptions have left, and those of their causes and members.
+
+    An exception is nearly always in a reference cycle, as with a variable or a task that holds it.
+    The frames' variables would stay until the garbage collector runs, however large they are.
+    """
+    pending: list[BaseException | None] = list(errors)
+    seen: set[int] = set()
+    while pending:
+        error = pending.pop()
+        if error is None or id(error) in seen:
+            continue
+        seen.add(id(error))
+        traceback.clear_frames(error.__traceback__)  # which skips those that have not ended
+        pending += (error.__cause__, error.__context__)
+        if isinstance(error, BaseExceptionGroup):
+            pending += cast("BaseExceptionGroup[BaseException]", error).exceptions  # of any group
 
 
 def package_of(frame: FrameType) -> str:

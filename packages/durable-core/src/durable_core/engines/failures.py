@@ -24,6 +24,7 @@ lazy from durable_core._failure_report import (
 lazy from durable_core._introspection.loop_crashes import has_loop_crashed
 lazy from durable_core._introspection.tracebacks import (
     entries_of,
+    free_variables,
     innermost_file,
     package_of,
     without_library_frames,
@@ -40,6 +41,7 @@ __all__ = [
     "details_of",
     "enable_loggers",
     "entries_of",
+    "free_variables",
     "has_loop_crashed",
     "innermost_file",
     "is_exception_group",

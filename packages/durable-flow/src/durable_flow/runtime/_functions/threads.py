@@ -173,24 +173,20 @@ def _threaded(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
                 if (pace := context.get(pacer)) is not None:
                     pace.note_cpu_time(time.thread_time() - cpu_before)
 
-        def withdraw() -> None:
-            is_abandoned = (event := context.get(abandoning)) is not None and event.is_set()
-            if decided.acquire(blocking=False) or is_abandoned:
-                future.cancel()
-
         future = _submit(call)
         try:
-            await until_done(future, withdraw)
-        except asyncio.CancelledError:
+            await until_done(future, functools.partial(_withdraw, future, decided, context))
+        except asyncio.CancelledError as cancelled:
             if future.cancelled():
                 raise
-            late = _result_of(future, timed_out)
-            if not inspect.isawaitable(late):
-                raise ReturnedLate(itself(), late) from None
-            if isinstance(late, Coroutine):
-                late.close()
+            if future.exception() is not None:  # which gets `cancelled` as its context
+                cancelled.__traceback__ = None  # avoids a reference cycle through `until_done`
+            _raise_if_returned(itself(), _result_of(future, timed_out))
             raise
-        value = _result_of(future, timed_out)  # it may be an awaitable, whatever its type says
+        else:
+            value = _result_of(future, timed_out)  # it may be an awaitable, whatever its type says
+        finally:
+            del future  # avoids a reference cycle: the traceback of its error has this frame
         if inspect.isawaitable(value):
             value = await await_in_contexts(functools.partial(_resolve, value))
         return cast("R", value)
@@ -199,14 +195,34 @@ def _threaded(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
     return threaded
 
 
+def _withdraw(
+    future: asyncio.Future[R], decided: threading.Lock, context: contextvars.Context
+) -> None:
+    """Cancels a call that has not begun, or that the worker abandons."""
+    is_abandoned = (event := context.get(abandoning)) is not None and event.is_set()
+    if decided.acquire(blocking=False) or is_abandoned:
+        future.cancel()
+
+
+def _raise_if_returned(function: object, late: object) -> None:
+    """Carries a cancelled function's value to the record. An awaitable's work has not begun."""
+    if not inspect.isawaitable(late):
+        raise ReturnedLate(function, late) from None
+    if isinstance(late, Coroutine):
+        late.close()
+
+
 def _result_of(future: asyncio.Future[R], timed_out: list[TimeoutError]) -> object:
     """Raises a thread's own `TimeoutError`, of which asyncio has made a copy without a traceback.
 
     Test: `test_the_timeout_error_of_a_thread_has_its_traceback`.
     """
-    if timed_out and isinstance(future.exception(), TimeoutError):
-        raise timed_out.pop()
-    return future.result()
+    try:
+        if timed_out and isinstance(future.exception(), TimeoutError):
+            raise timed_out.pop()
+        return future.result()
+    finally:
+        del future  # avoids a reference cycle, as in `threaded`
 
 
 def _submit(call: Callable[[], R]) -> asyncio.Future[R]:

@@ -17,6 +17,7 @@ import durable_flow.runtime.worker._overrun as overrun
 from durable_core.contract import E, Finished, Pass, Turn, Value, Wait
 from durable_core.engines.failures import (
     MAX_REASON,
+    free_variables,
     has_loop_crashed,
     needs_restart,
     reason_of,
@@ -230,9 +231,13 @@ class ActiveTurn(Generic[E]):
             await self._acknowledge_kept(self._pass, decision)
         else:
             await self.acknowledge(decision)
-        # Breaks reference cycles, which would keep all records until the garbage collector runs.
         del decision  # the traceback of its error has this frame
-        if isinstance(self.decision, Fail):
+        self._break_cycles()
+
+    def _break_cycles(self) -> None:
+        """Frees the records and a failure's variables, which would wait for the collector."""
+        if isinstance(self.decision, Fail) and self.decision.error is not None:
+            free_variables([self.decision.error])  # only now: Sentry reads them from the log
             self.decision = replace(self.decision, error=None)
         self._pass = self._head = None
         self._records = None
