@@ -14,8 +14,7 @@ from durable_core._engine.failures import is_worth_retrying
 from durable_core._engine.foreign import ForeignHistory
 from durable_core._engine.records import Halted, Records
 from durable_core._failure_report import MAX_REASON, reason_of, trace_of
-from durable_core._introspection.loop_crashes import has_loop_crashed
-from durable_core._introspection.tracebacks import free_variables
+from durable_core._introspection.tracebacks import free_variables, has_loop_crashed
 from durable_core._log import log
 from durable_core._steps.storing import store_details
 from durable_core.contract import Catalog, Durable, Failed, Finished, Turn, Wait, offers

@@ -4,6 +4,7 @@ import os
 import sys
 import traceback
 from collections.abc import Iterable, Iterator
+from inspect import CO_COROUTINE
 from types import FrameType, TracebackType
 from typing import cast
 
@@ -46,6 +47,25 @@ def free_variables(errors: Iterable[BaseException]) -> None:
         pending += (error.__cause__, error.__context__)
         if isinstance(error, BaseExceptionGroup):
             pending += cast("BaseExceptionGroup[BaseException]", error).exceptions  # of any group
+
+
+def has_loop_crashed() -> bool:
+    """Returns whether the event loop has ended by itself, and now only cancels its tasks.
+
+    A step may be the cause, as with `loop.stop()`, or `sys.exit()` in a task. Ctrl+C and an error
+    of the program's main coroutine are no crashes.
+
+    `asyncio.run` cancels the tasks while it handles the exception that has ended the loop, so each
+    sees that in `sys.exception()`. Call this outside of any `except` block.
+    """
+    error = sys.exception()
+    if not isinstance(error, Exception):
+        return isinstance(error, SystemExit)
+    codes = [frame.f_code for frame, _ in traceback.walk_tb(error.__traceback__)]
+    # With uvloop, the name is qualified.
+    has_left_loop = any(code.co_name.endswith("run_until_complete") for code in codes)
+    has_left_coroutine = any(code.co_flags & CO_COROUTINE for code in codes)
+    return has_left_loop and not has_left_coroutine
 
 
 def package_of(frame: FrameType) -> str:

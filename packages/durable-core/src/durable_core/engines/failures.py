@@ -21,10 +21,10 @@ lazy from durable_core._failure_report import (
     steps_behind,
     trace_of,
 )
-lazy from durable_core._introspection.loop_crashes import has_loop_crashed
 lazy from durable_core._introspection.tracebacks import (
     entries_of,
     free_variables,
+    has_loop_crashed,
     innermost_file,
     package_of,
     without_library_frames,
