@@ -2,14 +2,14 @@
 
 import asyncio
 from asyncio.tasks import sleep
+from collections.abc import Coroutine
 from inspect import CORO_CLOSED, getcoroutinestate
-from types import CoroutineType
 
 from durable_flow.runtime.events import log
 from durable_flow.worker._exit import exit_now
 
 
-def run_or_crash[T](runner: asyncio.Runner, main: CoroutineType[object, object, T]) -> T:
+def run_or_crash[T](runner: asyncio.Runner, main: Coroutine[object, object, T]) -> T:
     """Runs `main`, and ends the process if the loop ends before `main` does.
 
     Closing the runner would wait for the steps in threads, whose leases nobody renews any more.
