@@ -393,7 +393,89 @@ def test_as_a_containers_first_process_it_ends_during_the_import(folder, unshare
         running.wait_for("importing")
         os.kill(*children_of(running.process.pid), signal.Signals[name])
         assert running.wait() == 128 + signal.Signals[name]
-    assert "exit handler" in running.log
+    if "manage.py" in command:  # the other imports in a child, which ends as any process does
+        assert "exit handler" in running.log
+
+
+CONVERTS = """
+import os, signal, subprocess, sys, threading, time
+from contextlib import suppress
+
+def convert() -> int:
+    own = subprocess.Popen(["sh", "-c", "exit 7"])
+    os.waitid(os.P_PID, own.pid, os.WEXITED | os.WNOWAIT)
+    orphan = int(subprocess.check_output(["sh", "-c", "sleep 0.1 > /dev/null & echo $!"]))
+    with suppress(ProcessLookupError):
+        while True:
+            os.kill(orphan, 0)  # which finds a zombie too
+            time.sleep(0.01)
+    assert os.environ.get("THREADS", "") in str(threading.enumerate())
+    return own.wait()
+
+async def converts(run):
+    return await run.step("convert", convert)
+
+async def dies(run):
+    os.kill(os.getpid(), signal.SIGKILL)
+"""
+THREAD = """
+import threading
+threading.Thread(target=threading.Event().wait, name="reporter", daemon=True).start()
+"""
+COMMAND = "import sys; from durable_flow.worker import main; sys.exit(main())"
+DJANGO = MANAGE.replace(', "slow_import"]', '], DURABLE={"URL": "sqlite:///shop.db"}')
+
+
+def as_first_process(folder, unshare, program, *arguments, **environment):
+    (folder / "converting.py").write_text(CONVERTS)
+    (folder / "program.py").write_text(program)
+    line = [*unshare, sys.executable, "program.py", *arguments, "--store", "sqlite:///shop.db"]
+    return supervised(folder, line, **environment)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("program", "arguments", "threads"),
+    [
+        pytest.param(COMMAND, ["--processes", "1"], "", id="supervisor"),
+        pytest.param(COMMAND, [], "", id="command"),
+        pytest.param(DJANGO, ["durable_worker"], "", id="django"),
+        pytest.param(THREAD + DJANGO, ["durable_worker"], "reporter", id="django with a thread"),
+    ],
+)
+def test_as_a_containers_first_process_it_reaps_orphans_but_no_subprocess_of_a_step(
+    folder, unshare, program, arguments, threads
+):
+    if "django" in program:
+        pytest.importorskip("django")
+    arguments = [*arguments, "converting:converts"]
+    with (
+        BlockingClient(f"sqlite:///{folder / 'shop.db'}") as client,
+        as_first_process(folder, unshare, program, *arguments, THREADS=threads) as running,
+    ):
+        client.start("converts/1")
+        running.wait_for("converts/1: finished")
+        assert client.result("converts/1") == Finished(7)
+        os.kill(*children_of(running.process.pid), signal.SIGTERM)
+        assert running.wait() == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("target", "status"), [("dies", 137), ("missing", 1)])
+def test_a_containers_first_process_has_the_status_of_the_worker(folder, unshare, target, status):
+    with BlockingClient(f"sqlite:///{folder / 'shop.db'}") as client:
+        client.start("dies/1")
+    with as_first_process(folder, unshare, COMMAND, f"converting:{target}") as running:
+        assert running.wait() == status
+
+
+@pytest.mark.slow
+def test_a_first_process_with_threads_of_its_own_is_not_run_twice_and_warns(folder, unshare):
+    program = f"{THREAD}print('seeding', flush=True)\n{COMMAND}"
+    with as_first_process(folder, unshare, program, "converting:converts", "--burst") as running:
+        assert running.wait() == 0
+    assert running.log.count("seeding") == 1
+    assert "run it under an init" in running.log
 
 
 # Mistakes
