@@ -21,9 +21,9 @@ def evaluate(
 ) -> object:
     """Returns an annotation with its strings evaluated.
 
-    A name that is imported under `if TYPE_CHECKING` is imported now.
+    A name that is imported lazily or under `if TYPE_CHECKING` is imported now.
 
-    Raises: `NameError`, and whatever else the expression raises.
+    Raises: `NameError`, also if that import fails, and whatever else the expression raises.
     """
     holder, names = SimpleNamespace(__annotations__={"it": annotation}), dict(local or {})
     while True:
@@ -39,6 +39,8 @@ def evaluate(
             if name not in imported:
                 raise
             names[name] = imported[name]
+        except ImportError as missing:
+            raise NameError(f"a lazy import has failed ({missing})") from missing
 
 
 def _import_for_type_checkers(name: str, namespace: Mapping[str, object]) -> Mapping[str, object]:

@@ -83,7 +83,7 @@ class RunParameter:
         if origin in (Union, UnionType):
             return any(map(self._may_be_run, get_args(annotation)))
         if type(origin).__name__ == "TypeAliasType":
-            with suppress(NameError, RecursionError):
+            with suppress(NameError, ImportError, RecursionError):
                 return self._may_be_run(getattr(origin, "__value__", object))
         if origin is Literal or origin is None or origin is NoneType:
             return False
