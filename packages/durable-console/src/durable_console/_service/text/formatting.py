@@ -30,6 +30,7 @@ INVISIBLE = re.compile(
 )
 
 _MINUTE, _HOUR, _DAY = 60, 3_600, 86_400
+_HALF_A_YEAR = 182  # days
 _MOST_OF_ARGUMENTS = 200  # characters
 _LEAST_OF_KEY = 8  # characters that a shortened id keeps
 
@@ -136,7 +137,7 @@ def relative(moment: datetime, now: datetime) -> str:
 
 
 def at(moment: datetime, now: datetime, zone: tzinfo | None = UTC) -> str:
-    """Returns a moment as a clock or a calendar shows it: 14:05, Sat 14:05, 16 Jan.
+    """Returns a moment as a clock or a calendar shows it: 14:05, Sat 14:05, 16 Jan, 16 Jan 2072.
 
     `None` is the zone of this machine.
     """
@@ -146,7 +147,9 @@ def at(moment: datetime, now: datetime, zone: tzinfo | None = UTC) -> str:
         return f"{local:%H:%M}"
     if days < 6:
         return f"{local:%a %H:%M}"
-    return f"{local:%d %b}"
+    if days <= _HALF_A_YEAR:
+        return f"{local:%d %b}"
+    return f"{local:%d %b %Y}"
 
 
 def exact(moment: datetime) -> str:
