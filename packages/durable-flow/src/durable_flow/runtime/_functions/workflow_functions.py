@@ -4,7 +4,8 @@ import inspect
 import sys
 from collections.abc import Awaitable, Callable
 from types import FunctionType
-from typing import TYPE_CHECKING, Protocol, TypeVar, cast
+from typing import Protocol, TypeVar, cast
+lazy from uuid import UUID
 
 from durable_core.contract import T, T_co
 from durable_core.engines.steps import NotAwaited
@@ -12,9 +13,6 @@ from durable_core.engines.values import is_async_def, written_annotations
 from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser
 from durable_flow.runtime._introspection.compiled import compiled_function_in
-
-if TYPE_CHECKING:
-    from uuid import UUID
 
 R = TypeVar("R")
 Input_contra = TypeVar("Input_contra", contravariant=True)
