@@ -13,7 +13,7 @@ from durable_core._signalling import deliver_signal, keep_late, position_of
 from durable_core._steps.storing import as_stored
 from durable_core._steps.wait_checks import NAMED_TYPES
 from durable_core._values.plain_form import is_dict
-from durable_core.backend._lookups import listed_in, monotonic_of
+from durable_core.backend._lookups import clock_for_waits, listed_in, monotonic_of
 from durable_core.backend._wrappers import starts_only_once
 from durable_core.codec import as_name, as_sent, first_by_value
 from durable_core.contract import (
@@ -213,7 +213,7 @@ async def result(
     """
     workflow = as_name(workflow)
     check_parser(parse)
-    monotonic = monotonic_of(store)
+    monotonic = clock_for_waits(store)
     until = monotonic() + keys.check_wait(wait).total_seconds()
     while (ended := await store.result(workflow)) is None:
         if (left := until - monotonic()) <= 0:

@@ -124,3 +124,50 @@ for time in islice(times(plan, datetime(2026, 10, 24, 23, 30, tzinfo=UTC)), 3):
 def test_an_interval_keeps_the_repeated_hour_when_freezegun_has_loaded_the_schedules():
     printed = subprocess.check_output([sys.executable, "-c", LOADED_BY_FREEZEGUN], text=True)
     assert printed.split() == ["02:00+0200", "02:00+0100", "03:00+0100"]
+
+
+TIMEOUTS = """
+import asyncio
+from datetime import timedelta
+
+from freezegun import freeze_time
+
+import durable_core
+from durable_flow import BlockingClient, Run, entity, runtime
+
+client = BlockingClient("sqlite:///jobs.db")
+BRIEFLY = timedelta(milliseconds=20)
+
+
+@client.job(name="remind")
+def remind() -> None: ...
+
+
+@entity(name="till")
+async def till(run: Run, cents: int, booked: list[int]) -> None: ...
+
+
+async def wait():
+    async with durable_core.open("sqlite:///jobs.db") as store:
+        await runtime.start(store, "order/1")
+        assert await durable_core.result(store, "order/1", str, wait=BRIEFLY) is None
+        assert await runtime.result(store, "order/1", wait=BRIEFLY) is None
+        asked = await asyncio.gather(
+            runtime.ask(store, "order/1", "where", returns=str, timeout=BRIEFLY),
+            till.ask(store, 1, 500, once="a", timeout=BRIEFLY),
+            return_exceptions=True,
+        )
+        assert all(isinstance(one, TimeoutError) for one in asked), asked
+
+
+with freeze_time("2027-03-01", real_asyncio=True):
+    assert remind.delay().result(wait=BRIEFLY) is None
+    assert remind.options(waiting_key="a").delay().result(wait=BRIEFLY) is None
+    asyncio.run(wait())
+client.close()
+"""
+
+
+def test_timeouts_of_callers_end_under_freezegun(tmp_path):
+    (tmp_path / "waits.py").write_text(TIMEOUTS)
+    subprocess.run([sys.executable, "waits.py"], cwd=tmp_path, check=True, timeout=60)

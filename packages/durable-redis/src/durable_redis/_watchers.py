@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeAlias
@@ -71,8 +70,9 @@ class Watchers:
     async def watch(self, workflow: str, seconds: float) -> None:
         """Returns when a workflow has a result, or after so many seconds."""
         self._server.check_home()
-        deadline = time.monotonic() + seconds
-        while (left := deadline - time.monotonic()) > 0:
+        loop = asyncio.get_running_loop()  # whose clock freezegun can leave running
+        deadline = loop.time() + seconds
+        while (left := deadline - loop.time()) > 0:
             if self._kept is not None and self._kept[0] == workflow and not self._kept[1].done():
                 (_, ended), self._kept = self._kept, None
                 if await self._wait(workflow, ended, left):

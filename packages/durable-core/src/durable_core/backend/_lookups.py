@@ -1,6 +1,7 @@
 """What clients and workers ask of a store through its optional protocols."""
 
 import time
+from asyncio.events import get_running_loop
 from collections.abc import Callable
 
 from durable_core.backend._wrappers import looks_up
@@ -26,3 +27,8 @@ async def listed_in(store: Catalog, workflow: str) -> Listed | None:
 def monotonic_of(store: object) -> Callable[[], float]:
     """Returns the store's monotonic clock, which a test can move, or else the system's."""
     return store.monotonic if offers(store, OwnClock) else time.monotonic
+
+
+def clock_for_waits(store: object) -> Callable[[], float]:
+    """Is `monotonic_of` for a caller's timeout: freezegun can leave the loop's clock running."""
+    return store.monotonic if offers(store, OwnClock) else get_running_loop().time

@@ -10,7 +10,7 @@ lazy from durable_core.backend._callers import (
 )
 lazy from durable_core.backend._excerpts import excerpts_of, load_at_least
 lazy from durable_core.backend._joined import can_read, can_schedule, is_joined
-lazy from durable_core.backend._lookups import listed_in, look_up, monotonic_of
+lazy from durable_core.backend._lookups import clock_for_waits, listed_in, look_up, monotonic_of
 lazy from durable_core.backend._reading import only_reading, waived_refusals
 lazy from durable_core.backend._schemes import ENTRY_POINTS, STORES
 lazy from durable_core.backend._thresholds import copying, least_size
@@ -31,6 +31,7 @@ __all__ = [
     "agrees_with_load",
     "can_read",
     "can_schedule",
+    "clock_for_waits",
     "context_sources",
     "copying",
     "deliver_signal",

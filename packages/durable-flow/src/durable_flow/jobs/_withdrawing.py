@@ -10,12 +10,12 @@ that of a worker which knows nothing of withdrawals.
     snoozed or was interrupted, or whose worker has died.
 """
 
+from asyncio.events import get_running_loop
 from asyncio.tasks import sleep
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import timedelta
 from enum import StrEnum
-from time import monotonic
 
 from durable_core import NotAsked, Store, keys
 from durable_core.contract import Listed, Pass
@@ -55,6 +55,7 @@ class Withdrawal(StrEnum):
 async def withdraw(store: Store, job: str, call: str | None = None) -> Withdrawal:
     """Implements RUN-JOB-WITHDRAW. `call` is the key of a `delay` with a `waiting_key`."""
     refuse_real_store(store)
+    monotonic = get_running_loop().time
     began = monotonic()
     while True:
         listed = await status(store, job)

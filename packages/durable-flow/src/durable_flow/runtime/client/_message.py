@@ -25,7 +25,7 @@ from durable_core.contract import (
     T,
     offers,
 )
-from durable_core.engines.stores import can_read, load_at_least, look_up, monotonic_of
+from durable_core.engines.stores import can_read, clock_for_waits, load_at_least, look_up
 from durable_core.engines.values import as_base
 from durable_core.errors import Misconfigured, NoReply, NotAsked, NotEncodable, NotParsed, shortened
 from durable_core.parsing import Parser, check_parser, parsed
@@ -297,7 +297,7 @@ async def _wait_for_reply(
         the workflow has ended. If the workflow ends or is deleted without replying, `NoReply` is
         raised. Once retention has deleted a reply, a repeat gets it only from the run that gave it.
     """
-    monotonic = monotonic_of(durable)
+    monotonic = clock_for_waits(durable)
     until = monotonic() + timeout.total_seconds()
     while (left := until - monotonic()) > 0:
         wait = timedelta(seconds=min(left, _RECHECK))

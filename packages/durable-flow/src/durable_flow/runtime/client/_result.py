@@ -30,7 +30,7 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.engines.failures import log
-from durable_core.engines.stores import load_at_least, monotonic_of
+from durable_core.engines.stores import clock_for_waits, load_at_least
 from durable_core.history.sealing import Sealer
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime._operations.cautions import CHECK_LOST, is_lost_attempt
@@ -134,7 +134,7 @@ async def _wait_for_result(
     wait: timedelta,
     call: str | None,
 ) -> Finished[object] | Failed | None:
-    monotonic = monotonic_of(durable)
+    monotonic = clock_for_waits(durable)
     until = monotonic() + keys.check_wait(wait).total_seconds()
     is_bound = is_bound_to_queue(durable)
     has_waited = False
