@@ -249,7 +249,7 @@ def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
         ),
         (
             ["answer", "contract/lena", "signed", "yes"],
-            "'yes' is not JSON: write true, or put text into quotation marks\n",
+            "'yes' is not JSON: write true, or pass --text to send it as text\n",
         ),
         (
             ["supply", "invoice/3", "sent", "true"],

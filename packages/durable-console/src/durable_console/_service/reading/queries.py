@@ -33,7 +33,8 @@ from durable_core.engines.values import without_metadata
 from durable_core.errors import Misconfigured
 from durable_flow._history.limits import period_of, without_suffix
 from durable_flow._timeline.entities import is_idle_line
-from durable_flow.inputs import parse_answer, parse_time
+from durable_flow.inputs import parse_time
+from durable_flow.inputs._answers import read_typed
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import client as client
@@ -141,9 +142,11 @@ async def moment(store: Store, text: str | None, zone: tzinfo | None = None) -> 
     return parse_time(text, await store.scheduler.now(), zone=zone) if text else None
 
 
-async def answer_of(store: Store, workflow: str, key: str, text: str) -> object:
+async def answer_of(
+    store: Store, workflow: str, key: str, text: str, *, in_shell: bool = False
+) -> object:
     """Reads a typed answer: as text where the workflow asks for text, and otherwise as JSON."""
-    return parse_answer(text, await wait_type(store, workflow, key))
+    return read_typed(text, await wait_type(store, workflow, key), in_shell=in_shell)
 
 
 async def wait_type(store: Store, workflow: str, key: str) -> str:
