@@ -6,7 +6,7 @@ from starlette.datastructures import FormData
 
 from durable_console._service.reading import queries
 from durable_core import Store
-from durable_flow.inputs import parse_answer
+from durable_flow.inputs._answers import read_field
 from durable_flow.runtime.client.answer_types import AnswerField, answer_type
 
 # before the name of a field, which may be "key" or "workflow" like the form's own inputs
@@ -32,7 +32,8 @@ async def answer_from_fields(
 
     Raises: `ValueError`.
     """
-    fields = answer_type(await queries.wait_type(store, workflow, key)).fields
+    wait_type = await queries.wait_type(store, workflow, key)
+    fields = answer_type(wait_type).fields
     submitted = {name.removeprefix(PREFIX) for name in form if name.startswith(PREFIX)}
     if submitted != {field.name for field in fields}:
         raise ValueError(
@@ -41,16 +42,14 @@ async def answer_from_fields(
     answer: dict[str, object] = {}
     for field in fields:
         if text := str(form[PREFIX + field.name]):
-            answer[field.name] = _value_of(field, text)
+            answer[field.name] = _value_of(field, text, wait_type)
         elif field.is_required and field.takes_none:
             answer[field.name] = None
     return answer
 
 
-def _value_of(field: AnswerField, text: str) -> object:
-    if field.is_text:
-        return text
+def _value_of(field: AnswerField, text: str, wait_type: str) -> object:
     try:
-        return parse_answer(text)
+        return read_field(text, wait_type, field.name, is_text=field.is_text)
     except ValueError as refused:
         raise ValueError(f"{field.name!r} has to be {field.description}, and {refused}") from None

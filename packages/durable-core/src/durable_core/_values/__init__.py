@@ -17,6 +17,7 @@
 | `unions`, `searches` | choose the member of a union that reads a value |
 | `rows` | what a table class of SQLModel does not do itself |
 | `rounding` | finds integers that a `float` cannot hold |
+| `digits` | reads a `Decimal` from a number that was typed by hand |
 | `storable` | finds the types of which no value can be stored |
 | `comparison`, `verification` | check at the write that a value will come back as it was given |
 | `plans`, `model_plans`, `writers` | spare that check where a type cannot change a value |

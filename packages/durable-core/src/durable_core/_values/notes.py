@@ -43,7 +43,8 @@ class Metadata(TypedDict, total=False):
     zone: str
     unset: list[str]
     maxlen: int  # of a deque
-    microseconds: int  # of a timedelta that is too long for a float to hold them
+    microseconds: int  # of a timedelta that is too long for a float, or was typed as text
+    digits: str  # of a number that was typed by hand, for a `Decimal`
     is_dict: bool  # it is empty, and its union also has a class that is stored so
     is_plain: bool  # a row held it as it is stored, in spite of the declared type
     refusal: Refusal

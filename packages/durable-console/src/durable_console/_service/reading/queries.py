@@ -35,6 +35,7 @@ from durable_flow._history.limits import period_of, without_suffix
 from durable_flow._timeline.entities import is_idle_line
 from durable_flow.inputs import parse_time
 from durable_flow.inputs._answers import read_typed
+from durable_flow.inputs._stored_forms import to_store
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import client as client
@@ -146,7 +147,8 @@ async def answer_of(
     store: Store, workflow: str, key: str, text: str, *, in_shell: bool = False
 ) -> object:
     """Reads a typed answer: as text where the workflow asks for text, and otherwise as JSON."""
-    return read_typed(text, await wait_type(store, workflow, key), in_shell=in_shell)
+    wanted = await wait_type(store, workflow, key)
+    return to_store(store, read_typed(text, wanted, in_shell=in_shell), wanted)
 
 
 async def wait_type(store: Store, workflow: str, key: str) -> str:

@@ -88,7 +88,8 @@ def describe(shape: Shape) -> str:
         for name, limit in shape.get("limits", {}).items()
         if name in _LIMITS
     ]
-    return ", ".join([_WORDS.get(kind, "any value"), *limits])
+    words = "a number of seconds" if shape.get("duration") else _WORDS.get(kind, "any value")
+    return ", ".join([words, *limits])
 
 
 def problems(shape: Shape, value: object, path: tuple[object, ...] = ()) -> list[Problem]:

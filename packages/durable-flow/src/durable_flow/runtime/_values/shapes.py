@@ -75,6 +75,7 @@ class Shape(TypedDict, total=False):
     type: str
     # a library reads it, which takes more forms: "5" for an int, a timestamp for a datetime
     lenient: bool
+    duration: bool  # a float is the seconds of a timedelta
     naive: bool  # a datetime needs no offset
     limits: dict[str, float]  # ge, gt, le, lt, min_length, max_length
     choices: list[object]
@@ -227,7 +228,7 @@ def _of_enum(kind: type[Enum], reader: _Reader) -> Shape:
 
 def _of_format(kind: type[object], reader: _Reader) -> Shape:
     if kind is timedelta:
-        return {"type": "any" if reader.library else "float"}
+        return {"type": "any"} if reader.library else {"type": "float", "duration": True}
     if is_path_class(kind) and not reader.library:
         return {"type": "str"}
     if kind is bytes and not reader.library:

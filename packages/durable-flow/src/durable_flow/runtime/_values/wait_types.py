@@ -67,7 +67,7 @@ def _has_details(shape: Shape) -> bool:
         return any(map(_has_details, parts))
     if kind in ("list", "dict"):
         return "keys" in shape or not all(map(_takes_anything, parts))
-    return kind not in (*_PLAIN_TYPES, "null", "choice")
+    return "duration" in shape or kind not in (*_PLAIN_TYPES, "null", "choice")
 
 
 def _plain_types(declared: object) -> str:
