@@ -42,6 +42,17 @@ def left_threads_of(worker: Worker[E]) -> LeftThreads:
     return worker._left_threads  # pyright: ignore[reportPrivateUsage]
 
 
+def is_running(worker: Worker[E]) -> bool:
+    """Returns whether a worker's `run` has begun, and has not ended."""
+    return worker._loop is not None  # pyright: ignore[reportPrivateUsage]
+
+
+def is_serving(worker: Worker[E]) -> bool:
+    """Returns whether a worker is running, and is neither stopping nor stalled."""
+    loop = worker._loop  # pyright: ignore[reportPrivateUsage]
+    return loop is not None and loop.is_taking and not loop.stalls.is_stalled
+
+
 def end_for_restart(worker: Worker[E], before: Callable[[], None]) -> None:
     """Has a worker call `before`, end its passes and raise, when its store cannot recover.
 

@@ -86,7 +86,7 @@ class PreloadedApplication:
         self._connections = list_connections()
         self._threads = [
             one
-            for one in threading.enumerate()
+            for one in threads.list_threads()
             if one not in self._replaced_threads and not self._libraries.is_renewed(one)
         ]
         self._native_threads = threads.list_native_threads()

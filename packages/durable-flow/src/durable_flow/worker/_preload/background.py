@@ -1,7 +1,6 @@
 """Waits for the work that the import has left to threads, which a fork lacks."""
 
 import gc
-import threading
 import time
 from collections.abc import Callable, Collection
 from concurrent.futures import Future
@@ -13,6 +12,7 @@ from durable_flow.runtime.events import log
 from durable_flow.worker._preload.checks import list_unshareable
 from durable_flow.worker._preload.descriptors import list_connections
 from durable_flow.worker._preload.heap import find_instances
+from durable_flow.worker._preload.threads import list_threads
 
 FUTURES_PATIENCE = 30.0  # seconds
 SENTRY_PATIENCE = 10.0
@@ -63,7 +63,7 @@ def _wait_for_futures(unfinished: list[Callable[[], bool]]) -> int:
 
 def _list_unfinished() -> list[Callable[[], bool]]:
     """Returns a function for each, which says whether the future has ended since."""
-    if threading.active_count() == 1:  # nothing would end one
+    if len(list_threads()) == 1:  # nothing would end one
         return []
     gc.collect()  # no job can wait for a future that is garbage
     # First, or a future could end in between, and its callbacks would be missed.

@@ -9,10 +9,16 @@ from pathlib import Path
 
 from durable_flow.runtime._introspection.threads import values_on_stack
 from durable_flow.runtime.events import log
+from durable_flow.worker._health.server import THREAD_NAME as PROBE_THREAD
 from durable_flow.worker._preload.heap import attributes_of, is_tied_to_process, unfrozen
 
 _FLAGS = 6  # the position in a thread's `stat`, after its name
 _PF_EXITING = 4
+
+
+def list_threads() -> list[threading.Thread]:
+    """Returns all but the thread of `--health`, which is not the application's."""
+    return [one for one in threading.enumerate() if one.name != PROBE_THREAD]
 
 
 def package_of(thread: threading.Thread) -> str:
@@ -39,7 +45,7 @@ def warn_of_lost_threads(threads: Collection[threading.Thread], supervisor: int)
 def find_busy_sockets() -> dict[int, threading.Thread]:
     """Returns the descriptors of the sockets that other threads are using, each with its thread."""
     busy: dict[int, threading.Thread] = {}
-    for thread in threading.enumerate():
+    for thread in list_threads():
         if thread is not threading.current_thread():
             busy |= dict.fromkeys(_list_sockets_on_stack(thread), thread)
     return busy
@@ -59,7 +65,7 @@ def list_replaced_threads() -> list[threading.Thread]:
 
     Only the supervisor can tell: a fork hook may part a thread from its owner.
     """
-    others = [one for one in threading.enumerate() if one is not threading.current_thread()]
+    others = [one for one in list_threads() if one is not threading.current_thread()]
     return [one for one in others if package_of(one) == "sentry_sdk" or _has_aware_owner(one)]
 
 

@@ -1,0 +1,67 @@
+"""Lets a worker wait for its store at the start, where an exit would restart the container."""
+
+import socket
+import time
+from collections.abc import Generator
+
+from durable_core.frozen import contextmanager
+
+# A package comes before its modules, or two threads that import them can deadlock.
+from durable_flow import inputs as inputs
+from durable_flow.inputs._passwords import hide_passwords
+from durable_flow.runtime.events import log
+from durable_flow.worker._store import CannotOpen
+
+_PAUSE = 1.0  # seconds between two attempts
+# By name, because the drivers are optional. libpq has no other class for a refused password.
+_OF_OUTAGE = {
+    "psycopg.OperationalError",
+    "redis.exceptions.ClusterError",
+    "redis.exceptions.ConnectionError",
+    "redis.exceptions.RedisClusterException",
+    "redis.exceptions.TimeoutError",
+}
+_OF_MISTAKE = {"redis.exceptions.AuthenticationError", "redis.exceptions.AuthorizationError"}
+
+
+class Outage(Exception):
+    """The store cannot be opened now, and the worker is to try again."""
+
+
+class StoreWait:
+    """The attempts of one process to open its store."""
+
+    def __init__(self, url: str | None, *, may_wait: bool) -> None:
+        self._urls = [url] if url else []
+        self._may_wait = may_wait
+        self._logged: set[str] = set()
+
+    @contextmanager
+    def attempt(self) -> Generator[None]:
+        """A block that opens the store. Raises: `Outage` in place of such an error of a driver."""
+        try:
+            yield
+        except Exception as error:
+            cause = error.__cause__ if isinstance(error, CannotOpen) else error
+            if not (self._may_wait and _is_outage(cause)):
+                raise
+            first_line, _, _ = str(cause).partition("\n")
+            raise Outage(f"{type(cause).__name__}: {first_line}") from error
+
+    def pause(self, outage: Outage) -> None:
+        """Logs each reason once, and returns when the next attempt is due."""
+        reason = hide_passwords(str(outage), self._urls)
+        if reason not in self._logged:
+            self._logged.add(reason)
+            log.disabled = False  # `dictConfig` disables the loggers that exist when it is called
+            log.warning(
+                "the store cannot be opened: %s; the worker keeps trying, and then starts", reason
+            )
+        time.sleep(_PAUSE)
+
+
+def _is_outage(error: BaseException | None) -> bool:
+    if isinstance(error, ConnectionError | TimeoutError | socket.gaierror):
+        return True
+    names = {f"{kind.__module__}.{kind.__name__}" for kind in type(error).__mro__}
+    return bool(names & _OF_OUTAGE) and not names & _OF_MISTAKE
