@@ -161,7 +161,7 @@ async def test_such_a_field_in_a_nested_class_fails_the_request():
     deploys = Deploys()
     await deploys.change(new, assign(parts=[New(1, "keep me")]))
     await deploys.change(old, assign())
-    assert "has a field 'note' inside 'parts'" in await deploys.failure()
+    assert "has a field 'parts.*.note'" in await deploys.failure()
 
 
 async def test_a_field_that_a_validator_renames_is_not_applied_again():

@@ -42,10 +42,10 @@ T = TypeVar("T")
 class Changes(Bench):
     """An entity whose message is the number of a function, which gets the state."""
 
-    async def run(self, declared, *changes):
+    async def run(self, declared, *changes, removed=()):
         """Returns what the functions have returned, as far as their requests have succeeded."""
 
-        @entity
+        @entity(removed=removed)
         async def order(run: Run, number: int, state: declared) -> None:
             results[number] = changes[number](state)
 
@@ -469,7 +469,8 @@ async def test_a_deque_keeps_it_beside_fields_that_a_deploy_adds_and_removes():
 
     bench = Changes()
     await bench.run(Entry, lambda entry: setattr(entry, "cents", 5))
-    assert await bench.run(Later, *[lambda state: state.latest.maxlen] * 2) == [2, 2]
+    reads = [lambda state: state.latest.maxlen] * 2
+    assert await bench.run(Later, *reads, removed=["cents"]) == [2, 2]
 
 
 async def test_a_field_that_a_deploy_excludes_can_be_read_but_not_reset():

@@ -146,6 +146,17 @@ def _(*_):
     return {}
 
 
+@breaks("RUN-ENTITY-DEFAULT", f"{STATES}._refuse_change", "a request books on the default")
+@breaks("RUN-ENTITY-DEFAULT", f"{STATES}.check_fields", "replay passes a lost field")
+def _(*_):
+    return None
+
+
+@breaks("RUN-ENTITY-RENAMED", f"{ENTITIES}._former_fields:FormerFields.rename", "it is ignored")
+def _(_real, _former, stored):
+    return stored
+
+
 @breaks("RUN-ENTITY-FIELDS", f"{STATES}.close", "a renamed field is kept")
 def _(real, states, records, state):
     stored = real(states, records, state)

@@ -1,6 +1,6 @@
 """Finds the fields by which a stored value differs from what a class makes of it."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Sized
 from copy import deepcopy
 from typing import TypeAlias, cast
 
@@ -27,6 +27,18 @@ def lost_fields(stored: object, understood: object) -> Iterator[Path]:
     for name, part, other in shared:
         if part != other:
             yield from ((name, *path) for path in lost_fields(part, other))
+
+
+def differing_parts(first: object, second: object) -> Iterator[Path]:
+    """Yields the path of each innermost part in which two stored values differ."""
+    if first == second:
+        return
+    pairs = list(_pairs_in(first, second))
+    sizes = (len(cast("Sized", one)) for one in (first, second))  # if there are pairs
+    if not pairs or any(size != len(pairs) for size in sizes):
+        yield ()
+    for name, part, other in pairs:
+        yield from ((name, *path) for path in differing_parts(part, other))
 
 
 def empty_dicts_in(stored: object) -> list[Path]:

@@ -7,9 +7,10 @@ from durable_flow.runtime.hooks.note import Notes
 
 
 async def check_line(records: Notes, declaration: Declaration) -> None:
-    """Raises what a request would if this code cannot read the state or a waiting message."""
+    """Raises if this code cannot read the whole state, or a waiting message."""
     line = Line(records)
     if declaration.states is not None and (saved := line.saved()) is not None:
+        declaration.states.check_fields(records, saved["state"])
         await declaration.states.open(records, saved["state"])
     for entry in records.entries(line.handled):
         _, message = open_letter(message_in(records[entry]))
