@@ -32,6 +32,7 @@ FIELD_OF_FORMAT = re.compile(r"\{[\w.]*(?:![rs])?\}")
 HARMLESS = {
     # It repeats what the user has typed, and advises nothing with it.
     ("__main__.py", "--only … selects no test"),
+    ("application.py", "--app … cannot be loaded"),
     ("listing.py", "--failed contradicts --state …"),
     ("listing.py", "--group is for failures, not for --state …"),
     ("options.py", "--app … is a"),

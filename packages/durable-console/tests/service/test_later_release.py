@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import sys
 from datetime import timedelta
 
 import pytest
@@ -72,6 +73,13 @@ async def test_a_list_says_so_also_once_it_is_due_again(state):
     assert "later release" in (await ask(console(store), "/list")).text
 
 
+@pytest.fixture
+def later_shop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Gives this module a name that a command accepts."""
+    monkeypatch.setitem(sys.modules, "later_shop", sys.modules[__name__])
+
+
+@pytest.mark.usefixtures("later_shop")
 def test_the_commands_say_so(tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"
 
@@ -86,9 +94,10 @@ def test_the_commands_say_so(tmp_path):
     assert "warning: It was written by a later release" in output("show", "order/1")
     assert "later release" in json.loads(output("show", "order/1", "--json"))["warning"]
     assert "later release" in output("list")
-    assert "upgrade this installation to replay it" in output("replay", f"{__name__}:order")
+    assert "upgrade this installation to replay it" in output("replay", "later_shop:order")
 
 
+@pytest.mark.usefixtures("later_shop")
 def test_replay_checks_the_other_workflows_and_does_not_pass(tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"
 
@@ -98,7 +107,7 @@ def test_replay_checks_the_other_workflows_and_does_not_pass(tmp_path):
             await marked(store)
 
     asyncio.run(fill())
-    ended = CliRunner().invoke(main, ["replay", f"{__name__}:order"], env={"DURABLE_URL": url})
+    ended = CliRunner().invoke(main, ["replay", "later_shop:order"], env={"DURABLE_URL": url})
     assert "1 replayed, 0 incompatible" in ended.output
     assert "a later release has run 1 more" in ended.output
     assert ended.exit_code != 0

@@ -1,34 +1,40 @@
 """`durable replay`: checks new code against the histories in a store, for a deploy pipeline."""
 
-from __future__ import annotations
-
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Never, TypeAlias, TypeGuard, cast
+from functools import partial
 
 import click
 
-from durable_console._cli import application
 from durable_console._cli.options import (
     Trouble,
     check_chosen_queue,
     chosen_queue,
     print_json,
     refuse_queue,
-    with_store,
+    takes_store,
+    use,
 )
 from durable_console._service.reading import queries
 from durable_console._service.text import formatting
 from durable_core import Store, keys
-from durable_core.errors import Misconfigured
+from durable_core.contract import Listed
+from durable_core.engines.records import shell_option
+from durable_core.errors import DurableError, Misconfigured
+from durable_flow.inputs._objects import make_working_directory_importable
 from durable_flow.runtime import status
+from durable_flow.runtime.history._handlers import job_name
 from durable_flow.runtime.history.reader import Reader
 
-if TYPE_CHECKING:
-    from durable_flow.runtime import Run
+# These load the engine, which no other command needs.
+lazy from durable_flow.runtime.execution import replay_check
+lazy from durable_flow.worker._frameworks import load_framework
+lazy from durable_flow.worker._targets import WorkflowFunction, import_target, load_workflows
 
-Function: TypeAlias = "Callable[[Run[Never]], Awaitable[object]]"
+type Function = WorkflowFunction  # which `dataclass` can look at without that import
+
+_MOST_NAMES = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,107 +52,163 @@ class Functions:
             function = self.named.get("")
         return function or self.fallback
 
+    def is_failure_handler(self, name: str) -> bool:
+        """Returns whether a worker derives this function from a job. It has one step."""
+        return name not in self.named and job_name(name) in self.named
+
 
 @click.command()
-@click.argument("code", metavar="MODULE:ATTRIBUTE")
-@click.argument("prefix", default="")
+@click.argument("targets", metavar="MODULE[:ATTRIBUTE]...", nargs=-1)
+@click.option("--prefix", default="", help="Check only this id, or those that begin with it.")
+@click.option(
+    "--ignore",
+    "ignored",
+    metavar="NAME",
+    multiple=True,
+    help="Leave out the workflows of this name, such as another application's. Repeatable.",
+)
 @click.option(
     "--finished", is_flag=True, help="Also check finished workflows, and compare their results."
 )
 @click.option("--limit", type=click.IntRange(1), help="Check at most this many workflows.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per checked workflow.")
-@with_store
-async def replay(
-    store: Store, code: str, prefix: str, finished: bool, limit: int | None, as_json: bool
+@takes_store
+def replay(
+    targets: Sequence[str],
+    prefix: str,
+    ignored: Collection[str],
+    finished: bool,
+    limit: int | None,
+    as_json: bool,
+    url: str | None,
+    queue: str | None,
+    options: Sequence[str],
 ) -> None:
     """Check new code against workflows in flight; no step runs.
 
-    MODULE:ATTRIBUTE is a workflow function, or the dict of functions that the worker gets. PREFIX
-    is the id of one workflow, or the beginning of several. The exit status is 1 if the code is
-    incompatible with a history, as when a worker would hold the workflow.
+    Name the same modules or workflows as for `durable worker`. With DJANGO_SETTINGS_MODULE, the
+    default is what `manage.py durable_worker` finds.
 
-    `durable replay shop.workflows:order`
+    The exit status is 1 if the code is incompatible with a history, as when a worker would hold the
+    workflow, or if an entity's class lacks a stored field. It is also 1 if the code has no function
+    for a workflow that has not finished.
+
+    `durable replay shop.workflows shop.jobs`
     """
-    # it loads the engine, which no other command needs
-    from durable_flow.runtime.execution import replay_check
-
     if finished:
         refuse_queue("a finished workflow belongs to no queue")
-    functions = _load_functions(code, serves_all=bool(prefix))
-    checked = failed = of_later_release = 0
-    left_out = Counter[str]()
-    async for workflow in _ids_to_check(store, prefix, finished=finished):
-        if (function := functions.of(workflow)) is None:
-            left_out[queries.body_of(workflow)] += 1
-            continue
-        if checked == limit:
-            click.echo(f"stopped at --limit {limit}: there are more", err=True)
-            break
+    if len(targets) > 1 and "/" in targets[-1] and not prefix:  # no module has such a name
+        *targets, prefix = targets
+    # Before the event loop runs, as in a worker: an import may use Django's ORM or `asyncio.run`.
+    functions = _load_functions(targets, serves_all=bool(prefix))
+    check = _Check(functions, ignored, as_json=as_json)
+    use(url, queue, options, partial(check.run, prefix=prefix, finished=finished, limit=limit))
+
+
+class _Check:
+    """One run of the command."""
+
+    def __init__(self, functions: Functions, ignored: Collection[str], *, as_json: bool) -> None:
+        self._functions = functions
+        self._ignored = ignored
+        self._as_json = as_json
+        self._checked = 0
+        self._failed = 0
+        self._of_later_release = 0
+        self._left_out = Counter[str]()  # by name, for lack of a function
+        self._stranded = Counter[str]()  # those of them that have not finished
+
+    async def run(self, store: Store, *, prefix: str, finished: bool, limit: int | None) -> None:
+        """Prints the problems and a summary. Raises unless the code may be deployed."""
+        async for one in _workflows_to_check(store, prefix, finished=finished):
+            name = queries.body_of(one.workflow)
+            if name in self._ignored or self._functions.is_failure_handler(name):
+                continue
+            if (function := self._functions.of(one.workflow)) is None:
+                self._left_out[name] += 1
+                if one.state != "finished":
+                    self._stranded[name] += 1
+            elif self._checked == limit:
+                click.echo(f"stopped at --limit {limit}: there are more", err=True)
+                break
+            else:
+                await self._replay(store, one.workflow, function)
+        self._conclude()
+
+    async def _replay(self, store: Store, workflow: str, function: Function) -> None:
         try:
             replayed = await replay_check.replay(store, workflow, function)
         except LookupError:  # it was deleted meanwhile, or has recorded nothing yet
-            continue
+            return
         except Misconfigured as refused:
             if not Reader(await store.checkpointer.load(workflow)).is_of_later_release:
                 raise
             click.echo(formatting.one_line(str(refused)), err=True)
-            of_later_release += 1
-            continue
-        checked += 1
-        failed += not replayed.ok
-        if as_json:
+            self._of_later_release += 1
+            return
+        self._checked += 1
+        self._failed += not replayed.ok
+        if self._as_json:
             print_json({**asdict(replayed), "ok": replayed.ok})
         elif not replayed.ok:
             click.echo(formatting.indented(str(replayed)))
-    click.echo(_summarize(code, checked, failed, left_out), err=as_json)
-    if of_later_release:
-        raise Trouble(f"the check is incomplete: a later release has run {of_later_release} more")
-    if failed:
-        raise click.exceptions.Exit(1)
+
+    def _conclude(self) -> None:
+        others = _list_counts(self._left_out)
+        if others and not self._checked:
+            raise Trouble(f"nothing was checked, because the code has no function for {others}")
+        summary = f"{self._checked} replayed, {self._failed} incompatible"
+        click.echo(f"{summary}; no function for {others}" if others else summary, err=self._as_json)
+        if self._of_later_release:
+            raise Trouble(
+                f"the check is incomplete: a later release has run {self._of_later_release} more"
+            )
+        if self._stranded:
+            ((name, _),) = self._stranded.most_common(1)
+            raise Trouble(
+                f"this code would not finish {_list_counts(self._stranded)}: name the module that "
+                f"has the function. If other workers run it, pass {shell_option('--ignore', name)}"
+            )
+        if self._failed:
+            raise click.exceptions.Exit(1)
 
 
-def _summarize(code: str, checked: int, failed: int, left_out: Counter[str]) -> str:
-    """Returns the last line. Raises: `Trouble` if the code has no function for any workflow."""
-    others = ", ".join(
-        f"{formatting.one_line(name)} ({count})" for name, count in left_out.most_common(10)
+def _list_counts(counts: Counter[str]) -> str:
+    return ", ".join(
+        f"{formatting.one_line(name)} ({count})" for name, count in counts.most_common(_MOST_NAMES)
     )
-    if not checked and others:
-        raise Trouble(
-            f"nothing was checked, because {code} has no function for these workflows: {others}"
-        )
-    summary = f"{checked} replayed, {failed} incompatible"
-    if others:
-        summary += f"; no function for {others}"
-    return summary
 
 
-def _load_functions(code: str, *, serves_all: bool) -> Functions:
-    """Imports the functions.
+def _load_functions(targets: Sequence[str], *, serves_all: bool) -> Functions:
+    """Imports the functions as the worker command does.
 
-    A single one serves the ids that `serve` would give it, or with `serves_all` every id.
+    A single one also serves the ids that `serve` would give it, or with `serves_all` every id.
     """
-    found = application.imported(code, "replay", "shop.workflows:order")
-    if _is_dict_of_functions(found):
-        return Functions(found)
-    if not callable(found):
-        raise Trouble(f"{code} is neither a workflow function nor a dict of them")
-    function = cast("Function", found)  # the replay refuses what is no workflow function
-    named = {getattr(function, "__name__", ""): function, "": function}
-    return Functions(named, fallback=function if serves_all else None)
+    make_working_directory_importable()
+    try:
+        framework = load_framework()
+        if framework is not None and not targets:
+            targets = framework.find_targets()
+        named = load_workflows(targets)
+    except DurableError as error:
+        raise Trouble(str(error)) from None
+    except Exception as error:
+        raise Trouble(f"the code cannot be loaded: {type(error).__name__}: {error}") from error
+    if not named:
+        raise click.UsageError("name the modules that the worker runs, such as shop.workflows")
+    if len(targets) > 1 or not callable(import_target(targets[0])):
+        return Functions(named)
+    (function,) = named.values()
+    return Functions({**named, "": function}, fallback=function if serves_all else None)
 
 
-def _is_dict_of_functions(found: object) -> TypeGuard[Mapping[str, Function]]:
-    if not isinstance(found, Mapping):
-        return False
-    values = cast("Mapping[object, object]", found).values()  # as in any mapping
-    return all(map(callable, values))
-
-
-async def _ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIterator[str]:
-    """Yields the ids to check, each once. Schedules are the library's own workflows."""
-    if prefix and await status(store, prefix) is not None:
+async def _workflows_to_check(
+    store: Store, prefix: str, *, finished: bool
+) -> AsyncIterator[Listed]:
+    """Yields the workflows to check, each once. Schedules are the library's own workflows."""
+    if prefix and (named := await status(store, prefix)) is not None:
         await check_chosen_queue(store, prefix)
-        yield prefix
+        yield named
         return
     if prefix and not await store.workflows(prefix=prefix, limit=1):
         raise Trouble(f"there is no workflow whose id begins with {prefix}")
@@ -155,4 +217,4 @@ async def _ids_to_check(store: Store, prefix: str, *, finished: bool) -> AsyncIt
         is_elsewhere = chosen_queue() and one.other_queue
         is_wanted = finished or one.state != "finished"
         if is_wanted and not is_elsewhere and not one.workflow.startswith(keys.OWN_WORKFLOWS):
-            yield one.workflow
+            yield one
