@@ -11,7 +11,7 @@ from functools import partial
 from typing import Never, cast
 
 from durable_core import keys
-from durable_core._backoff import Retry, as_policy, while_store_is_away
+from durable_core._backoff import Retry, as_policy, refuse_time_limit, while_store_is_away
 from durable_core._engine.foreign import refuse_counted_limits
 from durable_core._engine.turn import ActiveTurn
 from durable_core._log import log
@@ -83,6 +83,7 @@ class Worker[E]:
         keys.check_duration(self._budget, "budget")
         if not hasattr(self._retry, "again_in") or getattr(self._retry, "count_lost", False):
             raise TypeError(f"retry must be a Retry without count_lost, not {self._retry!r}")
+        refuse_time_limit(self._retry)
 
     async def run(self, functions: _Functions[E], /) -> None:
         """Runs workflows until this call is cancelled, and then requeues those that are running.

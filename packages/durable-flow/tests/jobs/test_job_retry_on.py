@@ -1,4 +1,4 @@
-"""`Retry(on=...)` for a job, in a worker and in eager mode, and in a `def` workflow."""
+"""`on` and `give_up_after` for a job, in a worker and in eager mode, and in a `def` workflow."""
 
 from contextlib import nullcontext
 from datetime import timedelta
@@ -27,6 +27,27 @@ def test_a_job_is_retried_until_another_exception_comes(either):
         assert isinstance(handle.result(), Failed)
         assert "bad file" in handle.result().reason
     assert len(errors) == 1
+
+
+class Hourly(Retry):
+    def delay(self, failures):
+        return timedelta(hours=1)
+
+
+def test_a_job_is_retried_until_its_time_limit(either):
+    calls = []
+
+    @either.declare(retry=Hourly(give_up_after=timedelta(hours=3)))
+    def post():
+        calls.append(None)
+        raise ConnectionError
+
+    with pytest.raises(ConnectionError) if either.is_eager else nullcontext():
+        handle = post.delay()
+        for _ in range(6):
+            either.settle(post, after=timedelta(hours=1))
+        assert isinstance(handle.result(), Failed)
+    assert len(calls) == 4
 
 
 async def test_a_plain_workflow_gets_the_failure_at_once():

@@ -5,12 +5,12 @@ from collections.abc import Callable
 from datetime import datetime
 
 from durable_core import keys
-from durable_core._backoff import Retry
+from durable_core._backoff import Retry, backoff_of_step, time_limit_of
 from durable_core._details import Details, attach_details
 from durable_core._failure_report import message_of
 from durable_core._marks import mark_step
 from durable_core.backend import _thresholds as thresholds
-from durable_core.errors import StepFailed, TooLarge
+from durable_core.errors import AttemptLost, StepFailed, TooLarge
 from durable_core.history._details import details_in
 from durable_core.history._exception_form import form_of_exception, rebuild
 from durable_core.history._formats import History
@@ -31,9 +31,15 @@ def next_attempt(
     """Returns a failed attempt with the time of its retry, so that the jitter is drawn once."""
     last = last_attempt(records, key)
     number = 1 if last is None else last.number + 1
-    again_in = retry.again_in(number, error)
+    since = now if last is None or last.since is None else last.since
+    failed_at = now
+    if isinstance(error, AttemptLost) and last is not None and last.due is not None:
+        failed_at = max(since, last.due)  # it may be found only after a day without workers
+    again_in = backoff_of_step(retry, number, error, failed_at - since)
     due = None if again_in is None else now + again_in
-    return Attempt(type(error).__name__, message_of(error), number, due)
+    is_timed = due is not None and time_limit_of(retry) is not None
+    kind = type(error).__name__
+    return Attempt(kind, message_of(error), number, due, since if is_timed else None)
 
 
 def too_large(refused: TooLarge) -> RecordedFailure:

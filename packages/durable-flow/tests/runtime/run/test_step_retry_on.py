@@ -71,6 +71,14 @@ async def test_only_the_named_exceptions_are_retried(kind, errors, ended, runs):
     assert step.runs == runs
 
 
+async def test_a_step_ends_at_its_time_limit():
+    """RUN-RETRY-TIME: the rounds are an hour apart."""
+    step = Failing(*[OSError()] * 4)
+    retry = Retry(on=(OSError,), give_up_after=timedelta(hours=2))
+    assert await Shop(calling(step.plain, retry=retry)).finish() == Finished("OSError")
+    assert step.runs == 3
+
+
 async def test_the_other_exception_is_recorded():
     async def parse() -> str:
         raise ValueError

@@ -12,7 +12,7 @@ from durable_core import Retry
 from durable_core.backend.settings import check_expanded, check_switch, whole_number
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import Durable, E
-from durable_core.engines.steps import as_policy
+from durable_core.engines.steps import as_policy, refuse_time_limit
 from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
 from durable_core.keys import check_duration, check_wait
@@ -102,6 +102,7 @@ class Worker(Generic[E]):
         self.sealer: Sealer = Sealer.of(self.durable)
         self.retry = as_policy(self.retry)
         _check_types(self.cache, self.retry, self.observer, self.name)
+        refuse_time_limit(self.retry)
         if getattr(self.retry, "count_lost", False):
             raise ValueError(
                 "count_lost is for the retry= of a step or a job: a worker has crashes="

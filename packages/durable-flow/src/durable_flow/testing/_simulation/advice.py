@@ -6,6 +6,7 @@ from traceback import walk_tb
 
 from durable_core import Retry
 from durable_core.contract import Listed
+from durable_core.engines.steps import time_limit_of
 from durable_core.errors import NoReply, NotAsked
 from durable_flow import entities
 from durable_flow._history.sagas import UNDO
@@ -247,6 +248,9 @@ def _is_among(error: BaseException | None, names: set[str]) -> bool:
 
 def _has_given_up(attempts: Attempts) -> bool:
     """Without a policy the worker's counts, whose delays each message cuts short."""
+    limit = time_limit_of(attempts.step.retry)
+    if limit is not None and attempts.last_at - attempts.first_at >= limit:
+        return True
     return attempts.failures >= (attempts.step.retry or Retry()).attempts
 
 

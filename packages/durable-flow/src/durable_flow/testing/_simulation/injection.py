@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager, nullcontext, suppress
 from datetime import timedelta
 from typing import Never, cast
 
+from durable_core.engines.steps import time_limit_of
 from durable_core.errors import Fenced
 from durable_core.frozen import AsyncTransparent
 from durable_flow.jobs import Snooze
@@ -158,7 +159,8 @@ class Injector:
             _end_pass(link, attempts.step)
 
     def _check_endless(self, attempts: Attempts, error: BaseException) -> Stalled | None:
-        is_unlimited = getattr(attempts.step.retry, "attempts", 0) > _UNLIMITED
+        retry = attempts.step.retry
+        is_unlimited = getattr(retry, "attempts", 0) > _UNLIMITED and time_limit_of(retry) is None
         if not is_unlimited or attempts.failures < _MOST_FAILURES or self._workers.end is not None:
             return None
         return Stalled(

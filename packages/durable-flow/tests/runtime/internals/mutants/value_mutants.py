@@ -225,6 +225,11 @@ def _(*_):
     pass
 
 
+@breaks("RUN-RETRY-TIME", "durable_core._backoff:time_limit_of", "the time is unlimited")
+def _(_real, _retry):
+    return None
+
+
 @breaks("RUN-RETRY-ON", "durable_core._backoff:Retry._covers", "every exception is retried")
 def _(_real, _retry, _error):
     return True
