@@ -563,7 +563,7 @@ def test_chapter_10_finds_a_shipment_in_an_ordinary_step(shell):
 @pytest.mark.slow
 def test_replay_accepts_the_patch_and_refuses_the_step_without_it(shell):
     output_of("python cancelling.py")  # leaves the cancelled preorder of chapter 8
-    (block,) = blocks(12, "console")
+    block, _ = blocks(12, "console")
     follow(block)
     file = Path("checked_preorders.py")
     file.write_text(file.read_text().replace('await run.patched("fraud check")', "True"))
@@ -571,6 +571,16 @@ def test_replay_accepts_the_patch_and_refuses_the_step_without_it(shell):
     (shown,) = blocks(12, "text")
     for line in shown.splitlines():
         assert re.search(pattern(line), printed), printed
+
+
+def test_an_old_and_a_new_preorder_have_their_own_versions(shell):
+    output_of("python cancelling.py")  # as above
+    check, deploy = blocks(12, "console")
+    follow(check)
+    *commands, counting = deploy.split("$ ")[1:]
+    for command in commands:  # `follow` would stop the worker at its first line
+        output_of(command.splitlines()[0])
+    follow(f"$ {counting}")
 
 
 @with_and_without_faults

@@ -12,6 +12,7 @@ DECLARING = "durable_flow.schedule._declaring"
 PLACING = "durable_flow.schedule._placing"
 ROUND = "durable_flow.schedule._round"
 KEEPING = "durable_flow.schedule._keeping"
+VERSIONS = "durable_flow.runtime._functions.versions"
 
 
 @breaks("RUN-SCHEDULE-OPTIONS", FOR_START, "runs stay in the queue of their job")
@@ -116,3 +117,18 @@ def _(_real, _steps, _retry):
 def _(real, steps, key, function, args, returns, options):
     given = {name: value for name, value in options.items() if value is not None}
     return real(steps, key, function, args, returns, given)
+
+
+@breaks("RUN-VERSION", f"{VERSIONS}:choose_version", "each pass takes the newest version")
+def _(_real, function, *_):
+    return function
+
+
+@breaks("RUN-VERSION-TRIED", f"{VERSIONS}:choose_version", "a lost first step does not count")
+def _(real, function, workflow, records, beginning):
+    return real(function, workflow, records, beginning._replace(was_tried=False))
+
+
+@breaks("RUN-WORK-VERSION", f"{VERSIONS}:choose_version", "a missing version is replaced")
+def _(real, function, workflow, records, beginning):
+    return real(function, workflow, records, beginning._replace(version=None))

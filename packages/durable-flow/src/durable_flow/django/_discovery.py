@@ -20,6 +20,7 @@ from durable_flow import worker as worker
 from durable_flow.django._jobs import project
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._workflow import JobWorkflow
+from durable_flow.runtime._functions.versions import version_of
 from durable_flow.runtime.events import log
 from durable_flow.worker._targets import perform_lazy_imports, workflows_in
 from durable_flow.workflows import Workflow
@@ -70,16 +71,16 @@ def _workflows_beside_jobs() -> list[AnyWorkflow]:
     """Returns the workflows of the modules of jobs. Raises: `Misconfigured` for a shared name."""
     jobs = _project_jobs()
     preferred: list[AnyWorkflow] = [*jobs, *_workflows_of(_import_from_apps("workflows"))]
-    taken = {workflow.workflow_name for workflow in preferred}
-    by_name: dict[str, dict[AnyWorkflow, str]] = {}  # with the first module that has each
+    taken = {(workflow.workflow_name, version_of(workflow)) for workflow in preferred}
+    by_name: dict[tuple[str, int], dict[AnyWorkflow, str]] = {}  # with the first module of each
     for module in _modules_of(jobs):
         for workflow in workflows_in(module):
             if not isinstance(workflow, JobWorkflow) and workflow not in preferred:
-                namesakes = by_name.setdefault(workflow.workflow_name, {})
+                namesakes = by_name.setdefault((workflow.workflow_name, version_of(workflow)), {})
                 namesakes.setdefault(workflow, module.__name__)
     found: list[AnyWorkflow] = []
-    for name, namesakes in by_name.items():
-        if name in taken or len(namesakes) > 1:
+    for (name, version), namesakes in by_name.items():
+        if (name, version) in taken or len(namesakes) > 1:
             raise Misconfigured(
                 f"several workflows are called {name!r}: give the one in "
                 f"{' or '.join(namesakes.values())} another name= in @workflow. Runs under this "

@@ -15,6 +15,7 @@ from durable_core.engines.records import ended_waits, signal_of
 from durable_core.errors import SAME_EVERY_PASS, Cancelled, DurableError
 from durable_core.keys import CANCEL, CHILD
 from durable_flow._history.sagas import FIRST_DECISION, UNDO
+from durable_flow.runtime._functions.versions import as_first_version
 from durable_flow.runtime.client import signal
 from durable_flow.runtime.history import child_end_key, child_end_record
 from durable_flow.runtime.history.reader import Reader
@@ -136,6 +137,7 @@ class Driver(Generic[T]):
         warnings: set[str],
     ) -> None:
         self.durable, self.clock, self.workflow = durable, clock, workflow
+        body = as_first_version(body)
         self._body, self._answers, self._effects = in_root_branch(body), dict(answers), effects
         self._interceptor = EffectsInterceptor(effects, warnings)
         self.delivered: dict[str, int] = {}

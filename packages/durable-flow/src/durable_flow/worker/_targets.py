@@ -21,6 +21,7 @@ from durable_flow.entities import Entity
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._job import Job
 from durable_flow.runtime import Run
+from durable_flow.runtime._functions.versions import combine
 from durable_flow.runtime.events import Observer, log
 from durable_flow.workflows import Workflow
 
@@ -58,6 +59,7 @@ def import_target(target: str) -> object:
 def load_workflows(targets: Sequence[str]) -> dict[str, WorkflowFunction]:
     """Returns the workflow functions of all targets by name. Raises: `Misconfigured`."""
     found: dict[str, WorkflowFunction] = {}
+    added: dict[tuple[str, int], WorkflowFunction] = {}
     for target in targets:
         named = _named_in(target, import_target(target))
         if not named:
@@ -66,11 +68,16 @@ def load_workflows(targets: Sequence[str]) -> dict[str, WorkflowFunction]:
                 "module:function"
             )
         for name, function in named:
-            if found.setdefault(name, function) is not function:
+            if (name, id(function)) in added:  # another target has it too
+                continue
+            added[name, id(function)] = function
+            combined = combine(found[name], function) if name in found else function
+            if combined is None:
                 raise Misconfigured(
                     f"two workflows are called {name!r}: give one another name= in @workflow or "
-                    "@job"
+                    "@job, or another version= in @workflow"
                 )
+            found[name] = combined
     return found
 
 

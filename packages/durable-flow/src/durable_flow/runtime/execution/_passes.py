@@ -20,6 +20,7 @@ from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
 from durable_flow.runtime._operations.family import PARENT_ENDED
 from durable_flow.runtime.events import Observer
 from durable_flow.runtime.execution._holds import free_all, free_ended
+from durable_flow.runtime.execution._versions import bind_version, find_version, needs_choice
 from durable_flow.runtime.history._refusals import force_request
 from durable_flow.runtime.run import Again, Run
 
@@ -74,6 +75,7 @@ async def resume(
 
     Raises:
         Fenced: Another pass has taken the workflow, or the store was unavailable for `alive`.
+        Misconfigured: The run began with another version of the function.
         Swallowed: The workflow function swallowed a suspension.
         HistoryLeft: The function would act before it has reached a recorded call.
         NotEncodable: The store cannot hold the workflow's result.
@@ -101,6 +103,9 @@ async def resume(
     claim = Claim(holder, budget, alive, monotonic, arrived, arrived)
     if records is None:
         records = await checkpointer.load(holder.workflow)
+    if needs_choice(body, records):
+        body = await find_version(body, holder.workflow, records, durable)
+        records = await bind_version(body, checkpointer, claim, records)
     known = Records(checkpointer, claim, records, observer)
     if force:
         await known.note(*force_request())

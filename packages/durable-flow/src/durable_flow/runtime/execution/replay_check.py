@@ -36,8 +36,10 @@ from durable_flow.runtime._engine.dry_run import DryRun
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.versions import unreached_calls
 from durable_flow.runtime._failure_report import list_names
+from durable_flow.runtime._functions.versions import VersionMissing, as_first_version, version_of
 from durable_flow.runtime.client import status
 from durable_flow.runtime.execution import BUDGET, ActivePass, StepInterceptor, execute_pass
+from durable_flow.runtime.execution._versions import find_version
 from durable_flow.runtime.history import History, is_outcome_unknown
 from durable_flow.runtime.history._entities import (
     ignores_cancel,
@@ -45,6 +47,7 @@ from durable_flow.runtime.history._entities import (
     role_of,
     with_cancel_ignored,
 )
+from durable_flow.runtime.history._order import recorded_version
 from durable_flow.runtime.history.reader._later_release import refuse_later_release
 from durable_flow.runtime.run import Again, Run
 
@@ -111,6 +114,8 @@ async def replay(
         which the last pass was suspended, answered since or not, unless the function has passed a
         new `patched`. The same holds for a new sleep or wait before one that is recorded.
 
+    A run of another `version=` does not fit either: pass the function of its own version.
+
     For the key of an entity, it checks that the function can read the state and the waiting
     messages.
 
@@ -142,6 +147,10 @@ async def replay(
     checkpointer = cast("Checkpointer[E]", getattr(store, "checkpointer", store))
     waiting = await _waits_of(store, workflow)
     history = await _read_history(checkpointer, workflow)
+    try:
+        function = await _own_version(store, workflow, history, function)
+    except VersionMissing as missing:
+        return Replayed(workflow, problems=(missing.problem,))
     outcome = history.pop(keys.OUTCOME, None)
     values = {key: written.value for key, written in history.items()}
     if (verdict := _verdict_for_entity(workflow, values, function)) is not None:
@@ -223,6 +232,17 @@ async def _read_history(checkpointer: Checkpointer[E], workflow: str) -> dict[st
     records = {key: written.value for key, written in history.items()}
     refuse_later_release(workflow, records, "replay")
     return history
+
+
+async def _own_version[F](
+    store: object, workflow: str, history: dict[str, Written], function: F
+) -> F:
+    """Returns the version that a worker would choose. Raises: `VersionMissing`."""
+    records = {key: written.value for key, written in history.items()}
+    is_recorded = recorded_version(records) is not None
+    if is_recorded or version_of(function) != 1:
+        function = await find_version(function, workflow, records, store)
+    return function if is_recorded else as_first_version(function)  # a dry run records nothing
 
 
 def _verdict_for_entity(workflow: str, records: History, function: object) -> Replayed | None:

@@ -61,12 +61,13 @@ here. A fork copies only the markers in bold, except in a workflow from data for
 | `_holds` | the slots of limits | hold, left, lists, bequest |
 | `_order`, `_ticks` | the path of a replay | **order**, **patch**, each |
 | | where a retried step returns | keeps-position, position-fits |
+| `_versions` | which version of its function a run has | |
 | `_engine_mark` | that only a later release can go on | |
 | `_records` | the progress of steps and passes | checkpoint, cached, ending, **format** |
 | | what a library notes | library |
 | `sealing`, `_codec_note` | a failure under an encrypting codec | **codec** |
 | `_snoozes` | the wait of a job that snoozes, and its early end | |
-| `_profiles` | that a worker's queues share their slots | |
+| `_profiles` | a worker's versions, and that its queues share slots | |
 | `_forks` | what a fork copies and adds | fork |
 
 A marker whose prefix is public is described in `durable_core.keys`.

@@ -10,7 +10,7 @@ that engine. `Again` removes the mark with the other records.
 
 from durable_core.engines.records import History
 from durable_core.errors import NotParsed
-from durable_flow.runtime.history._order import is_engine_mark, order_key
+from durable_flow.runtime.history._order import is_engine_mark, order_key, order_keys
 
 _FIRST = order_key(1)
 
@@ -22,13 +22,11 @@ Do not reword it: a later worker can tell only from this text which workflows wa
 
 
 def has_later_engines_mark(records: History) -> bool:
-    """Returns whether only a later release can run a workflow. It reads at most one value."""
+    """Returns whether only a later release can run a workflow. It reads at most two values."""
     if _FIRST not in records:
         return False
-    last = 1
-    while order_key(last + 1) in records:
-        last += 1
+    order = list(order_keys(records))
     try:
-        return is_engine_mark(records[order_key(last)])
+        return bool(order) and is_engine_mark(records[order[-1]])
     except NotParsed:  # of the codec, which whoever reads the order reports
         return False

@@ -35,10 +35,14 @@ def interruptions_key(token: int) -> str:
     return f"{keys.BEGAN}{token}{_SUFFIX}"
 
 
+def is_interruptions_key(key: str) -> bool:
+    """Returns whether a key is from `interruptions_key`."""
+    return key.startswith(keys.BEGAN) and key.endswith(_SUFFIX)
+
+
 def read_interruptions(key: str, record: object) -> list[Interrupted]:
     """Returns the attempts in a record, or none if the record is of another kind."""
-    is_marker = key.startswith(keys.BEGAN) and key.endswith(_SUFFIX)
-    if not is_marker or not isinstance(record, list):
+    if not is_interruptions_key(key) or not isinstance(record, list):
         return []
     items = cast("list[tuple[str, int, Cause, str, str]]", record)  # as `as_record` wrote them
     moment = datetime.fromisoformat

@@ -18,10 +18,17 @@ The change `{"repeats": {"card": 2}}` is no event. [RUN-AWAIT-REPEATED]
 A stored history may have one *bar*, a record whose `waiting` is `None`. It has a number, but is no
 part of the order.
 
+A run of a later version of its function has that version as its first record, and no second one:
+
+    "life:order:1": {"order": [{"engine": 2}], "version": 3}
+
+Its order begins at `life:order:3`. A release without versions stops at the gap, takes this record
+for the last one, and so for the mark that `_engine_mark` describes. It leaves the run to others.
+
 A fork copies the order, and ends it with `truncate_order`.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import count, takewhile
@@ -42,6 +49,9 @@ The value lists the failed steps, of which an `each` may have several.
 """
 POSITION_FITS = "life:position-fits:"
 """Followed by such a call: it has succeeded, and a replay has reached all later calls."""
+VERSION = f"{keys.ORDER}1"
+"""The version of the workflow function, if that is above 1."""
+_GAP = f"{keys.ORDER}2"
 _BAR: dict[str, object] = {"order": [], "waiting": None}
 _INVALID = "it is not a valid record of the call order"
 _MARKED = "a later release has run this workflow, and only such a release can go on. Upgrade"
@@ -89,7 +99,8 @@ class StoredOrder:
 
     Attributes:
         entries: The events.
-        marker_count: How many records there are.
+        offset: How many numbers precede that of the first record.
+        marker_count: The number of the last record, or else `offset`.
         has_bar: Whether one of the records is a bar.
         known: The calls that the records name.
         added: The calls that the records name only as added, each with the number of that record.
@@ -103,7 +114,8 @@ class StoredOrder:
 
     def __init__(self, workflow: str, records: History) -> None:
         self.entries: list[Entry] = []
-        self.marker_count: int = 0
+        self.offset: int = _offset_in(records)
+        self.marker_count: int = self.offset
         self.has_bar: bool = False
         self.known: set[str] = set()
         self.added: dict[str, int] = {}
@@ -188,11 +200,40 @@ class StoredOrder:
         ]
 
 
+def version_record(version: int) -> dict[str, object]:
+    """Returns the value to record under `VERSION`."""
+    return {"order": [{"engine": 2}], "version": version}
+
+
+def recorded_version(records: History) -> int | None:
+    """Returns the version that a run has recorded, if any."""
+    if VERSION not in records or _GAP in records:
+        return None
+    try:
+        record = records[VERSION]
+    except NotParsed:  # of the codec, which whoever reads the order reports
+        return None
+    match record:
+        case {"version": int(version)}:
+            return version
+        case _:
+            return None
+
+
+def _offset_in(records: History) -> int:
+    return 0 if recorded_version(records) is None else 2
+
+
+def order_keys(records: History) -> Iterator[str]:
+    """Iterates over the keys of the order's records."""
+    return takewhile(records.__contains__, map(order_key, count(_offset_in(records) + 1)))
+
+
 def open_before(records: History, event: Event) -> set[str]:
     """Returns the calls that the order names as open, in its records before that of an event."""
     named: set[str] = set()
     wanted = insertion(Entry(event), None)
-    for key in takewhile(records.__contains__, map(order_key, count(1))):
+    for key in order_keys(records):
         # `StoredOrder` has accepted it
         marker = cast("Mapping[str, list[object] | None]", records[key])
         if wanted in (marker["order"] or ()):
@@ -204,7 +245,7 @@ def open_before(records: History, event: Event) -> set[str]:
 def record_of_return(records: History, call: str) -> str | None:
     """Returns the key of the last record that gives the return of a call a position."""
     found = None
-    for key in takewhile(records.__contains__, map(order_key, count(1))):
+    for key in order_keys(records):
         # `StoredOrder` has accepted it
         for change in cast("Mapping[str, list[object]]", records[key])["order"]:
             match change:
@@ -224,9 +265,9 @@ def is_engine_mark(record: object) -> bool:
             return False
 
 
-def has_order(recorded: Iterable[str]) -> bool:
+def has_order(records: History) -> bool:
     """Returns whether a workflow has recorded an order, as after parallel calls."""
-    return any(key.startswith(keys.ORDER) for key in recorded)
+    return any(order_keys(records))
 
 
 def names_call(records: History, call: str) -> bool:

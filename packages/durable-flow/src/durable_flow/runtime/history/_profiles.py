@@ -1,17 +1,41 @@
-"""How the profiles of a worker of several queues say that they share their slots.
+"""How a worker's profiles name its versions, and say that its queues share their slots.
 
-The worker's name cannot say so: two processes may have one `--name`, each with its own queue. So
-each profile has a mark among its function names. A mark begins with `/`, which no such name has.
+The worker's name cannot say the latter: two processes may have one `--name`, each with its own
+queue. So a profile has marks among its function names. A mark begins with `/`, which no name has.
 """
 
 import zlib
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from durable_core.contract import WorkerProfile
 
 _SHARED = "/queues:"
+_VERSION = "/version/"  # followed by a name, a slash and a number
 _ANY_NAME = "/any"  # stands for `names=None`
+
+
+def mark_versions(
+    names: Sequence[str] | None, versions: Mapping[str, Collection[int]]
+) -> Sequence[str] | None:
+    """Adds a mark for each version of a name, unless that has only version 1."""
+    marks = [
+        f"{_VERSION}{name}/{version}"
+        for name, numbers in versions.items()
+        if max(numbers) > 1
+        for version in sorted(numbers)
+    ]
+    return None if names is None else [*names, *marks]
+
+
+def has_version(profile: WorkerProfile, name: str, version: int) -> bool:
+    """Returns whether a worker has a version of a function, or has not said which it has."""
+    if profile.names is None or _ANY_NAME in profile.names:
+        return True
+    prefix = f"{_VERSION}{name}/"
+    if any(one.startswith(prefix) for one in profile.names):
+        return f"{prefix}{version}" in profile.names
+    return version == 1 and name in profile.names
 
 
 def mark_names(names: Sequence[str] | None, queues: Sequence[str]) -> Sequence[str] | None:
@@ -23,9 +47,9 @@ def mark_names(names: Sequence[str] | None, queues: Sequence[str]) -> Sequence[s
 
 
 def split_mark(profile: WorkerProfile) -> tuple[str | None, WorkerProfile]:
-    """Returns the mark of a profile, if any, and the profile without it."""
-    mark = next((name for name in profile.names or () if name.startswith(_SHARED)), None)
-    if mark is None:
+    """Returns the mark of shared slots, if any, and the profile without any marks."""
+    if profile.names is None:
         return None, profile
-    names = tuple(name for name in profile.names or () if name != mark)
+    mark = next((name for name in profile.names if name.startswith(_SHARED)), None)
+    names = tuple(name for name in profile.names if not name.startswith((_SHARED, _VERSION)))
     return mark, replace(profile, names=None if _ANY_NAME in names else names)

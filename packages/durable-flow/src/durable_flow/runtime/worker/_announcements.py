@@ -14,7 +14,7 @@ from datetime import timedelta
 from durable_core.contract import E, Roster, offers
 from durable_core.engines.failures import reason_of
 from durable_flow.runtime.events import log
-from durable_flow.runtime.history._profiles import mark_names
+from durable_flow.runtime.history._profiles import mark_names, mark_versions
 from durable_flow.runtime.worker._routing import Router
 from durable_flow.runtime.worker._settings import WorkerSettings
 
@@ -62,7 +62,8 @@ class Announcer:
     async def _announce(self, store: Roster, keep: timedelta) -> bool:
         """Returns whether the store has the announcement."""
         settings = self._settings
-        names = mark_names(self._router.names, settings.queues or ())
+        names = mark_versions(self._router.names, self._router.versions)
+        names = mark_names(names, settings.queues or ())
         try:
             async with asyncio.timeout(_TIMEOUT):
                 await store.announce(settings.name, settings.limit, names, keep)

@@ -10,6 +10,10 @@ Reason for RUN-WORK-UNKNOWN: During a deploy, old workers leave unknown workflow
 misspelled name looks the same, so the worker stores the reason for operators to see. After a crash
 the worker stores no reason, because that would reset the crash count.
 
+[RUN-WORK-VERSION] A run whose version the worker lacks is left to other workers as in
+    RUN-WORK-UNKNOWN, also if it is cancelled. The stored reason names the version, and no record is
+    written. So is a new run whose input no version can read, if the worker has a version above 1.
+
 [RUN-WORK-MARKED] A workflow whose history has the mark of a later engine is left to other workers,
     also if it is cancelled or past its deadline. The worker writes no record, uses no attempt,
     frees no slot and notifies nobody. It logs once what to do. The delay and the stored reason
@@ -40,6 +44,7 @@ from durable_core.engines.steps import while_function_is_missing
 from durable_core.errors import Misconfigured, shortened
 from durable_core.keys import CANCEL, CANCELLED, ENDED, GROUP, INBOX, INPUT, is_reserved
 from durable_flow.runtime._functions.step_contexts import start_checks
+from durable_flow.runtime._functions.versions import VersionMissing, group_by_name, versions_of
 from durable_flow.runtime._functions.workflow_functions import check_workflow_function
 from durable_flow.runtime._steps.transactional import is_test_double
 from durable_flow.runtime.events import log
@@ -71,6 +76,7 @@ class Unrouted:
 
     def __init__(self) -> None:
         self.names: set[str] = set()
+        self.versions: set[tuple[str, str]] = set()  # a name, and what its function lacks
         self.misrouted: set[str] = set()  # those that its only function has run instead
         self.has_met_mark: bool = False
         self.astray: dict[str, str] = {}  # by workflow: the key of the last warning
@@ -126,9 +132,19 @@ class Router(Generic[E]):
         return sorted(self._by_name) if self._for_all is None else None
 
     @property
+    def versions(self) -> dict[str, Collection[int]]:
+        """The versions of each name, unless the mapping may load the functions lazily."""
+        return {name: versions_of(one).keys() for name, one in self._loaded_by_name.items()}
+
+    @property
+    def _loaded_by_name(self) -> Mapping[str, WorkflowFunction[E]]:
+        return self._by_name if type(cast("object", self._by_name)) is dict else {}
+
+    @property
     def _loaded(self) -> Collection[WorkflowFunction[E]]:
         """The functions with a name, unless their mapping may load them lazily."""
-        return self._by_name.values() if type(cast("object", self._by_name)) is dict else ()
+        named = self._loaded_by_name.values()
+        return [version for function in named for version in versions_of(function).values()]
 
     def check_functions(self) -> None:
         """Raises `Misconfigured` if one of the `start_checks` does."""
@@ -213,6 +229,26 @@ class Router(Generic[E]):
         reason = f"{POSTPONED} {name!r} in the worker {self._settings.name}, which has: {known}"
         return HandBack(reason, delay, is_shown=True)
 
+    def postpone_version(self, workflow: str, missing: VersionMissing) -> HandBack:
+        """Leaves a run to the workers that have its version. [RUN-WORK-VERSION]"""
+        name = _name_of(workflow)
+        if (name, missing.wanted) not in self._unrouted.versions:
+            self._unrouted.versions.add((name, missing.wanted))
+            log.warning(
+                "%s: this worker has no function called %r %s, and leaves the workflow to others; "
+                "it has: %s",
+                workflow,
+                name,
+                missing.wanted,
+                missing.at_hand,
+            )
+        delay = self._unrouted.postpone(workflow, self._settings.monotonic())
+        reason = (
+            f"{POSTPONED} {name!r} {missing.wanted} in the worker {self._settings.name}, which "
+            f"has: {missing.at_hand}"
+        )
+        return HandBack(reason, delay, is_shown=True)
+
     def postpone_marked(self, workflow: str) -> HandBack:
         """Leaves a workflow to the workers of a later release. [RUN-WORK-MARKED]"""
         if not self._unrouted.has_met_mark:
@@ -245,11 +281,11 @@ def by_name(functions: WorkflowFunctions[E]) -> Mapping[str, WorkflowFunction[E]
     if callable(functions):
         functions = [functions]
     if isinstance(functions, (list, tuple)) and all(map(callable, functions)):
-        named = {getattr(function, "__name__", ""): function for function in functions}
-        if len(named) < len(functions) or not functions:
+        named = group_by_name(functions)
+        if not named:
             raise Misconfigured(
                 "a worker takes one function, or several with names of their own, and not "
-                f"{shortened(functions)}"
+                f"{shortened(functions)}. Each version of a workflow needs its own version="
             )
     elif hasattr(functions, "keys"):
         # or another mapping, which may load lazily

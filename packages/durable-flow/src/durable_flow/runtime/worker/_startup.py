@@ -17,6 +17,7 @@ from time import monotonic
 
 from durable_core.contract import Catalog, Durable, E, Listed, TakenCatalog, offers
 from durable_flow.runtime.events import log
+from durable_flow.runtime.history._engine_mark import NEEDS_LATER_RELEASE
 from durable_flow.runtime.worker._routing import Router, is_postponed
 
 _MAX_WOKEN = 1000
@@ -50,7 +51,7 @@ async def check_at_startup(
         async with asyncio.timeout(_TIMEOUT):
             for listed in await store.workflows(state="retrying", limit=_MAX_WOKEN):
                 # `make_due` would move a workflow of another queue into this one
-                is_own = is_postponed(listed) and not listed.other_queue
+                is_own = _waits_for_code(listed) and not listed.other_queue
                 if is_own and router.find(listed.workflow) is not None:
                     await store.scheduler.make_due(listed.workflow)
             running = [one for one in await _running(store) if is_only_queue or not one.other_queue]
@@ -58,6 +59,11 @@ async def check_at_startup(
                 now = await store.scheduler.now()
                 log_orphans(others, now - timedelta(seconds=monotonic() - _IMPORTED_AT))
             _checked_processes.add(os.getpid())
+
+
+def _waits_for_code(listed: Listed) -> bool:
+    """A release without versions says of a run of a later version that it needs a later release."""
+    return is_postponed(listed) or (listed.reason or "").startswith(NEEDS_LATER_RELEASE)
 
 
 async def _running(store: Catalog) -> Sequence[Listed]:

@@ -35,9 +35,11 @@ from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.records.revival import apply_force, revive_steps
 from durable_flow.runtime._engine.steps.commits import CommitUndecided
 from durable_flow.runtime._engine.waits.early_answers import log_discarded
+from durable_flow.runtime._functions.versions import VersionMissing
 from durable_flow.runtime._operations.cautions import LOST_CAUTION, fails_with_lost_attempt
 from durable_flow.runtime.events import ClaimLost, PassBegan, PassEnded, log, notify
 from durable_flow.runtime.execution import ActivePass, PassResult, execute_pass
+from durable_flow.runtime.execution._versions import bind_version, find_version, needs_choice
 from durable_flow.runtime.history import OVERDUE_STEP
 from durable_flow.runtime.history._engine_mark import has_later_engines_mark
 from durable_flow.runtime.history._refusals import FIRST_REFUSAL, refusal_to_run
@@ -450,6 +452,10 @@ class ActiveTurn(Generic[E]):
                 records = await self._cache.backlogs.load(checkpointer, self.workflow)
             if has_later_engines_mark(records):  # before anything is written
                 return self._router.postpone_marked(self.workflow)
+            if needs_choice(function, records):
+                store = self._settings.durable
+                function = await find_version(function, self.workflow, records, store)
+                records = await bind_version(function, checkpointer, self.lease.claim, records)
             await note_codec(self._settings.sealer, checkpointer, self._turn.holder, records)
             records = await restore_history(self.view, records)
             verdict = await self._give_way(earlier, records) if earlier else overrun.Verdict.RUN
@@ -458,6 +464,8 @@ class ActiveTurn(Generic[E]):
             if verdict is overrun.Verdict.REQUEUE:
                 return HandBack("a step of an earlier pass still runs", self._settings.lease / 3)
             refusal = await self._refuse(records)
+        except VersionMissing as missing:
+            return self._router.postpone_version(self.workflow, missing)
         except DurableError:
             raise
         except Exception as error:  # the workflow did not run, so it is not to blame

@@ -17,6 +17,7 @@ from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
 from durable_core.keys import check_duration, check_wait
 from durable_core.parsing import signature_of
+from durable_flow.runtime._functions.versions import group_by_name
 from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
 from durable_flow.runtime.client import Store, monotonic_of, open
 from durable_flow.runtime.events import Observer, Serving, notify
@@ -318,15 +319,14 @@ async def serve(
         names = by_name(given[0])
     else:
         callables = [one for one in given if callable(one)]
-        distinct = {getattr(one, "__name__", "") for one in callables}
-        if len(distinct) < max(len(functions), 1):
+        if len(callables) < len(functions) or not group_by_name(callables):
             raise Misconfigured(
                 "serve() takes one function, or several with names of their own: write `serve(url, "
                 "order, refund)`"
             )
         names = by_name(callables)
-        if len(functions) == 1:  # [RUN-SERVE]
-            names = {**names, "": callables[0]}
+        if len(names) == 1:  # [RUN-SERVE]
+            names = {**names, "": next(iter(names.values()))}
     if queues is not None:
         queues = queue_names(queues)
         queues = queue_names([options.setdefault("queue", queues[0]), *queues])

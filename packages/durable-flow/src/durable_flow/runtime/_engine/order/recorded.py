@@ -48,7 +48,8 @@ class OrderLog:
             self._pending[entry.event] = self._pending.get(entry.event, 0) + 1
         # those loaded ones that pass before their call asks
         self._inline = {entry.event for entry in stored.entries if entry.is_inline}
-        self._marker_count = stored.marker_count  # how many records there are
+        self._marker_count = stored.marker_count  # the number of the last record
+        self._offset = stored.offset
         self._has_bar = stored.has_bar
         self._unsent: list[object] = []
         self._changes = 0  # how many this pass has made
@@ -70,7 +71,7 @@ class OrderLog:
     @property
     def exists(self) -> bool:
         """Whether the history has an order."""
-        return self._marker_count > (1 if self._has_bar else 0)
+        return self._marker_count - self._offset > (1 if self._has_bar else 0)
 
     @property
     def head(self) -> Entry | None:

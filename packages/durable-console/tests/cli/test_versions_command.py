@@ -1,0 +1,90 @@
+"""`durable versions`, and what `list --stuck` says of a version that no worker has."""
+
+import asyncio
+import json
+import sys
+from datetime import timedelta
+
+import pytest
+from click.testing import CliRunner
+
+from durable_console._cli import main
+from durable_core.errors import GiveUp
+from durable_flow import Run, workflow
+from durable_flow.runtime import Worker, open
+
+
+def order_of(version):
+    @workflow(name="order", version=version)
+    async def order(run: Run, ending: str) -> None:
+        if ending == "fails":
+            raise GiveUp("no stock")
+        if ending == "waits":
+            await run.awaiting("go", bool)
+
+    return order
+
+
+v1, v2 = order_of(1), order_of(2)
+
+
+@pytest.fixture
+async def url(tmp_path):
+    return f"sqlite:///{tmp_path}/shop.db"
+
+
+@pytest.fixture
+async def store(url):
+    async with open(url) as store:
+        for number, deployed in enumerate([[v1], [v1, v2]], 1):
+            for ending in "fails", "waits", "ends":
+                await v1.start(store, f"{number} {ending}", ending)
+            await Worker(store).settle(deployed)
+        await v1.start(store, "later", "ends", delay=timedelta(days=1))
+        yield store
+
+
+async def durable(url, *arguments, status=0):
+    env = {"DURABLE_URL": url, "DURABLE_APP": None}
+    ended = await asyncio.to_thread(CliRunner().invoke, main, arguments, env=env)
+    assert ended.exit_code == status, ended.output
+    return ended.output
+
+
+async def counts(url):
+    rows = map(json.loads, (await durable(url, "versions", "order", "--json")).splitlines())
+    return [(row["version"], row["unfinished"], row["failed"], row["workers"]) for row in rows]
+
+
+async def announced(store):
+    while not any(one.is_active for one in await store.roster()):  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+
+
+async def test_it_counts_the_unfinished_and_failed_runs_of_each_version(store, url):
+    assert await counts(url) == [(1, 1, 1, None), (2, 1, 1, None), (None, 1, 0, None)]
+    assert "new" in await durable(url, "versions")
+    assert await durable(url, "versions", "refund") == "none\n"
+
+
+async def test_it_counts_the_workers_of_each_version(store, url):
+    async with Worker(store).running([v2]):
+        await announced(store)
+        assert [row[-1] for row in await counts(url)] == [0, 1, None]
+        assert json.loads(await durable(url, "workers", "--json"))["names"] == ["order"]
+
+
+async def test_replay_checks_each_run_with_its_own_version(store, url, monkeypatch):
+    monkeypatch.setitem(sys.modules, "orders", sys.modules[__name__])
+    assert "5 replayed, 0 incompatible" in await durable(url, "replay", "orders:v1", "orders:v2")
+    said = await durable(url, "replay", "orders:v1", status=1)
+    assert "order/2 waits: it needs a function of version 2" in said
+
+
+async def test_list_names_the_version_that_no_worker_has(store, url):
+    await v1.signal(store, "2 waits", "go", True)
+    await Worker(store).settle([v1])
+    async with Worker(store).running([v1]):
+        await announced(store)
+        said = await durable(url, "list", "--stuck")
+    assert "has version 2 of order, which order/2 waits needs" in said

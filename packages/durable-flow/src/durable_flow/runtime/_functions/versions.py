@@ -1,0 +1,105 @@
+"""The versions of a workflow function, and which of them runs a workflow.
+
+[RUN-VERSION] A run is executed only by the version with which it began. A run that has not begun,
+    as after `Again`, takes the newest version at hand that can read its input. A version above 1 is
+    recorded before its function is called, and version 1 records nothing.
+[RUN-VERSION-TRIED] If a pass has failed or lost its worker before anything was recorded, the run
+    takes version 1, provided that this is at hand and can read the input.
+
+Reason for RUN-VERSION-TRIED: Version 1 may have been in its first step. But a worker may also have
+died before it recorded its version, and then the run must not wait for code that was deleted.
+"""
+
+from collections.abc import Iterable, Mapping
+from copy import copy
+
+from durable_core import keys
+from durable_core.engines.records import History
+from durable_core.errors import Misconfigured, NotParsed
+from durable_flow.runtime.history._versions import Beginning
+
+
+class VersionMissing(Misconfigured):
+    """None of the versions at hand may run a workflow. `wanted` follows the function's name."""
+
+    def __init__(self, workflow: str, wanted: str, function: object) -> None:
+        self.wanted: str = wanted
+        self.at_hand: str = ", ".join(f"version {one}" for one in sorted(versions_of(function)))
+        self.problem: str = f"it needs a function {wanted}, and this code has {self.at_hand}"
+        super().__init__(f"workflow {workflow!r} cannot run: {self.problem}")
+
+
+def version_of(function: object) -> int:
+    """Returns the `version=` of a `@workflow`, and 1 for any other function."""
+    return getattr(function, "_workflow_version", 1)
+
+
+def versions_of[F](function: F) -> Mapping[int, F]:
+    """Returns the versions that a function stands for, which `combine` may have made several."""
+    older: Mapping[int, F] = getattr(function, "_older_versions", {})
+    return {**older, version_of(function): function}
+
+
+def combine[F](first: F, second: F) -> F | None:
+    """Returns a function that stands for two namesakes, or `None` unless they are versions.
+
+    It is a copy of the newest version, so whoever does not run workflows sees only that one.
+    """
+    if not all(getattr(type(one), "_has_versions", False) for one in (first, second)):
+        return None
+    if versions_of(first).keys() & versions_of(second).keys():
+        return None
+    versions = {**versions_of(first), **versions_of(second)}
+    combined = copy(versions.pop(max(versions)))
+    vars(combined)["_older_versions"] = versions
+    return combined
+
+
+def group_by_name[F](functions: Iterable[F]) -> dict[str, F] | None:
+    """Returns one function for each name, or `None` if two have the same name and version."""
+    named: dict[str, F] = {}
+    for function in functions:
+        name: str = getattr(function, "__name__", "")
+        combined = combine(named[name], function) if name in named else function
+        if combined is None:
+            return None
+        named[name] = combined
+    return named
+
+
+def as_first_version[F](function: F) -> F:
+    """Returns a function that records no version, for a tool that needs no routing."""
+    if version_of(function) == 1:
+        return function
+    first = copy(function)
+    vars(first).update(_workflow_version=1, _older_versions={})
+    return first
+
+
+def choose_version[F](function: F, workflow: str, records: History, beginning: Beginning) -> F:
+    """Returns the version that runs a workflow. Raises: `VersionMissing`. [RUN-VERSION]"""
+    versions = versions_of(function)
+    if beginning.version is not None:
+        if beginning.version not in versions:
+            raise VersionMissing(workflow, f"of version {beginning.version}", function)
+        return versions[beginning.version]
+    preferred = sorted(versions, reverse=True)
+    if beginning.was_tried and 1 in versions:  # [RUN-VERSION-TRIED]
+        preferred.insert(0, 1)
+    for version in preferred:
+        if _reads_input(versions[version], workflow, records):
+            return versions[version]
+    if keys.CANCEL in records:  # it has nothing to undo, and must not wait for other code
+        return function
+    raise VersionMissing(workflow, "that can read its input", function)
+
+
+def _reads_input(function: object, workflow: str, records: History) -> bool:
+    parse = getattr(function, "_parse_input", None)
+    if parse is None or keys.INPUT not in records:
+        return True
+    try:
+        parse(workflow, records[keys.INPUT])
+    except NotParsed:
+        return False
+    return True

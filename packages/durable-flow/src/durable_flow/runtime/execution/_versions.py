@@ -1,0 +1,40 @@
+"""Chooses the version of a function for a pass, and records it. [RUN-VERSION]"""
+
+from collections.abc import Mapping
+from typing import Never
+
+from durable_core import keys
+from durable_core.contract import Catalog, Checkpointer, offers
+from durable_core.engines.records import History
+from durable_core.engines.stores import listed_in
+from durable_flow.runtime._claim import Claim
+from durable_flow.runtime._functions.versions import choose_version, version_of
+from durable_flow.runtime.history._order import VERSION, recorded_version, version_record
+from durable_flow.runtime.history._versions import beginning_of, version_by_records
+
+
+def needs_choice(function: object, records: History) -> bool:
+    """Returns false if the function is right as it is, as for all workflows without versions."""
+    has_versions = version_of(function) != 1 or recorded_version(records) is not None
+    return has_versions and keys.OUTCOME not in records
+
+
+async def find_version[F](function: F, workflow: str, records: History, store: object) -> F:
+    """Returns the version that runs a workflow, and writes nothing. Raises: `VersionMissing`."""
+    listed = None
+    if version_by_records(records) is None and offers(store, Catalog):
+        listed = await listed_in(store, workflow)
+    return choose_version(function, workflow, records, beginning_of(records, listed))
+
+
+async def bind_version(
+    function: object, checkpointer: Checkpointer[Never], claim: Claim, records: Mapping[str, object]
+) -> Mapping[str, object]:
+    """Records the version that `find_version` has returned, and returns the records after that.
+
+    They are loaded again, because a pass reads the order only from what was loaded.
+    """
+    if (version := version_of(function)) == 1 or VERSION in records:
+        return records
+    await claim.record(checkpointer, VERSION, version_record(version))
+    return await checkpointer.load(claim.holder.workflow)

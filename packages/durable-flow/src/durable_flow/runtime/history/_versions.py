@@ -1,0 +1,64 @@
+"""Which version of its workflow function a run has. `_order` has the form of the record.
+
+A run of a later version has that record before any call. Version 1 has no record, so a run is of
+version 1 once it shows that a function has run. `Again` removes the record with all others.
+"""
+
+from typing import NamedTuple
+
+from durable_core import keys
+from durable_core.contract import Listed
+from durable_core.engines.records import BACKOFF, History
+from durable_core.history.sealing import CODEC_NOTE
+from durable_flow.runtime.history._arrival import AWAITS_PARENT
+from durable_flow.runtime.history._interruptions import is_interruptions_key
+from durable_flow.runtime.history._order import recorded_version
+from durable_flow.runtime.history._revivals import NEEDS_REVIVE, REVIVED
+from durable_flow.runtime.history._traces import POSTPONED
+
+_OF_FAILURES = (keys.BEGAN, BACKOFF, keys.DETAILS, keys.REVIVABLE, NEEDS_REVIVE, REVIVED)
+_OF_STARTS = frozenset({keys.INPUT, keys.LIFE, keys.PARENT, keys.CANCEL, CODEC_NOTE, AWAITS_PARENT})
+_BEFORE_FUNCTION = (keys.STARTED, keys.INBOX, keys.ENDED, keys.DELETING, keys.ENDING, *_OF_FAILURES)
+
+
+class Beginning(NamedTuple):
+    """What the store shows of how a run began.
+
+    Attributes:
+        version: The run's version, or `None` if nothing shows that it has begun.
+        was_tried: Whether a pass has failed or lost its worker. Without a `version`, that pass may
+            have been in the first step of version 1, or may not have called any function.
+    """
+
+    version: int | None
+    was_tried: bool = False
+
+
+def version_by_records(records: History) -> int | None:
+    """Returns the version of a run, or `None` if its records do not show one."""
+    if (version := recorded_version(records)) is not None:
+        return version
+    return 1 if any(map(_shows_function, records)) else None
+
+
+def _shows_function(key: str) -> bool:
+    """A key that is not known to precede the function counts, so that a run is never switched."""
+    is_before = key in _OF_STARTS or key.startswith(_BEFORE_FUNCTION)
+    return not is_before or is_interruptions_key(key)
+
+
+def beginning_of(records: History, listed: Listed | None) -> Beginning:
+    """Returns how a run began. Only the catalog shows a first wait, which leaves no record."""
+    if (version := version_by_records(records)) is not None:
+        return Beginning(version)
+    waits = () if listed is None else listed.waiting
+    if any(wait.kind != "time" and wait.key != keys.INPUT for wait in waits):
+        return Beginning(1)
+    was_tried = listed is not None and _shows_failure(listed)
+    return Beginning(None, was_tried or any(key.startswith(_OF_FAILURES) for key in records))
+
+
+def _shows_failure(listed: Listed) -> bool:
+    """The reason outlasts a revival, which resets the attempts."""
+    has_failed = listed.reason is not None and not listed.reason.startswith(POSTPONED)
+    return has_failed or listed.lapses > 0 or (listed.attempt or 1) > 1
