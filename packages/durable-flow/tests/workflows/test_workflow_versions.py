@@ -305,6 +305,13 @@ async def test_a_child_and_a_scheduled_run_are_new_runs(store):
     assert set(results) == {"v2"}
 
 
+@pytest.mark.parametrize("deployed", [(by_name, by_cart), (by_cart,)])
+async def test_a_numbered_run_is_a_new_run(store, deployed):
+    await by_cart.start_next(store, 1, Cart([]))
+    await work(store, *deployed)
+    assert await by_cart.result(store, await by_cart.current(store, 1)) == Finished("v2")
+
+
 async def test_the_small_engine_leaves_a_later_version(store):
     async def order(run) -> str:
         return "small"

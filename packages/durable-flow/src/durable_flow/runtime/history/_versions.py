@@ -15,9 +15,11 @@ from durable_flow.runtime.history._interruptions import is_interruptions_key
 from durable_flow.runtime.history._order import recorded_version
 from durable_flow.runtime.history._revivals import NEEDS_REVIVE, REVIVED
 from durable_flow.runtime.history._traces import POSTPONED
+from durable_flow.runtime.history.starts import RESERVATION, STARTER
 
 _OF_FAILURES = (keys.BEGAN, BACKOFF, keys.DETAILS, keys.REVIVABLE, NEEDS_REVIVE, REVIVED)
-_OF_STARTS = frozenset({keys.INPUT, keys.LIFE, keys.PARENT, keys.CANCEL, CODEC_NOTE, AWAITS_PARENT})
+_OF_STARTS = frozenset({keys.INPUT, keys.LIFE, keys.PARENT, RESERVATION, STARTER})
+_EXACTLY_BEFORE = _OF_STARTS | {keys.CANCEL, CODEC_NOTE, AWAITS_PARENT}
 _BEFORE_FUNCTION = (keys.STARTED, keys.INBOX, keys.ENDED, keys.DELETING, keys.ENDING, *_OF_FAILURES)
 
 
@@ -43,7 +45,7 @@ def version_by_records(records: History) -> int | None:
 
 def _shows_function(key: str) -> bool:
     """A key that is not known to precede the function counts, so that a run is never switched."""
-    is_before = key in _OF_STARTS or key.startswith(_BEFORE_FUNCTION)
+    is_before = key in _EXACTLY_BEFORE or key.startswith(_BEFORE_FUNCTION)
     return not is_before or is_interruptions_key(key)
 
 
