@@ -43,6 +43,10 @@ def as_typed_dict(*names: str) -> type:
     return TypedDict("State", dict.fromkeys(names, int), total=False)
 
 
+def as_sparse_struct(*names: str) -> type:
+    return msgspec.defstruct("State", [(name, int, 0) for name in names], omit_defaults=True)
+
+
 KINDS = [as_dataclass, as_model, as_validated_dataclass, as_struct]
 each_kind = pytest.mark.parametrize("make", [*KINDS, as_typed_dict])
 
@@ -199,6 +203,52 @@ async def test_a_nested_field_is_renamed_or_removed_by_its_path(make: Make, shap
     assert await wallets.book("points", 1) == 1
 
 
+@pytest.mark.parametrize("order", [list, reversed])
+@pytest.mark.parametrize(
+    "renamed",
+    [
+        {"part": "piece", "part.cents": "balance"},
+        {"part": "piece", "piece.cents": "balance"},
+        {"part": "bit", "bit": "piece", "piece.cents": "amount", "piece.amount": "balance"},
+    ],
+)
+async def test_the_order_of_renames_does_not_matter(
+    renamed: dict[str, str], order: Callable
+) -> None:
+    """RUN-ENTITY-RENAMED"""
+    old, part = nested("part", as_typed_dict("cents"))
+    wallets = await holding(900, old, part=part)
+    new = make_dataclass(
+        "Outer", [("piece", as_typed_dict("balance"), field(default_factory=dict))]
+    )
+    wallets.deploy(new, lambda state: state.piece, renamed=dict(order(renamed.items())))
+    assert (await wallets.wallet.state(wallets.store, 1)).piece == {"balance": 900}
+    assert await wallets.book("balance", 1) == 901
+
+
+@pytest.mark.parametrize("make", [as_dataclass, as_sparse_struct, as_typed_dict])
+@pytest.mark.parametrize(
+    "renamed",
+    [{"cents": "balance"}, {"cents": "balance", "balance": "cents"}],
+    ids=["a name that is used again", "a swap"],
+)
+async def test_a_class_that_has_an_old_name_is_refused(make: Make, renamed: dict[str, str]) -> None:
+    """RUN-ENTITY-RENAMED"""
+    wallets = await holding(900, make("cents"))
+    with pytest.raises(Misconfigured, match="has 'cents' as an old name"):
+        wallets.deploy(make("cents", "balance"), renamed=renamed)
+        await wallets.wallet.state(wallets.store, 1)
+
+
+async def test_a_nested_class_that_has_an_old_name_is_refused() -> None:
+    old, part = nested("part", as_dataclass("cents"))
+    wallets = await holding(900, old, part=part)
+    new = nested("part", as_dataclass("cents", "balance"))
+    wallets.deploy(*new, renamed={"part.cents": "balance"})
+    assert "has 'part.cents' as an old name" in await wallets.problems()
+    assert await wallets.book("cents", 1) is None
+
+
 @pytest.mark.parametrize(
     "make",
     [
@@ -238,12 +288,8 @@ async def test_a_default_that_varies_hides_no_rename() -> None:
 
 
 async def test_a_class_that_leaves_out_its_defaults_hides_no_rename() -> None:
-    old, new = (
-        msgspec.defstruct("State", [(name, int, 0)], omit_defaults=True)
-        for name in ("cents", "balance")
-    )
-    wallets = await holding(900, old)
-    wallets.deploy(new)
+    wallets = await holding(900, as_sparse_struct("cents"))
+    wallets.deploy(as_sparse_struct("balance"))
     assert await wallets.book("balance", 1) is None
 
 

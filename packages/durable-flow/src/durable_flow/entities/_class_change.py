@@ -82,7 +82,7 @@ class ClassChange:
         """The stored form does not show each field: a class may leave out its defaults."""
         absent = list(lost_fields(self._understood, self._stored))
         if is_mapping(stored := self._stored):
-            absent += [(key,) for key in _keys_of(self._declared) if key not in stored]
+            absent += [(key,) for key in keys_of(self._declared) if key not in stored]
         return list(dict.fromkeys(absent))
 
     def _is_unread(self, path: Path) -> bool:
@@ -116,7 +116,7 @@ class ClassChange:
     @cached_property
     def _field_names(self) -> set[str]:
         annotations = annotations_in(self._declared)
-        return {key for one in annotations for key in _keys_of(one) if isinstance(key, str)}
+        return {key for one in annotations for key in keys_of(one) if isinstance(key, str)}
 
 
 def lists_its_keys(declared: object) -> bool:
@@ -130,11 +130,11 @@ def _undeclared_keys(declared: object, stored: object) -> list[Path]:
     """Only for the state itself: a nested `TypedDict` often describes a part of a payload."""
     if not lists_its_keys(declared):
         return []
-    keys = set(_keys_of(declared))
+    keys = set(keys_of(declared))
     return [(key,) for key in cast("Mapping[str, object]", stored) if key not in keys]  # as read
 
 
-def _keys_of(annotation: object) -> Iterator[str | int]:
+def keys_of(annotation: object) -> Iterator[str | int]:
     """Yields the stored names of the fields of a class, also of a `TypedDict`."""
     kind = get_origin(annotation) or annotation
     if not isinstance(kind, type) or is_root_model(kind):

@@ -1,7 +1,8 @@
 """`FormerFields`: the `renamed=` and `removed=` of an entity.
 
 [RUN-ENTITY-RENAMED] A field in `renamed=` is read under its new name, by a request, `timers=` and
-    `state`, and the next request stores it so. A state that has both names is refused.
+    `state`, and the next request stores it so. A state that has both names is refused, and so is a
+    class that has the old one. The order of the entries does not matter.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -27,15 +28,34 @@ class FormerFields:
         _check_renamed(name, renamed)
         _check_removed(name, removed)
         self._name = name
-        self._renamed = [(old.split("."), new) for old, new in renamed.items()]
+        entries = [(old.split("."), new) for old, new in renamed.items()]
+        # The innermost come first, while the fields around them have their stored names.
+        self._renamed = sorted(entries, key=lambda entry: len(entry[0]), reverse=True)
         self._removed = [old.split(".") for old in removed]
 
     def is_removed(self, path: Path) -> bool:
         """Returns whether `removed=` names the field at a path."""
         return any(_matches(pattern, path) for pattern in self._removed)
 
+    def check_unused(self, present: object) -> None:
+        """Refuses an old name in what the class stores, since each read would move its value."""
+        for pattern, _ in self._renamed:
+            if any(_owners_of(pattern, present)):
+                raise Misconfigured(
+                    f"renamed= of entity {self._name!r} has {'.'.join(pattern)!r} as an old name, "
+                    "and the class of its state has that field: delete the entry, or give the "
+                    "field a name that no stored state has"
+                )
+
     def rename(self, stored: object) -> object:
         """Returns a stored state with the present names. Raises: `Misconfigured`."""
+        for _ in self._renamed:  # as often as a field can have been renamed
+            before, stored = stored, self._rename_once(stored)
+            if stored is before:
+                break
+        return stored
+
+    def _rename_once(self, stored: object) -> object:
         for pattern, new in self._renamed:
             if not any(_owners_of(pattern, stored)):
                 continue
