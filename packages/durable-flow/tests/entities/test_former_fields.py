@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import field, make_dataclass
 from datetime import datetime
-from typing import TypedDict
+from typing import Annotated, TypedDict
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
@@ -11,7 +11,7 @@ import msgspec
 import pydantic
 import pytest
 from entity_bench import HOUR, START, Bench
-from pydantic import AliasChoices, BaseModel, Field, create_model, model_validator
+from pydantic import AliasChoices, BaseModel, Field, computed_field, create_model, model_validator
 
 from durable_conformance.testing import replay
 from durable_core.errors import Misconfigured
@@ -235,8 +235,9 @@ async def test_the_order_of_renames_does_not_matter(
 async def test_a_class_that_has_an_old_name_is_refused(make: Make, renamed: dict[str, str]) -> None:
     """RUN-ENTITY-RENAMED"""
     wallets = await holding(900, make("cents"))
+    wallets.deploy(make("cents", "balance"), renamed=renamed)
+    assert "has 'cents' as an old name" in await wallets.problems()
     with pytest.raises(Misconfigured, match="has 'cents' as an old name"):
-        wallets.deploy(make("cents", "balance"), renamed=renamed)
         await wallets.wallet.state(wallets.store, 1)
 
 
@@ -291,6 +292,41 @@ async def test_a_class_that_leaves_out_its_defaults_hides_no_rename() -> None:
     wallets = await holding(900, as_sparse_struct("cents"))
     wallets.deploy(as_sparse_struct("balance"))
     assert await wallets.book("balance", 1) is None
+
+
+@pytest.mark.parametrize("make", [as_sparse_struct, as_typed_dict])
+async def test_annotated_hides_no_rename(make: Make) -> None:
+    wallets = await holding(900, Annotated[make("cents"), "a wallet"])
+    wallets.deploy(Annotated[make("balance"), "a wallet"])
+    assert await wallets.book("balance", 1) is None
+
+
+class WithExtraItems(TypedDict, extra_items=int): ...
+
+
+class Inheriting(WithExtraItems, total=False):
+    points: int
+
+
+@pydantic.with_config(extra="allow")
+class Allowing(TypedDict, total=False):
+    points: int
+
+
+class Computing(BaseModel):
+    cents: int = 0
+
+    @computed_field
+    def by_moment(self) -> dict[str, int]:
+        return {str(uuid4()): self.cents}
+
+
+@pytest.mark.parametrize("kind", [WithExtraItems, Inheriting, Allowing, Computing])
+async def test_twin_an_unchanged_class_may_store_keys_that_are_no_fields(kind: type) -> None:
+    wallets = await holding(900, kind)
+    assert await wallets.problems() == ""
+    assert await wallets.book("cents", 1) == 901
+    await wallets.wallet.state(wallets.store, 1)
 
 
 class Aliased(BaseModel):

@@ -9,9 +9,16 @@
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import cached_property
-from typing import NoExtraItems, cast, get_origin
+from typing import Annotated, NoExtraItems, cast, get_args, get_origin
 
-from durable_core.engines.values import fields_of, is_mapping, is_root_model, is_typed_dict
+from durable_core.engines.values import (
+    computed_keys,
+    config_of,
+    fields_of,
+    is_mapping,
+    is_root_model,
+    is_typed_dict,
+)
 from durable_flow.entities._dropped import annotations_in
 from durable_flow.entities._fields import Path, differing_parts, lost_fields, without
 from durable_flow.entities._former_fields import EACH, FormerFields
@@ -43,7 +50,10 @@ class ClassChange:
         self._reread = reread
         self._undeclared = _undeclared_keys(declared, stored)
         lost = dict.fromkeys([*self._undeclared, *lost_fields(stored, understood)])
-        self._lost = [path for path in lost if not former.is_removed(path)]
+        computed = computed_keys(type(state))  # whose parts may differ from one read to the next
+        self._lost = [
+            path for path in lost if path[0] not in computed and not former.is_removed(path)
+        ]
 
     def describe_rename(self) -> str | None:
         """Returns what to declare if a default may stand in for a stored field."""
@@ -121,9 +131,23 @@ class ClassChange:
 
 def lists_its_keys(declared: object) -> bool:
     """Returns whether a state is a `TypedDict`, which a read leaves as it is stored."""
-    kind = get_origin(declared) or declared
+    kind = _class_of(declared)
+    return isinstance(kind, type) and is_typed_dict(kind) and not _takes_any_key(kind)
+
+
+def _takes_any_key(kind: type[object]) -> bool:
+    """A `TypedDict` does not show what it has inherited."""
     has_extra_items = getattr(kind, "__extra_items__", NoExtraItems) is not NoExtraItems
-    return isinstance(kind, type) and is_typed_dict(kind) and not has_extra_items
+    if has_extra_items or config_of(kind).get("extra") == "allow":
+        return True
+    bases = map(_class_of, getattr(kind, "__orig_bases__", ()))
+    return any(_takes_any_key(base) for base in bases if isinstance(base, type))
+
+
+def _class_of(annotation: object) -> object:
+    if get_origin(annotation) is Annotated:
+        return _class_of(get_args(annotation)[0])
+    return get_origin(annotation) or annotation
 
 
 def _undeclared_keys(declared: object, stored: object) -> list[Path]:
@@ -136,7 +160,7 @@ def _undeclared_keys(declared: object, stored: object) -> list[Path]:
 
 def keys_of(annotation: object) -> Iterator[str | int]:
     """Yields the stored names of the fields of a class, also of a `TypedDict`."""
-    kind = get_origin(annotation) or annotation
+    kind = _class_of(annotation)
     if not isinstance(kind, type) or is_root_model(kind):
         return
     yield from stored_keys(kind).values()
