@@ -125,6 +125,10 @@ def wallet(request: CurrentRequest, deposit: int, state: Wallet) -> None:
 async def order(run: Run) -> None:
     await run.awaiting("packed", bool)
 """
+SETTINGS = """
+INSTALLED_APPS = ["shop"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}}
+"""
 FILL = """
 import asyncio, durable_core
 from durable_flow.runtime import Worker, start
@@ -156,12 +160,12 @@ def test_it_checks_all_that_a_worker_would_run(tmp_path: Path, is_django: bool) 
     def replay(*arguments: str) -> subprocess.CompletedProcess[str]:
         command = "-P", "-c", "from durable_console._cli import main; main()", "replay", *arguments
         if is_django:
-            return python(*command, DJANGO_SETTINGS_MODULE="settings")
+            return python(*command, DJANGO_SETTINGS_MODULE="settings", DURABLE_URL="other.db")
         return python(*command, "shop.workflows")
 
     if is_django:
         pytest.importorskip("django")
-    (tmp_path / "settings.py").write_text("INSTALLED_APPS = ['shop']")
+    (tmp_path / "settings.py").write_text(SETTINGS)
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/__init__.py").touch()
     code = tmp_path / "shop/workflows.py"
@@ -175,3 +179,4 @@ def test_it_checks_all_that_a_worker_would_run(tmp_path: Path, is_django: bool) 
     code.write_text(APPLICATION.replace("FIELD", "balance"))
     renamed = replay()
     assert (renamed.returncode, 'renamed={"cents": "balance"}' in renamed.stdout) == (1, True)
+    assert "typed.db" in replay("--store", "sqlite:///typed.db").stderr

@@ -8,6 +8,7 @@ from functools import partial
 import click
 
 from durable_console._cli.options import (
+    ProjectStore,
     Trouble,
     check_chosen_queue,
     chosen_queue,
@@ -87,7 +88,7 @@ def replay(
     """Check new code against workflows in flight; no step runs.
 
     Name the same modules or workflows as for `durable worker`. With DJANGO_SETTINGS_MODULE, the
-    default is what `manage.py durable_worker` finds.
+    defaults are the workflows and the store of `manage.py durable_worker`.
 
     The exit status is 1 if the code is incompatible with a history, as when a worker would hold the
     workflow, or if an entity's class lacks a stored field. It is also 1 if the code has no function
@@ -102,7 +103,15 @@ def replay(
     # Before the event loop runs, as in a worker: an import may use Django's ORM or `asyncio.run`.
     functions = _load_functions(targets, serves_all=bool(prefix))
     check = _Check(functions, ignored, as_json=as_json)
-    use(url, queue, options, partial(check.run, prefix=prefix, finished=finished, limit=limit))
+    run = partial(check.run, prefix=prefix, finished=finished, limit=limit)
+    use(url, queue, options, run, _find_project_store)
+
+
+def _find_project_store() -> ProjectStore | None:
+    framework = load_framework()
+    if framework is None:
+        return None
+    return ProjectStore(framework.store_url(), framework.store_options())
 
 
 class _Check:
