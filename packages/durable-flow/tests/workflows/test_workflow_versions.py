@@ -277,6 +277,15 @@ async def test_an_input_that_a_worker_cannot_read_binds_no_version(store, own, v
     assert await skip_time(store, [by_name, by_cart], until="quote/1") == Finished(ended)
 
 
+@pytest.mark.parametrize("log_messages", [True, False])
+async def test_the_reason_says_why_no_version_reads_the_input(store, log_messages):
+    await durable_core.start(store, "quote/1", {"items": [5]})
+    await Worker(store, log_messages=log_messages).settle([by_name, by_cart])
+    reason = (await by_cart.status(store, 1)).reason
+    assert "that can read its input" in reason
+    assert ("Version 2: at ['items'][0]" in reason) is log_messages
+
+
 async def test_a_run_whose_input_no_version_reads_can_be_cancelled(store):
     await by_name.start(store, 1, "jam")
     await by_name.cancel(store, 1)

@@ -20,12 +20,20 @@ from durable_flow.runtime.history._versions import Beginning
 
 
 class VersionMissing(Misconfigured):
-    """None of the versions at hand may run a workflow. `wanted` follows the function's name."""
+    """None of the versions at hand may run a workflow.
 
-    def __init__(self, workflow: str, wanted: str, function: object) -> None:
+    Attributes:
+        wanted: The words that follow the function's name.
+        refusals: Why each version cannot read the input, as sentences to append. May be empty.
+    """
+
+    def __init__(self, workflow: str, wanted: str, function: object, refusals: str = "") -> None:
         self.wanted: str = wanted
         self.at_hand: str = ", ".join(f"version {one}" for one in sorted(versions_of(function)))
-        self.problem: str = f"it needs a function {wanted}, and this code has {self.at_hand}"
+        self.refusals: str = refusals
+        self.problem: str = (
+            f"it needs a function {wanted}, and this code has {self.at_hand}{refusals}"
+        )
         super().__init__(f"workflow {workflow!r} cannot run: {self.problem}")
 
 
@@ -86,20 +94,20 @@ def choose_version[F](function: F, workflow: str, records: History, beginning: B
     preferred = sorted(versions, reverse=True)
     if beginning.was_tried and 1 in versions:  # [RUN-VERSION-TRIED]
         preferred.insert(0, 1)
+    refusals: dict[int, str] = {}
     for version in preferred:
-        if _reads_input(versions[version], workflow, records):
+        try:
+            _read_input(versions[version], workflow, records)
+        except NotParsed as refused:
+            refusals[version] = f". Version {version}: {refused.reason}"
+        else:
             return versions[version]
     if keys.CANCEL in records:  # it has nothing to undo, and must not wait for other code
         return function
-    raise VersionMissing(workflow, "that can read its input", function)
+    raise VersionMissing(workflow, "that can read its input", function, "".join(refusals.values()))
 
 
-def _reads_input(function: object, workflow: str, records: History) -> bool:
+def _read_input(function: object, workflow: str, records: History) -> None:
     parse = getattr(function, "_parse_input", None)
-    if parse is None or keys.INPUT not in records:
-        return True
-    try:
+    if parse is not None and keys.INPUT in records:
         parse(workflow, records[keys.INPUT])
-    except NotParsed:
-        return False
-    return True

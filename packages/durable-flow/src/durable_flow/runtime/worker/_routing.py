@@ -57,6 +57,7 @@ from durable_flow.runtime.worker._settings import (
     WorkerSettings,
     WorkflowFunction,
     WorkflowFunctions,
+    may_log_messages,
 )
 
 _MAX_POSTPONED = 200_000  # workflows that a worker remembers: more than it puts back in a minute
@@ -232,6 +233,7 @@ class Router(Generic[E]):
     def postpone_version(self, workflow: str, missing: VersionMissing) -> HandBack:
         """Leaves a run to the workers that have its version. [RUN-WORK-VERSION]"""
         name = _name_of(workflow)
+        at_hand = missing.at_hand + (missing.refusals if may_log_messages(self._settings) else "")
         if (name, missing.wanted) not in self._unrouted.versions:
             self._unrouted.versions.add((name, missing.wanted))
             log.warning(
@@ -240,12 +242,12 @@ class Router(Generic[E]):
                 workflow,
                 name,
                 missing.wanted,
-                missing.at_hand,
+                at_hand,
             )
         delay = self._unrouted.postpone(workflow, self._settings.monotonic())
         reason = (
             f"{POSTPONED} {name!r} {missing.wanted} in the worker {self._settings.name}, which "
-            f"has: {missing.at_hand}"
+            f"has: {at_hand}"
         )
         return HandBack(reason, delay, is_shown=True)
 
