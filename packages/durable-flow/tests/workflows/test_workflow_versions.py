@@ -12,9 +12,12 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere, replay, simulate, skip_time
 from durable_core import Finished
+from durable_core.contract import Listed, Wait
 from durable_core.errors import Cancelled, GiveUp, Misconfigured
 from durable_flow import Again, BlockingClient, BlockingRun, workflow
 from durable_flow.runtime import Run, Worker, open, resume, serve
+from durable_flow.runtime.history import OVERDUE_STEP, RUNNING_STEP
+from durable_flow.runtime.history._versions import beginning_of
 from durable_flow.runtime.history.reader import Reader
 from durable_flow.schedule import schedule
 from durable_flow.worker._targets import load_workflows
@@ -185,6 +188,36 @@ async def test_a_run_whose_worker_died_before_any_record(deployed, ended):
     assert await store.begin(timedelta(0), MINUTE)
     clock.advance(10 * MINUTE)
     assert await finish(store, 1, *deployed) == Finished(ended)
+
+
+@pytest.mark.parametrize("mark", [RUNNING_STEP, OVERDUE_STEP])
+def test_a_slow_first_step_of_version_1_counts(mark):
+    """RUN-VERSION-TRIED"""
+    waiting = (Wait("time", "charge", None, mark),)
+    listed = Listed("order/1", "due", 1, None, None, None, None, 1, None, waiting=waiting, lapses=1)
+    assert beginning_of({"input": None}, listed).version == 1
+
+
+@pytest.mark.parametrize("error", [ConnectionError(), GiveUp("declined")])
+async def test_a_failed_first_step_of_version_1_counts(either, error):
+    """RUN-VERSION-TRIED: also after the postponement has replaced the failure."""
+    errors = [error]
+
+    async def charge() -> None:
+        if errors:
+            raise errors.pop()
+
+    @workflow(name="order")
+    async def old(run: Run) -> str:
+        await run.step("charge 1", charge)
+        return Again(None)
+
+    await begin(either, 1, old)
+    await old.revive(either, 1)
+    for _ in range(2):
+        await work(either, v2)
+        assert "charge 2" not in await either.checkpointer.load("order/1")
+    assert await finish(either, 1, old, v2) == Finished("v2")
 
 
 @pytest.mark.parametrize("first_step_fails", [False, True])

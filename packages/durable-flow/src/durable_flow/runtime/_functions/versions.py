@@ -4,7 +4,8 @@
     as after `Again`, takes the newest version at hand that can read its input. A version above 1 is
     recorded before its function is called, and version 1 records nothing.
 [RUN-VERSION-TRIED] If a pass has failed or lost its worker before anything was recorded, the run
-    takes version 1, provided that this is at hand and can read the input.
+    takes version 1, provided that this is at hand and can read the input. If the catalog names a
+    step that has failed or was running, the run has begun with version 1.
 
 Reason for RUN-VERSION-TRIED: Version 1 may have been in its first step. But a worker may also have
 died before it recorded its version, and then the run must not wait for code that was deleted.

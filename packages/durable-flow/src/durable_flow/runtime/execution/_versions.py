@@ -10,7 +10,8 @@ from durable_core.engines.stores import listed_in
 from durable_flow.runtime._claim import Claim
 from durable_flow.runtime._functions.versions import choose_version, version_of
 from durable_flow.runtime.history._order import VERSION, recorded_version, version_record
-from durable_flow.runtime.history._versions import beginning_of, version_by_records
+from durable_flow.runtime.history._traces import step_in_trace
+from durable_flow.runtime.history._versions import Beginning, beginning_of, version_by_records
 
 
 def needs_choice(function: object, records: History) -> bool:
@@ -21,10 +22,16 @@ def needs_choice(function: object, records: History) -> bool:
 
 async def find_version[F](function: F, workflow: str, records: History, store: object) -> F:
     """Returns the version that runs a workflow, and writes nothing. Raises: `VersionMissing`."""
-    listed = None
-    if version_by_records(records) is None and offers(store, Catalog):
-        listed = await listed_in(store, workflow)
-    return choose_version(function, workflow, records, beginning_of(records, listed))
+    return choose_version(function, workflow, records, await _beginning(workflow, records, store))
+
+
+async def _beginning(workflow: str, records: History, store: object) -> Beginning:
+    if version_by_records(records) is not None or not offers(store, Catalog):
+        return beginning_of(records, None)
+    beginning = beginning_of(records, await listed_in(store, workflow))
+    failure = await store.failure(workflow) if beginning.was_tried else None
+    has_failed_in_step = failure is not None and step_in_trace(failure.trace) is not None
+    return Beginning(1) if has_failed_in_step else beginning
 
 
 async def bind_version(

@@ -6,6 +6,7 @@
 import re
 
 from durable_core.engines.records import step_line
+from durable_flow.runtime.history._quoted import QUOTED
 from durable_flow.runtime.history.reasons import JOB_STEP
 
 POSTPONED = "no function called"
@@ -14,6 +15,7 @@ POSTPONED = "no function called"
 Do not reword it: a catalog keeps nothing else about a postponement, and released workers read it.
 """
 
+_POSTPONED_FIRST = re.compile(rf"{POSTPONED} (?:{QUOTED}) of version 1 in ")
 _STEP_LINE = r"^in step '{step}'\n?\Z"
 _STEP_FAILED = (
     r"(\n(The above exception was|During handling of) [^\n]*\n\n)?"
@@ -66,3 +68,8 @@ def is_give_up(reason: str, trace: str, step: str) -> bool:
 def postponed_by(reason: str) -> str:
     """Returns the worker that a reason with `POSTPONED` names."""
     return reason.partition(" in ")[2]
+
+
+def needs_first_version(reason: str) -> bool:
+    """Returns whether a worker has left a run to others because it lacks version 1."""
+    return _POSTPONED_FIRST.match(reason) is not None

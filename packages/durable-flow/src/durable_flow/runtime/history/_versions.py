@@ -7,14 +7,15 @@ version 1 once it shows that a function has run. `Again` removes the record with
 from typing import NamedTuple
 
 from durable_core import keys
-from durable_core.contract import Listed
+from durable_core.contract import Listed, Wait
 from durable_core.engines.records import BACKOFF, History
 from durable_core.history.sealing import CODEC_NOTE
 from durable_flow.runtime.history._arrival import AWAITS_PARENT
 from durable_flow.runtime.history._interruptions import is_interruptions_key
 from durable_flow.runtime.history._order import recorded_version
+from durable_flow.runtime.history._records import OVERDUE_STEP, RUNNING_STEP
 from durable_flow.runtime.history._revivals import NEEDS_REVIVE, REVIVED
-from durable_flow.runtime.history._traces import POSTPONED
+from durable_flow.runtime.history._traces import POSTPONED, needs_first_version
 from durable_flow.runtime.history.starts import RESERVATION, STARTER
 
 _OF_FAILURES = (keys.BEGAN, BACKOFF, keys.DETAILS, keys.REVIVABLE, NEEDS_REVIVE, REVIVED)
@@ -50,14 +51,25 @@ def _shows_function(key: str) -> bool:
 
 
 def beginning_of(records: History, listed: Listed | None) -> Beginning:
-    """Returns how a run began. Only the catalog shows a first wait, which leaves no record."""
+    """Returns how a run began. Only the catalog shows a first wait or step without a record."""
     if (version := version_by_records(records)) is not None:
         return Beginning(version)
-    waits = () if listed is None else listed.waiting
-    if any(wait.kind != "time" and wait.key != keys.INPUT for wait in waits):
+    if listed is not None and _lists_function(listed):
         return Beginning(1)
     was_tried = listed is not None and _shows_failure(listed)
     return Beginning(None, was_tried or any(key.startswith(_OF_FAILURES) for key in records))
+
+
+def _lists_function(listed: Listed) -> bool:
+    """A postponement replaces the failure that it was made for, so its own reason counts."""
+    return any(map(_is_of_function, listed.waiting)) or needs_first_version(listed.reason or "")
+
+
+def _is_of_function(wait: Wait) -> bool:
+    """A slow step is listed as a time. Another time, such as a delay, may precede the function."""
+    if wait.kind == "time":
+        return wait.type in (RUNNING_STEP, OVERDUE_STEP)
+    return wait.key != keys.INPUT
 
 
 def _shows_failure(listed: Listed) -> bool:
