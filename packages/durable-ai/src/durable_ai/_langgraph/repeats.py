@@ -17,7 +17,7 @@ Tests: `test_repeated_state.py`.
 import hashlib
 import json
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import cast
 
@@ -46,9 +46,13 @@ class Repeats:
 
     A patch refers only to a write from an earlier step of LangGraph. Any replay has read that
     before, whereas the nodes of one step return in any order.
+
+    `may_patch` is asked only for a write that is worth a patch. A worker of 0.16 would raise an
+    error at a patch, which the workflow may catch.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, may_patch: Callable[[], bool]) -> None:
+        self._may_patch = may_patch
         self._forms: dict[str, list[Form]] = {}  # by digest; a patched one shares its base's items
         self._bases = defaultdict[str, dict[str, _Base]](dict)  # the last, by channel and by node
         self._step: int | None = None
@@ -56,7 +60,7 @@ class Repeats:
 
     def for_subgraph(self) -> Repeats:
         """Returns those of a subgraph that begins now, which can refer to this graph's writes."""
-        inner = Repeats()
+        inner = Repeats(self._may_patch)
         inner._forms = self._forms
         inner._bases.update((channel, dict(bases)) for channel, bases in self._bases.items())
         return inner
@@ -95,7 +99,7 @@ class Repeats:
             for digest, base in candidates.items()
         ]
         shortest = min(patches, key=_size_of)
-        if _size_of(form) - _size_of(shortest) < _LEAST_SAVED:
+        if _size_of(form) - _size_of(shortest) < _LEAST_SAVED or not self._may_patch():
             return write
         return [write[0], "exact", "", shortest]
 

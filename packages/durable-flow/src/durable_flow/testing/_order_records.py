@@ -18,8 +18,18 @@ def is_order(key: str) -> bool:
 
 def next_order_key(records: Mapping[str, object]) -> str:
     """Returns the key of the next order record."""
-    count = sum(map(is_order, records))
-    return f"{keys.ORDER}{count + 1}"
+    order = [records[key] for key in records if is_order(key)]
+    gaps = sum(map(_precedes_gap, order))
+    return f"{keys.ORDER}{len(order) + gaps + 1}"
+
+
+def _precedes_gap(order: object) -> bool:
+    """Returns whether an order record is one that keeps the workers of 0.16 out."""
+    match order:
+        case {"order": [{"engine": int()}]}:
+            return True
+        case _:
+            return False
 
 
 def _skips_event(order: object) -> bool:

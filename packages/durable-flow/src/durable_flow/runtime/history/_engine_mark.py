@@ -22,7 +22,7 @@ Do not reword it: a later worker can tell only from this text which workflows wa
 
 
 def has_later_engines_mark(records: History) -> bool:
-    """Returns whether only a later release can run a workflow. It reads at most two values."""
+    """Returns whether only a later release can run a workflow. It reads only a few values."""
     if _FIRST not in records:
         return False
     order = list(order_keys(records))

@@ -25,13 +25,17 @@ A run of a later version of its function has that version as its first record, a
 Its order begins at `life:order:3`. A release without versions stops at the gap, takes this record
 for the last one, and so for the mark that `_engine_mark` describes. It leaves the run to others.
 
+Any other run keeps that release out with an *exclusion*, which is followed by such a gap too. It
+can have any number, and is no part of the order:
+
+    "life:order:4": {"order": [{"engine": 2}], "excludes": "0.16"}
+
 A fork copies the order, and ends it with `truncate_order`.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import count, takewhile
 from typing import Literal, NamedTuple, TypeAlias, cast, get_args
 
 from durable_core import keys
@@ -51,6 +55,7 @@ POSITION_FITS = "life:position-fits:"
 """Followed by such a call: it has succeeded, and a replay has reached all later calls."""
 VERSION = f"{keys.ORDER}1"
 """The version of the workflow function, if that is above 1."""
+EXCLUSION: dict[str, object] = {"order": [{"engine": 2}], "excludes": "0.16"}
 _GAP = f"{keys.ORDER}2"
 _BAR: dict[str, object] = {"order": [], "waiting": None}
 _INVALID = "it is not a valid record of the call order"
@@ -99,8 +104,8 @@ class StoredOrder:
 
     Attributes:
         entries: The events.
-        offset: How many numbers precede that of the first record.
-        marker_count: The number of the last record, or else `offset`.
+        offset: How many numbers a version or an exclusion takes, with its gap.
+        marker_count: The last number that is taken.
         has_bar: Whether one of the records is a bar.
         known: The calls that the records name.
         added: The calls that the records name only as added, each with the number of that record.
@@ -127,6 +132,10 @@ class StoredOrder:
             stored = records[key]
             if stored == _BAR:
                 self.has_bar = True
+                continue
+            if stored == EXCLUSION:
+                self.offset += 2
+                self.marker_count += 1
                 continue
             try:
                 # as the engine made it, or this fails
@@ -226,7 +235,20 @@ def _offset_in(records: History) -> int:
 
 def order_keys(records: History) -> Iterator[str]:
     """Iterates over the keys of the order's records."""
-    return takewhile(records.__contains__, map(order_key, count(_offset_in(records) + 1)))
+    number = _offset_in(records) + 1
+    while (key := order_key(number)) in records:
+        number += 1
+        if order_key(number) not in records and _is_exclusion(records, key):
+            number += 1
+        else:
+            yield key
+
+
+def _is_exclusion(records: History, key: str) -> bool:
+    try:
+        return records[key] == EXCLUSION
+    except NotParsed:  # of the codec, which whoever reads the order reports
+        return False
 
 
 def open_before(records: History, event: Event) -> set[str]:

@@ -11,6 +11,7 @@ from datetime import datetime
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime.history._order import (
     ENDS,
+    EXCLUSION,
     Entry,
     Event,
     StoredOrder,
@@ -48,9 +49,10 @@ class OrderLog:
             self._pending[entry.event] = self._pending.get(entry.event, 0) + 1
         # those loaded ones that pass before their call asks
         self._inline = {entry.event for entry in stored.entries if entry.is_inline}
-        self._marker_count = stored.marker_count  # the number of the last record
+        self._marker_count = stored.marker_count  # the last number that is taken
         self._offset = stored.offset
         self._has_bar = stored.has_bar
+        self._is_exclusion_due = False
         self._unsent: list[object] = []
         self._changes = 0  # how many this pass has made
         self.required: int = 0  # how many of them have to be recorded before the next step function
@@ -263,12 +265,19 @@ class OrderLog:
         Branches that ask at the same time share one write.
         """
         required = self.required
-        while self.saved < required:
+        while self.saved < required or self._is_exclusion_due:
             await asyncio.shield(self._writing(required))
 
     def save_soon(self) -> None:
         """Starts to record the changes, without waiting."""
         _ = self._writing(self._changes)
+
+    def exclude_old_workers(self) -> bool:
+        """Returns whether the history keeps 0.16 out, and else starts to record an exclusion."""
+        if not self._offset:
+            self._is_exclusion_due = True
+            _ = self._writing(0)
+        return self._offset > 0
 
     def _writing(self, changes: int) -> asyncio.Task[None]:
         """Returns the task that records at least so many changes, started if needed.
@@ -291,7 +300,10 @@ class OrderLog:
         return writer
 
     async def _write(self) -> None:
-        while self.saved < self._wanted:
+        while self.saved < self._wanted or self._is_exclusion_due:
+            if self._is_exclusion_due:
+                await self._write_exclusion()
+                continue
             changes = self._changes
             order = [one.as_change() if isinstance(one, Ticks) else one for one in self._unsent]
             marker: dict[str, object] = {"order": order, **self._take_open_calls()}
@@ -301,6 +313,12 @@ class OrderLog:
             await self._records.note(order_key(self._marker_count + 1), marker)
             self._marker_count += 1
             self.saved = changes
+
+    async def _write_exclusion(self) -> None:
+        await self._records.note(order_key(self._marker_count + 1), EXCLUSION)
+        self._marker_count += 2  # with the gap
+        self._offset += 2
+        self._is_exclusion_due = False
 
     def _take_open_calls(self) -> dict[str, list[str]]:
         """Returns what the next record has to say about the calls that are open."""
