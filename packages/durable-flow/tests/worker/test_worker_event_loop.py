@@ -32,6 +32,21 @@ async def crawl(run):
 
 ALL = {"hang": hang, "crawl": crawl}
 """
+CLOSING = """
+import asyncio, sys
+
+async def exit() -> None:
+    sys.exit(0)
+
+async def close(how: str) -> None:
+    if how == "exit":
+        await asyncio.create_task(exit())
+    for task in asyncio.all_tasks() - {asyncio.current_task()}:
+        task.cancel()
+
+async def crawl(run):
+    await run.step("close", close, run.workflow.partition("/")[2])
+"""
 # As `nest_asyncio2`, it patches the loop's class at the first call of its own `asyncio.run`.
 PATCHING = """
 import asyncio
@@ -61,6 +76,22 @@ def test_a_stopped_loop_ends_the_process_as_a_crash_without_waiting_for_threads(
         assert running.wait() == 1
     assert "the event loop was stopped or broken" in running.log
     assert project.client.status("crawl/a").state == "running"
+
+
+@pytest.mark.parametrize(
+    ("how", "said"),
+    [
+        ("cancel", "crawl/cancel: step 'close' has cancelled the worker's tasks"),
+        ("exit", "the event loop was stopped or broken"),
+    ],
+)
+def test_a_step_that_cancels_all_tasks_or_exits_in_one_is_a_crash(project, how, said):
+    (project.folder / "app.py").write_text(CLOSING)
+    project.enqueue("crawl", how)
+    with command(project, "app:crawl") as running:
+        assert running.wait() == 1
+    assert said in running.log
+    assert project.client.status(f"crawl/{how}").state == "running"
 
 
 def test_a_library_that_has_replaced_asyncio_run_patches_the_loop_before_it_runs(project):
