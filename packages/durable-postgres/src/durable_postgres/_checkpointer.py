@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
-import time
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import cast
@@ -434,13 +434,14 @@ class PostgresCheckpointer:
         """Returns entries of the stream, waiting for the first. Raises: `NotParsed`. [STR-READ]"""
         check_workflow(workflow)
         check_limit(limit)
-        deadline = time.monotonic() + check_wait(wait).total_seconds()
+        loop = asyncio.get_running_loop()  # whose clock freezegun can leave running
+        deadline = loop.time() + check_wait(wait).total_seconds()
         with self.bell.topic(stream_of(workflow)) as topic:
             while True:
                 mark = topic.notifications
                 params = workflow, after, limit
                 rows = await self.connections.call(_sql.PUBLISHED, params, answer=READING)
-                left = deadline - time.monotonic()
+                left = deadline - loop.time()
                 if rows or left <= 0:
                     break
                 await self.bell.wait(topic, mark, left, Probe(workflow, after))
