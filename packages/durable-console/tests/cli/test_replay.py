@@ -14,6 +14,7 @@ from click.testing import CliRunner
 import durable_core
 import durable_flow.runtime
 from durable_console._cli import main
+from durable_flow.schedule import pause, schedule
 
 CODE = """
 ran = []
@@ -93,6 +94,20 @@ def durable(tmp_path, monkeypatch):
 def test_the_exit_status_says_whether_the_code_fits(durable, arguments, status, said):
     ended = durable(*arguments)
     assert (ended.exit_code, said in ended.output) == (status, True), ended.output
+
+
+def test_an_active_schedule_needs_its_function(durable, tmp_path: Path) -> None:
+    async def fill() -> None:
+        async with durable_core.open(f"sqlite:///{tmp_path}/shop.db") as store:
+            for name in "order", "report", "paused":
+                await schedule(store, name, "0 3 * * *", key=1)
+            await pause(store, "paused/1")
+
+    asyncio.run(fill())
+    ended = durable("replayed_shop:both")
+    assert (ended.exit_code, "the schedules of report (1):" in ended.output) == (1, True)
+    assert durable("replayed_shop:both", "--ignore", "report").exit_code == 0
+    assert durable("replayed_shop:both", "--queue", "mail").exit_code == 0
 
 
 @pytest.mark.skipif(version("click").startswith("8.1."), reason="its runner mixes in stderr")

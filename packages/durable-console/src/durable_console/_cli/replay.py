@@ -30,6 +30,7 @@ from durable_flow.runtime.history.reader import Reader
 
 # These load the engine, which no other command needs.
 lazy from durable_flow.runtime.execution import replay_check
+lazy from durable_flow.schedule import schedules
 lazy from durable_flow.worker._frameworks import load_framework
 lazy from durable_flow.worker._targets import WorkflowFunction, import_target, load_workflows
 
@@ -92,7 +93,7 @@ def replay(
 
     The exit status is 1 if the code is incompatible with a history, as when a worker would hold the
     workflow, or if an entity's class lacks a stored field. It is also 1 if the code has no function
-    for a workflow that has not finished.
+    for a workflow that has not finished, or for an active schedule.
 
     `durable replay shop.workflows shop.jobs`
     """
@@ -126,6 +127,7 @@ class _Check:
         self._of_later_release = 0
         self._left_out = Counter[str]()  # by name, for lack of a function
         self._stranded = Counter[str]()  # those of them that have not finished
+        self._scheduled = Counter[str]()  # the schedules of each name that has no function
 
     async def run(self, store: Store, *, prefix: str, finished: bool, limit: int | None) -> None:
         """Prints the problems and a summary. Raises unless the code may be deployed."""
@@ -142,7 +144,19 @@ class _Check:
                 break
             else:
                 await self._replay(store, one.workflow, function)
+        if not prefix:
+            await self._check_schedules(store)
         self._conclude()
+
+    async def _check_schedules(self, store: Store) -> None:
+        """Notes the active schedules whose runs would have no function."""
+        for one in await schedules(store):
+            name = queries.body_of(one.name)
+            if one.next_run is None or name in self._ignored or self._functions.of(f"{name}/"):
+                continue
+            listed = await status(store, keys.SCHEDULE + one.name)
+            if listed is not None and not _is_elsewhere(listed):
+                self._scheduled[name] += 1
 
     async def _replay(self, store: Store, workflow: str, function: Function) -> None:
         try:
@@ -178,8 +192,19 @@ class _Check:
                 f"this code would not finish {_list_counts(self._stranded)}: name the module that "
                 f"has the function. If other workers run it, pass {shell_option('--ignore', name)}"
             )
+        if self._scheduled:
+            ((name, _),) = self._scheduled.most_common(1)
+            raise Trouble(
+                f"this code has no function for the schedules of {_list_counts(self._scheduled)}: "
+                "name its module, or pause the schedule. If other workers run it, or this deploy "
+                f"deletes the schedule, pass {shell_option('--ignore', name)}"
+            )
         if self._failed:
             raise click.exceptions.Exit(1)
+
+
+def _is_elsewhere(one: Listed) -> bool:
+    return bool(chosen_queue() and one.other_queue)
 
 
 def _list_counts(counts: Counter[str]) -> str:
@@ -223,7 +248,6 @@ async def _workflows_to_check(
         raise Trouble(f"there is no workflow whose id begins with {prefix}")
     # a list for each state would miss the workflows that change their state meanwhile
     async for one in queries.all_in(store, None, prefix):
-        is_elsewhere = chosen_queue() and one.other_queue
         is_wanted = finished or one.state != "finished"
-        if is_wanted and not is_elsewhere and not one.workflow.startswith(keys.OWN_WORKFLOWS):
+        if is_wanted and not _is_elsewhere(one) and not one.workflow.startswith(keys.OWN_WORKFLOWS):
             yield one
