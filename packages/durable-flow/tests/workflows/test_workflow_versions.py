@@ -325,6 +325,17 @@ async def test_a_run_whose_input_no_version_reads_can_be_cancelled(store):
     assert (await skip_time(store, [by_cart], until="quote/1")).cancelled
 
 
+async def test_a_run_whose_input_no_version_reads_ends_at_its_deadline():
+    clock = ManualClock()
+    store = MemoryDurable(clock=clock)
+    await by_name.start(store, 1, "jam", deadline=MINUTE)
+    await work(store, by_cart)
+    assert await by_name.result(store, 1) is None
+    clock.advance(MINUTE)
+    await work(store, by_cart)
+    assert (await by_name.result(store, 1)).cancelled
+
+
 async def test_a_child_and_a_scheduled_run_are_new_runs(store):
     @workflow(name="report")
     async def old(run: Run) -> str:

@@ -4,14 +4,16 @@ from collections.abc import Mapping
 from typing import Never
 
 from durable_core import keys
-from durable_core.contract import Catalog, Checkpointer, offers
+from durable_core.contract import Catalog, Checkpointer, Durable, offers
 from durable_core.engines.records import History
 from durable_core.engines.stores import listed_in
 from durable_flow.runtime._claim import Claim
-from durable_flow.runtime._functions.versions import choose_version, version_of
+from durable_flow.runtime._functions.versions import VersionMissing, choose_version, version_of
+from durable_flow.runtime.history._arrival import cancellations_in
 from durable_flow.runtime.history._order import VERSION, recorded_version, version_record
 from durable_flow.runtime.history._traces import step_in_trace
 from durable_flow.runtime.history._versions import Beginning, beginning_of, version_by_records
+from durable_flow.runtime.history.starts import start_note
 
 
 def needs_choice(function: object, records: History) -> bool:
@@ -22,7 +24,20 @@ def needs_choice(function: object, records: History) -> bool:
 
 async def find_version[F](function: F, workflow: str, records: History, store: object) -> F:
     """Returns the version that runs a workflow, and writes nothing. Raises: `VersionMissing`."""
-    return choose_version(function, workflow, records, await _beginning(workflow, records, store))
+    beginning = await _beginning(workflow, records, store)
+    try:
+        return choose_version(function, workflow, records, beginning)
+    except VersionMissing:
+        if beginning.version is None and await _is_overdue(workflow, records, store):
+            return function  # as for a cancelled run, which has nothing to undo
+        raise
+
+
+async def _is_overdue(workflow: str, records: History, store: object) -> bool:
+    if start_note(records).deadline is None or not offers(store, Durable):
+        return False
+    written = await store.checkpointer.history(workflow)
+    return bool(cancellations_in(written, await store.scheduler.now()))
 
 
 async def _beginning(workflow: str, records: History, store: object) -> Beginning:
