@@ -435,6 +435,11 @@ async def test_namesakes_that_are_no_versions_are_refused(store, other):
         await Worker(store).settle([v2, other])
 
 
+async def test_versions_in_a_dict_are_refused(store):
+    with pytest.raises(Misconfigured, match="in a list without a dict"):
+        await Worker(store).settle({"order": [v1, v2]})
+
+
 @pytest.mark.parametrize("version", [0, -1, "2", 2.0, True])
 def test_a_version_is_a_whole_number_from_1(version):
     with pytest.raises(Misconfigured, match="version= of workflow order"):

@@ -298,7 +298,13 @@ def by_name(functions: WorkflowFunctions[E]) -> Mapping[str, WorkflowFunction[E]
             f"{{'order': order}}, and not {shortened(functions)}"
         )
     if type(named) is dict:
-        for function in named.values():
+        for name, function in named.items():
+            if not callable(cast("object", function)):
+                raise Misconfigured(
+                    f"a worker takes one function for the name {name!r}, and not "
+                    f"{shortened(function)}. Give it the versions of a workflow in a list without "
+                    "a dict, such as [order_v1, order]"
+                )
             check_workflow_function(function)
     return named
 
