@@ -9,9 +9,11 @@ import pytest
 from click.testing import CliRunner
 
 from durable_console._cli import main
+from durable_core.contract import Wait
 from durable_core.errors import GiveUp
 from durable_flow import Run, workflow
 from durable_flow.runtime import Worker, open
+from durable_flow.runtime.history import RUNNING_STEP
 
 
 def order_of(version):
@@ -88,3 +90,17 @@ async def test_list_names_the_version_that_no_worker_has(store, url):
         await announced(store)
         said = await durable(url, "list", "--stuck")
     assert "has version 2 of order, which order/2 waits needs" in said
+
+
+async def test_list_names_the_version_of_a_run_that_was_lost_in_a_slow_step(url):
+
+    async with open(url, lease=timedelta(seconds=1)) as store:
+        await v1.start(store, 1, "waits")
+        (turn,) = await store.begin(timedelta(0), timedelta(minutes=5))
+        await store.renew(turn, waiting=[Wait("time", "charge", turn.holder.at, RUNNING_STEP)])
+        async with Worker(store).running([v2]):
+            await announced(store)
+            while (await v1.status(store, 1)).state != "sleeping":  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+            said = await durable(url, "list", "--stuck")
+    assert "has version 1 of order, which order/1 needs" in said
