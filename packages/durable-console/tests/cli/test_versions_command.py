@@ -76,6 +76,12 @@ async def test_it_counts_the_workers_of_each_version(store, url):
         assert json.loads(await durable(url, "workers", "--json"))["names"] == ["order"]
 
 
+async def test_show_names_a_version_above_1(store, url):
+    assert "version" not in await durable(url, "show", "order/1 waits")
+    assert "\nversion 2\n" in await durable(url, "show", "order/2 waits")
+    assert json.loads(await durable(url, "show", "order/2 ends", "--json"))["version"] == 2
+
+
 async def test_replay_checks_each_run_with_its_own_version(store, url, monkeypatch):
     monkeypatch.setitem(sys.modules, "orders", sys.modules[__name__])
     assert "5 replayed, 0 incompatible" in await durable(url, "replay", "orders:v1", "orders:v2")
