@@ -12,11 +12,11 @@ from durable_core.engines.records import BACKOFF, History
 from durable_core.history.sealing import CODEC_NOTE
 from durable_flow.runtime.history._arrival import AWAITS_PARENT
 from durable_flow.runtime.history._interruptions import is_interruptions_key
+from durable_flow.runtime.history._numbered import RESERVATION, STARTER
 from durable_flow.runtime.history._order import recorded_version
 from durable_flow.runtime.history._records import OVERDUE_STEP, RUNNING_STEP
 from durable_flow.runtime.history._revivals import NEEDS_REVIVE, REVIVED
 from durable_flow.runtime.history._traces import POSTPONED, needs_first_version
-from durable_flow.runtime.history.starts import RESERVATION, STARTER
 
 _OF_FAILURES = (keys.BEGAN, BACKOFF, keys.DETAILS, keys.REVIVABLE, NEEDS_REVIVE, REVIVED)
 _OF_STARTS = frozenset({keys.INPUT, keys.LIFE, keys.PARENT, RESERVATION, STARTER})

@@ -25,10 +25,6 @@ __all__ = [
     "start_note",
 ]
 
-RESERVATION = "life:reserved"
-"""A random text with which `start_next` has reserved the id of a run. Its counter has the same."""
-STARTER = "life:starter"
-"""A random text, whose first writer is the caller of `start_next` that has started the run."""
 
 _ZERO = timedelta(0)
 
