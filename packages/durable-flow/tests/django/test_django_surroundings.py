@@ -238,6 +238,16 @@ def test_two_workflows_with_one_name_stop_the_worker(project, other):
     assert "CommandError: several workflows are called 'order'" in project.log
 
 
+def test_the_worker_finds_a_later_version_beside_jobs(project):
+    project.configure(["shop"])
+    later = declare("order", "v2").replace("@workflow", "@workflow(version=2)")
+    project.write({"shop/workflows.py": declare("order", "v1"), "shop/tasks.py": JOB + later})
+    with BlockingClient(project.url) as client:
+        client.start("order/1")
+        with project.worker():
+            assert client.result("order/1", wait=timedelta(seconds=PATIENCE)) == Finished("v2")
+
+
 FAILS_ONCE = """
 import os
 from django.db import migrations
