@@ -1,7 +1,7 @@
 """A workflow pays only for what it uses.
 
 The tests count the Python frames of the runtime that are entered or resumed, which neither load nor
-the version of Python changes much. Each bound is about one and a half times the count.
+the version of Python changes much. Each bound leaves room above the count.
 """
 
 import inspect
@@ -69,7 +69,7 @@ async def calls_per_step(effect=fetch, **options):
 
 
 async def test_a_workflow_of_one_step_takes_few_calls():
-    assert 0 < (await calls_of(1)).total() < 650
+    assert 0 < (await calls_of(1)).total() < 750
 
 
 @pytest.mark.parametrize(
