@@ -277,8 +277,21 @@ async def test_the_next_in_line_learns_of_a_timer_without_a_poll(fleet, durable)
     fleet.polls.clear()
     await durable.start_many([Start("w", delay=timedelta(minutes=1))])
     rotation = second.scheduler.consumers._rotation
-    await until(lambda: rotation.next_poll() < time.monotonic() + 61)
+    await until(lambda: rotation.next_poll() < time.monotonic() + _idle_workers._PATIENCE + 61)
     assert not fleet.polls[second.checkpointer.connections]
+
+
+async def test_a_hint_that_brings_no_work_uses_up_no_turn(fleet, durable):
+    """Or a worker that lacks a function would get back each workflow that it postpones."""
+    takers = []
+    await in_line(fleet, durable, 2)
+    for number in range(2):
+        await durable.start_many([Start(f"later{number}", delay=LONG)])
+        await until(lambda: is_quiet(durable.checkpointer.bell))
+        await fleet.at_rest()
+        store, _, _ = await fleet.cost(durable, durable.arrive(f"w{number}", "input", 1))
+        takers.append(store)
+    assert takers[0] is not takers[1]
 
 
 async def test_a_worker_that_stops_leaves_the_line(fleet, durable):

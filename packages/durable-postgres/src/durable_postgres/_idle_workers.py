@@ -4,6 +4,9 @@ The processes poll in rotation. The first one polls after a hint or when a wakeu
 that it has done so, and goes to the end. One that can take no more work leaves. Each keeps a copy
 of the rotation, which it can because notifications reach all processes in the same order.
 
+A first one that has found nothing stays in front. Otherwise the hint of a postponed workflow would
+use up its turn, and of two processes the same one would get that workflow every time.
+
 Nothing depends on the first one: each further one polls `_PATIENCE` later, unless it was notified
 of a poll by then, and removes those ahead of it. A process that is not in its own copy of the
 rotation always polls. So copies that differ cost a poll or a delay, and never a wakeup.
@@ -37,7 +40,7 @@ _MOST_HINTS = 256  # with so many unanswered hints a process polls, wherever it 
 DUE = "due"  # a wakeup may be due, or due earlier
 IDLE = "idle"  # the sender has polled, with the last hint before that, and the next due time
 GONE = "gone"  # the process that is named leaves the rotation
-KEPT = "kept"  # a wakeup waits for the process that is named
+KEPT = "kept"  # the process that is named goes to the front, and is called if another says so
 EVERY_QUEUE = "*"
 
 
@@ -66,6 +69,7 @@ class PollRotation:
         self._answered = ""  # the last hint that this process has polled for
         self._owes_answer = False
         self._is_called = False  # as a keeper
+        self._has_unused_turn = False
         self._has_joined = False
         self._has_met_others = False
         self._poll_times: deque[float] = deque(maxlen=_TIMED_POLLS)
@@ -109,7 +113,8 @@ class PollRotation:
     def begin_poll(self) -> None:
         """Notes that a poll begins, which answers every hint so far."""
         now = self._polled_at = time.monotonic()
-        if self._has_met_others and self._next_turn() <= now:
+        self._has_unused_turn = self._has_met_others and self._next_turn() <= now
+        if self._has_unused_turn:
             for process in self._ahead():
                 self._broadcast(f"{GONE}:{self._name}:{process}")
         self._owes_answer |= self.expects_work
@@ -118,6 +123,10 @@ class PollRotation:
             self._answered = self._hints[-1].notification
             self._hints.clear()
         self._due = math.inf
+
+    def use_turn(self) -> None:
+        """Notes that the poll has taken work."""
+        self._has_unused_turn = False
 
     def note_poll_time(self, seconds: float) -> None:
         """Notes how long the server took for a poll."""
@@ -130,10 +139,12 @@ class PollRotation:
             self._due = min(self._due, time.monotonic() + seconds)
 
     def join(self) -> None:
-        """Goes to the end of the rotation, after a poll that left nothing to take."""
+        """Takes its place in the rotation, after a poll that left nothing to take."""
         if not self._has_joined or (self._owes_answer and self._has_others):
             due = "" if self._due == math.inf else f"{self._due - time.monotonic():.4f}"
             self._broadcast(f"{IDLE}:{self._name}:{self._answered}:{due}")
+            if self._has_unused_turn:
+                self._broadcast(f"{KEPT}:{self._name}:{self._me}")
         self._has_joined, self._owes_answer = True, False
 
     def leave(self) -> None:
