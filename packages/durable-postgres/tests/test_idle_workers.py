@@ -82,15 +82,13 @@ class Fleet:
         await self.at_rest()
         return store, turn, self.polls.total()
 
-    async def line_up(self, client):
-        """Sends hints until every worker of the default queue knows all others."""
-        rotations = [
-            one.scheduler.consumers._rotation for one in self.stores if one._queue == "default"
-        ]
-        async with asyncio.timeout(60):
-            while any(len(rotation._order) < len(rotations) for rotation in rotations):
-                client.checkpointer.bell.ready("default")
-                await until(lambda: is_quiet(client.checkpointer.bell))
+    async def line_up(self):
+        """Has every worker of the default queue announce itself, so that all know all others."""
+        for store in self.stores:
+            if store._queue == "default":
+                rotation = store.scheduler.consumers._rotation
+                rotation._has_joined = False
+                rotation.join()
                 await self.at_rest()
 
 
@@ -125,7 +123,7 @@ async def fleet(durable, make_pool, monkeypatch):
 async def test_the_workers_of_a_queue_take_turns_and_others_sleep(fleet, durable):
     workers = [await fleet.add() for _ in range(3)]
     await fleet.add("gpu")
-    await fleet.line_up(durable)
+    await fleet.line_up()
     costs = [await fleet.cost(durable, durable.arrive(f"w{n}", "input", 1)) for n in range(6)]
     assert [polls for _, _, polls in costs] == [1] * 6
     assert Counter(store for store, _, _ in costs) == dict.fromkeys(workers, 2)
@@ -133,7 +131,7 @@ async def test_the_workers_of_a_queue_take_turns_and_others_sleep(fleet, durable
 
 async def test_a_worker_that_hears_another_does_not_look_for_listeners(fleet, durable, monkeypatch):
     """That statement reads all sessions, so its cost would grow with the square of the workers."""
-    first, second = await in_line(fleet, durable, 2)
+    first, second = await in_line(fleet, 2)
     checked = []
 
     async def check():
@@ -181,7 +179,7 @@ async def test_a_workflow_is_woken_in_its_own_queue(fleet, durable):
 async def test_workers_that_fill_up_hand_the_rest_on(fleet, durable):
     for _ in range(3):
         await fleet.add(room=2)
-    await fleet.line_up(durable)
+    await fleet.line_up()
     await durable.start_many([Start(f"w{number}") for number in range(5)])
     await until(lambda: fleet.taken.qsize() == 5)
 
@@ -190,16 +188,16 @@ def hang(store, monkeypatch):
     monkeypatch.setattr(store.scheduler.consumers._rotation, "next_poll", lambda: float("inf"))
 
 
-async def in_line(fleet, client, count):
+async def in_line(fleet, count):
     """Returns so many workers, in the order in which they poll."""
     workers = [await fleet.add() for _ in range(count)]
-    await fleet.line_up(client)
+    await fleet.line_up()
     order = list(workers[0].scheduler.consumers._rotation._order)
     return sorted(workers, key=lambda store: order.index(store.checkpointer.bell._me))
 
 
 async def test_the_next_polls_when_those_ahead_hang_and_removes_them(fleet, durable, monkeypatch):
-    first, second, last = await in_line(fleet, durable, 3)
+    first, second, last = await in_line(fleet, 3)
     hang(first, monkeypatch)
     hang(second, monkeypatch)
     for patience in 0.01, 1000.0:
@@ -218,7 +216,7 @@ async def test_a_slow_server_gets_one_poll_for_a_job(fleet, durable, monkeypatch
         return await once(self, text, params, **options)
 
     monkeypatch.setattr(Connections, "once", slow)
-    await in_line(fleet, durable, 3)
+    await in_line(fleet, 3)
     monkeypatch.setattr(_idle_workers, "_PATIENCE", 0.05)
     for name in "_POLLS_OF_FIRST", "_MOST_FOR_FIRST":  # a busy machine adds to the time
         monkeypatch.setattr(_idle_workers, name, 1000)
@@ -259,7 +257,7 @@ def test_a_due_time_from_before_its_poll_causes_no_other(due, is_news, monkeypat
 
 
 async def test_the_poll_of_another_worker_puts_off_the_regular_one(fleet, durable, monkeypatch):
-    _, second = await in_line(fleet, durable, 2)
+    _, second = await in_line(fleet, 2)
     ahead = 600  # seconds, of the 1,000 between two regular polls
     for module in _consumers, _idle_workers:
         clock = SimpleNamespace(monotonic=lambda: time.monotonic() + ahead)
@@ -273,7 +271,7 @@ async def test_the_poll_of_another_worker_puts_off_the_regular_one(fleet, durabl
 
 
 async def test_the_next_in_line_learns_of_a_timer_without_a_poll(fleet, durable):
-    _, second = await in_line(fleet, durable, 2)
+    _, second = await in_line(fleet, 2)
     fleet.polls.clear()
     await durable.start_many([Start("w", delay=timedelta(minutes=1))])
     rotation = second.scheduler.consumers._rotation
@@ -284,7 +282,7 @@ async def test_the_next_in_line_learns_of_a_timer_without_a_poll(fleet, durable)
 async def test_a_hint_that_brings_no_work_uses_up_no_turn(fleet, durable):
     """Or a worker that lacks a function would get back each workflow that it postpones."""
     takers = []
-    await in_line(fleet, durable, 2)
+    await in_line(fleet, 2)
     for number in range(2):
         await durable.start_many([Start(f"later{number}", delay=LONG)])
         await until(lambda: is_quiet(durable.checkpointer.bell))
@@ -296,7 +294,7 @@ async def test_a_hint_that_brings_no_work_uses_up_no_turn(fleet, durable):
 
 async def test_a_worker_that_stops_leaves_the_line(fleet, durable):
     workers = [await fleet.add() for _ in range(2)]
-    await fleet.line_up(durable)
+    await fleet.line_up()
     fleet.stores.remove(workers[0])
     fleet.tasks[0].cancel()
     for number in range(2):
