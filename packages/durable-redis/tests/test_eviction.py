@@ -164,7 +164,7 @@ def test_it_is_known_what_the_eviction_of_each_key_does():
         "privileges",  # removed by the same script
     }
     named_by_the_doctor = {
-        "finish",  # with a retention
+        "finishing",  # with a retention
         "filing",  # the same, for the requests of an entity
         "workflow",  # the same, in a migration
         "discard",  # a repeated call deletes the next run
