@@ -359,7 +359,7 @@ async def test_instants_without_a_zone(durable: Durable[object]) -> None:
         await advance(durable, body, "u")
 
 
-@pytest.mark.parametrize("days", [25, 36_500, 365_000])
+@pytest.mark.parametrize("days", [25, 36_500, 2_900_000])
 async def test_very_long_sleeps(durable: Durable[object], days: int) -> None:
     """They park with the right instant and stay asleep; what no calendar holds is refused, nothing
     recorded.

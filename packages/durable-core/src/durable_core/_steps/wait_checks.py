@@ -49,12 +49,11 @@ def check_end(workflow: str, key: str, end: object) -> timedelta | datetime:
 
 
 def deadline_of(workflow: str, key: str, end: timedelta | datetime, now: datetime) -> datetime:
-    """Returns when a sleep or a timeout ends, if it begins now.
-
-    The limit is checked here, because a deadline that is recorded already may lie beyond it.
-    """
-    if isinstance(end, datetime):
-        return end
-    if end:
-        keys.check_duration(end, f"the duration of {key!r} of workflow {workflow!r}")
-    return now + end
+    """Returns when a sleep or a timeout ends, if it begins now."""
+    try:
+        return end if isinstance(end, datetime) else now + end
+    except OverflowError:
+        raise ValueError(
+            f"{key!r} of workflow {workflow!r} would last {end}, which ends outside the years 1 to "
+            "9999"
+        ) from None

@@ -95,7 +95,7 @@ async def test_instants_that_somebody_else_wrote(probe: Probe) -> None:
     assert await probe.advance(body) == Completed(None)
 
 
-@pytest.mark.parametrize("days", [25, 60, 36_500, 365_000])
+@pytest.mark.parametrize("days", [25, 60, 36_500, 365_000, 2_900_000])
 async def test_very_long_sleeps_park(probe: Probe, days: int) -> None:
     """With the right instant, whether they wait alone or are held beside a step."""
 
@@ -109,18 +109,8 @@ async def test_very_long_sleeps_park(probe: Probe, days: int) -> None:
         assert await probe.advance(body) == Sleeping("long", due, ("long",), ())
 
 
-async def test_a_recorded_sleep_over_the_limit_goes_on(probe: Probe) -> None:
-    duration = timedelta(days=2_900_000)
-    await probe.supply_now("sleep:long", (START + duration).isoformat())
-
-    async def body(run: Run) -> None:
-        await run.sleep("long", duration)
-
-    assert await probe.advance(body) == Sleeping("long", START + duration, ("long",), ())
-
-
-@pytest.mark.parametrize("duration", [timedelta.max, timedelta(days=365_001)])
-async def test_a_duration_over_the_limit_is_refused(probe: Probe, duration: timedelta) -> None:
+@pytest.mark.parametrize("duration", [timedelta.max, timedelta(days=3_000_000)])
+async def test_what_cannot_be_represented_is_refused(probe: Probe, duration: timedelta) -> None:
     """ValueError at the call, nothing recorded, for sleeps and timeouts alike."""
 
     async def body(run: Run) -> None:

@@ -116,7 +116,7 @@ async def test_sleep_leaves_its_name_to_a_step_of_a_later_version(probe: Probe) 
     assert await probe.advance(after) == Completed(["a", "b", "c"])
 
 
-async def test_sleep_refuses_the_longest_timedelta(probe: Probe) -> None:
+async def test_sleep_refuses_what_ends_after_the_year_9999(probe: Probe) -> None:
     """RUN-SLEEP: absurd durations are refused before anything is recorded."""
 
     async def body(run: Run) -> None:

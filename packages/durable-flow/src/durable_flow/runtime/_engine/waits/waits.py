@@ -99,7 +99,7 @@ class Waits:
 
         [RUN-SLEEP] The deadline is recorded, not the duration, also for a sleep of zero, which
             returns immediately. So a finished sleep stays finished, even if a later version sleeps
-            longer. A duration of over 365,000 days is a `ValueError` before anything is recorded.
+            longer. A deadline past the year 9999 is a `ValueError` before anything is recorded.
             A `datetime` is the deadline itself, and needs a time zone.
         """
         end = check_end(self._workflow, key, duration)
