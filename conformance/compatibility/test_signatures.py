@@ -19,15 +19,19 @@ from conformance.compatibility.signatures import (
 from conformance.compatibility.upgrade_step import needs_step, upgrade
 from conformance.repository.public_names import Reference, Source
 
-# By the release that they concern. Each has an upgrade step in the changelog.
-ACCEPTED = {
-    # The default was `False`. A call without the option is now held if it abandons its child.
-    "0.16.0.dev0": [
-        f"{module}.Run.{method}: parameter default was changed (cancellable)"
-        for module in ("durable_core", "durable_core.run", "durable_flow")
-        for method in ("child", "children")
-    ],
-}
+# The default was `False`. A call without the option is now held if it abandons its child.
+CANCELLABLE = [
+    f"{module}.Run.{method}: parameter default was changed (cancellable)"
+    for module in ("durable_core", "durable_core.run", "durable_flow")
+    for method in ("child", "children")
+]
+# It is still 20, and has a type of its own so that `give_up_after` can tell that it was left out.
+ATTEMPTS = [
+    f"{module}.Retry: parameter default was changed (attempts)"
+    for module in ("durable_core", "durable_core.worker", "durable_flow")
+]
+# By the release that they concern. A break has an upgrade step in the changelog.
+ACCEPTED = {"0.16.0.dev0": sorted(CANCELLABLE + ATTEMPTS)}
 
 
 @pytest.mark.slow
