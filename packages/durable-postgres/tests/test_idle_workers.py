@@ -292,6 +292,20 @@ async def test_a_hint_that_brings_no_work_uses_up_no_turn(fleet, durable):
     assert takers[0] is not takers[1]
 
 
+def test_a_worker_that_has_taken_work_goes_to_the_end_although_it_polls_again():
+    sent = []
+    rotation = _idle_workers.PollRotation("queue", "a", sent.append)
+    for process in "ab":
+        rotation.receive(process, "#1", _idle_workers.IDLE, ("", ""))
+    rotation.receive("client", "#2", _idle_workers.DUE, ())
+    rotation.begin_poll()
+    rotation.use_turn()
+    rotation.receive("a", "#3", _idle_workers.DUE, ())  # it has postponed the workflow
+    rotation.begin_poll()
+    rotation.join()
+    assert sent == ["idle:queue:#3:"]
+
+
 async def test_a_worker_that_stops_leaves_the_line(fleet, durable):
     workers = [await fleet.add() for _ in range(2)]
     await fleet.line_up()

@@ -69,7 +69,8 @@ class PollRotation:
         self._answered = ""  # the last hint that this process has polled for
         self._owes_answer = False
         self._is_called = False  # as a keeper
-        self._has_unused_turn = False
+        self._has_turn = False  # in its last poll
+        self._has_taken = False  # since it last reached the end of the rotation
         self._has_joined = False
         self._has_met_others = False
         self._poll_times: deque[float] = deque(maxlen=_TIMED_POLLS)
@@ -113,8 +114,8 @@ class PollRotation:
     def begin_poll(self) -> None:
         """Notes that a poll begins, which answers every hint so far."""
         now = self._polled_at = time.monotonic()
-        self._has_unused_turn = self._has_met_others and self._next_turn() <= now
-        if self._has_unused_turn:
+        self._has_turn = self._has_met_others and self._next_turn() <= now
+        if self._has_turn:
             for process in self._ahead():
                 self._broadcast(f"{GONE}:{self._name}:{process}")
         self._owes_answer |= self.expects_work
@@ -126,7 +127,7 @@ class PollRotation:
 
     def use_turn(self) -> None:
         """Notes that the poll has taken work."""
-        self._has_unused_turn = False
+        self._has_taken = True
 
     def note_poll_time(self, seconds: float) -> None:
         """Notes how long the server took for a poll."""
@@ -143,7 +144,7 @@ class PollRotation:
         if not self._has_joined or (self._owes_answer and self._has_others):
             due = "" if self._due == math.inf else f"{self._due - time.monotonic():.4f}"
             self._broadcast(f"{IDLE}:{self._name}:{self._answered}:{due}")
-            if self._has_unused_turn:
+            if self._has_turn and not self._has_taken:
                 self._broadcast(f"{KEPT}:{self._name}:{self._me}")
         self._has_joined, self._owes_answer = True, False
 
@@ -178,6 +179,7 @@ class PollRotation:
         self._order[sender] = None
         if sender == self._me:
             self._has_joined = True
+            self._has_turn = self._has_taken = False
             return
         self._has_met_others = True
         self.other_polled_at = time.monotonic()
