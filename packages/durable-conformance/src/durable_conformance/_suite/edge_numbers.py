@@ -46,7 +46,7 @@ from durable_conformance._support.expect import (
     holds,
     same,
 )
-from durable_conformance._support.protocols import can_file
+from durable_conformance._support.protocols import can_file, has_finisher
 from durable_core import contract
 from durable_core.contract import (
     Slot,
@@ -93,6 +93,11 @@ async def of_claims_and_steps(bench: Bench, duration: timedelta) -> None:
     took = (await store.history(timed.holder.workflow))["k"].took
     holds(took is not None and abs(took - duration) < SECOND, f"took is {duration}", took)
     await bench.durable.finish(timed, 1)
+    if has_finisher(finisher := bench.durable):
+        last = await bench.turn(await started(bench))
+        if await finisher.finish_with(last, "k", 1, 1, took=duration):
+            took = (await store.history(last.holder.workflow))["k"].took
+            holds(took is not None and abs(took - duration) < SECOND, f"took is {duration}", took)
 
     claimed = await bench.claim(bench.workflow(), duration, duration)
     extended = await bench.claim(bench.workflow())

@@ -33,7 +33,7 @@ from durable_conformance._support.expect import (
     same,
     sequence,
 )
-from durable_conformance._support.protocols import can_file
+from durable_conformance._support.protocols import can_file, has_finisher
 from durable_core import contract
 from durable_core.contract import (
     Finished,
@@ -101,6 +101,8 @@ async def _write(bench: Bench, method: str, turn: Turn, value: object) -> _Writt
             return _Written("k", (await durable.arrive(workflow, "k", value)).value)
         case "finish":
             return _Written(OUTCOME, (await durable.finish(turn, value)).value)
+        case "finish_with":
+            return await _finish_with(bench, turn, value)
         case "append" | "deliver":
             add = store.append if method == "append" else durable.deliver
             entry = await add(workflow, value, once="once")
@@ -130,6 +132,15 @@ async def _start(bench: Bench, method: str, workflow: str, value: object) -> _Wr
     return _Written(INPUT, recorded.value)
 
 
+async def _finish_with(bench: Bench, turn: Turn, value: object) -> _Written:
+    if not await bench.as_a(contract.Finisher).finish_with(turn, "k", value, value, took=NOW):
+        return await _write(bench, "finish", turn, value)
+    records = await bench.checkpointer.load(turn.holder.workflow)
+    outcome = records.get(OUTCOME, "no outcome")
+    same(_sorted_keys(records.get("k", "no record")), _sorted_keys(outcome), "the step's result")
+    return _Written(OUTCOME, outcome)
+
+
 async def _file(bench: Bench, turn: Turn, value: object) -> _Written:
     other = bench.workflow("filed")
     await bench.as_a(contract.Filer).file(turn.holder, {"k": value}, {other: {OUTCOME: value}})
@@ -147,6 +158,8 @@ def _methods(bench: Bench) -> list[str]:
         methods += ["start_many", "deliver_or_start"]
     if can_file(bench.durable):
         methods += ["file", "file_and_restart"]
+    if has_finisher(bench.durable):
+        methods.append("finish_with")
     return methods
 
 
