@@ -7,8 +7,8 @@ from bank import HOUR, Bank
 from desk import text_of
 
 from asking import ask
-from durable_console import _web
 from durable_console._service.fleet.workers import Fleet, WorkerReport
+from durable_console._web import failed_view
 from durable_core import GiveUp
 from durable_core.contract import QueueSeen
 from durable_flow.runtime import Run, Worker, cancel, signal, start
@@ -132,7 +132,7 @@ async def test_a_worker_that_has_no_time_to_poll_is_seen(desk):
 
 
 async def test_more_failures_than_a_page_reads_are_no_matter_of_the_codec(desk, monkeypatch):
-    monkeypatch.setattr(_web, "_MOST_RELATIVES", 2)
+    monkeypatch.setattr(failed_view, "MOST_RELATIVES", 2)
     for number in range(5):
         await start(desk.store, f"order/{number}", None)
     await work(desk, order=declined)

@@ -1,0 +1,78 @@
+"""The view of the page Failed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import UTC
+from itertools import zip_longest
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from durable_console._service.fleet.state_counts import read_counts
+from durable_console._service.reading import queries
+from durable_console._service.reading.concurrency import together
+from durable_console._service.reading.known_names import similar_names
+from durable_console._service.recovery.families import Families
+from durable_console._service.recovery.surveys import survey_of
+from durable_console._service.status.nouns import noun_for
+from durable_console._web.filters import (
+    name_and_queue,
+    read_filter,
+)
+from durable_console._web.forms import Acts
+from durable_console._web.presenters.bulk import left_out_of_retry
+from durable_console._web.presenters.failed import MOST_CAUSES, FailedPage
+from durable_console._web.presenters.shortlist import Shortlist
+from durable_console._web.rendering import MOST_RELATIVES, PAGE_SIZE, Renderer
+from durable_core import Store
+from durable_core.contract import Listed
+
+
+class FailedView:
+    """Shows what has failed, and the bulk retries that `forms` runs."""
+
+    def __init__(
+        self, store: Store, renderer: Renderer, forms: Acts, may_change: Callable[[Listed], bool]
+    ) -> None:
+        self._store = store
+        self._renderer = renderer
+        self._forms = forms
+        self._may_change = may_change
+
+    async def show(self, request: Request) -> Response:
+        """What failed, by reason; also only since some time, or with some text in the reason."""
+        text = request.query_params.get("since", "")
+        reason = request.query_params.get("reason", "")
+        since = await queries.moment(self._store, text, UTC)
+        fields = name_and_queue(request.query_params)
+        selection = replace(await read_filter(self._store, fields), since=since, reason=reason)
+        groups, counts = await together(selection.groups(self._store), read_counts(self._store))
+        jobs = list(self._forms.jobs.values())
+        # the groups take turns, so that some of each are read
+        turns = zip_longest(*(group.workflows for group in groups[:MOST_CAUSES]))
+        shown = [one for turn in turns for one in turn if one is not None]
+        examples = [group.workflows[0].workflow for group in groups[:MOST_CAUSES]]
+        page = FailedPage(
+            groups,
+            noun=await noun_for(self._store, (group.workflows[0] for group in groups)),
+            failures={workflow: await self._store.failure(workflow) for workflow in examples},
+            survey=await survey_of(Families(self._store, most=MOST_RELATIVES), shown),
+            may_change=self._may_change,
+        )
+        return self._renderer.render(
+            request,
+            await self._renderer.read_frame("failed", counts),
+            page=page,
+            suggested=await self._renderer.suggest_names(),
+            similar=[] if groups else await similar_names(self._store, selection.name),
+            fields=fields,
+            jobs=jobs,
+            advice=self._forms.advice,
+            left_out=left_out_of_retry(self._forms.left_out),
+            forced=Shortlist(self._forms.forced, PAGE_SIZE),
+            since=since,
+            text=text,
+            reason=reason,
+        )
