@@ -35,12 +35,22 @@ async def test_a_key_without_a_state_has_nothing_saved(desk, bank):
 
 
 @pytest.mark.parametrize(("attempts", "times"), [(2, "once"), (4, "3 times")])
-async def test_interruptions_are_counted_as_a_lower_bound(desk, bank, attempts, times):
-    await bank.deposit("bad", 20, "before")
+async def test_interruptions_are_counted_as_a_lower_bound(desk, attempts, times):
+    failures = []
+
+    async def work() -> None: ...
+
+    async def order(run):
+        for number in range(len(failures) + 1):  # each pass gets one step further
+            await run.step(f"part {number}", work)
+        failures.append(ConnectionError())
+        raise failures[-1]
+
+    await start(desk.store, "order/1")
     for _ in range(attempts):
-        await Worker(desk.store, retry=Retry(HOUR, HOUR), budget=HOUR).settle(bank.functions)
+        await Worker(desk.store, retry=Retry(HOUR, HOUR)).settle({"order": order})
         desk.clock.advance(2 * HOUR)
-    page = text_of(await desk.page("workflow?id=account/7/bad"))
+    page = text_of(await desk.page("workflow?id=order/1"))
     assert f"Executions{attempts}" in page
-    for said in page, await desk.cli("show", "account/7/bad"):
+    for said in page, await desk.cli("show", "order/1"):
         assert f"earlier, it was interrupted at least {times}" in said

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import cast
 
 from durable_core import keys
-from durable_core.contract import Listed, Written
+from durable_core.contract import Failure, Listed, Written
 from durable_flow._history.entities import (
     IDLE,
     Call,
@@ -24,7 +24,13 @@ from durable_flow._history.entities import (
 )
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history._cancellation import has_ended_as_cancelled
-from durable_flow.runtime.history._entities import ENDING, ignores_cancel, report_address, role_of
+from durable_flow.runtime.history._entities import (
+    ENDING,
+    failure_before_skip,
+    ignores_cancel,
+    report_address,
+    role_of,
+)
 from durable_flow.runtime.history.messages import message_in
 
 _FIRST_FEW = 5  # waiting messages
@@ -75,7 +81,10 @@ class LineSeen:
 
 @dataclass(frozen=True, slots=True)
 class RequestSeen:
-    """One request. `refused` and `skipped` are the reasons, if it has ended so."""
+    """One request. `refused` and `skipped` are the reasons, if it has ended so.
+
+    `last_failure` is the one that it had when it was skipped.
+    """
 
     line: str
     message: TimedMessage
@@ -84,6 +93,7 @@ class RequestSeen:
     skipped: str | None
     then: Sequence[ThenCall]
     is_cancel_ignored: bool
+    last_failure: Failure | None
 
 
 def is_idle_line(one: Listed) -> bool:
@@ -154,6 +164,7 @@ def read_request(records: History) -> RequestSeen | None:
         skipped=report.get("skipped"),
         then=list(map(_then_call, report.get("then", []))),
         is_cancel_ignored=is_cancel_ignored(records),
+        last_failure=failure_before_skip(records),
     )
 
 

@@ -8,9 +8,11 @@ of the request, and the *report* for the line. The line acts only on reports.
 """
 
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Literal, TypeAlias, TypeVar, cast
 
 from durable_core import keys
+from durable_core.contract import Failure
 from durable_core.engines.records import History
 from durable_core.engines.values import is_dict
 from durable_flow.runtime.history._cancellation import cancelled_outcome, given_up
@@ -31,6 +33,8 @@ CALLED = "life:entity:called:"
 """In a request, followed by a name: a failed pass has made this call, which left no record."""
 DELETES = "life:entity:deletes"
 """In a line or a request: a pass that still had its claim was about to delete a request."""
+LAST_FAILURE = "life:entity:last-failure"
+"""In a skipped request: the failure that it had until then, which a store forgets at the end."""
 LINE_NOTE: Mapping[str, object] = {"entity": "line"}
 
 
@@ -63,6 +67,19 @@ def is_skipped(records: History) -> bool:
         return False
     ending = cast("Mapping[str, Mapping[str, object]]", records[ENDING])  # as under `ENDING`
     return "skipped" in ending["report"]
+
+
+def failure_record(failure: Failure) -> dict[str, str]:
+    """Returns the value to record under `LAST_FAILURE`."""
+    return {"reason": failure.reason, "at": failure.at.isoformat(), "trace": failure.trace}
+
+
+def failure_before_skip(records: History) -> Failure | None:
+    """Returns the last failure of a skipped request. A stored one may lack it."""
+    if LAST_FAILURE not in records or not is_skipped(records):
+        return None
+    noted = cast("Mapping[str, str]", records[LAST_FAILURE])  # from `failure_record`
+    return Failure(noted["reason"], datetime.fromisoformat(noted["at"]), noted["trace"])
 
 
 def ignores_cancel(records: History) -> bool:

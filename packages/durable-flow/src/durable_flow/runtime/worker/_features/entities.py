@@ -1,17 +1,24 @@
 """The worker's side of entities: runs a line, and commits a request. See `history._entities`."""
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TypeAlias, cast
 
 from durable_core import Retry
-from durable_core.contract import Checkpointer, Failed, Wait
+from durable_core.contract import Catalog, Checkpointer, Failed, Wait, offers
 from durable_core.engines.records import read_outcome
 from durable_core.engines.steps import AgainWithCopy
-from durable_core.errors import Fenced
+from durable_core.errors import Fenced, TooLarge
+from durable_core.history.sealing import Sealer
 from durable_flow.runtime._operations.entities import SLICE, has_turn, lead_since, report_ending
-from durable_flow.runtime.history._entities import ENDING, skipped_ending
+from durable_flow.runtime.history._entities import (
+    ENDING,
+    LAST_FAILURE,
+    failure_record,
+    skipped_ending,
+)
 from durable_flow.runtime.hooks._entities import Handover, LineOutcome, LineRestart, LineTurn
 from durable_flow.runtime.hooks.note import Notes
 from durable_flow.runtime.worker._decisions import Decision, Finish, HandBack, Pause, Paused
@@ -110,6 +117,7 @@ class Request(Feature):
             ending: object = {"outcome": finish.value, "report": self._handover.report}
             if isinstance(ended := read_outcome(finish.value), Failed):
                 ending = skipped_ending(ended.reason)
+                await self._keep_last_failure()
             await notes.note(ENDING, ending)
         recorded = notes[ENDING]
         now = notes.claim.now()
@@ -120,6 +128,16 @@ class Request(Feature):
         if not has_line:
             await delete_request(store, notes, notes.workflow)  # its key is gone
         return _finish_with(recorded)
+
+    async def _keep_last_failure(self) -> None:
+        """Without a step, nothing else would show why an operator has skipped the request."""
+        store, notes = self._turn.store, self._notes
+        if not offers(store, Catalog):
+            return
+        failure = await notes.claim.insist(None, partial(store.failure, notes.workflow))
+        if failure is not None:
+            with suppress(TooLarge):  # which must not keep the key held up
+                await notes.note(LAST_FAILURE, failure_record(Sealer.of(store).reveal(failure)))
 
 
 async def decide_without_load(turn: TurnView) -> Pause | None:
