@@ -6,7 +6,7 @@ from desk import text_of
 
 from durable_core import Retry
 from durable_flow import entity
-from durable_flow.runtime import Run, Worker
+from durable_flow.runtime import Run, Worker, start
 
 
 async def test_an_entity_whose_keys_are_idle_is_listed_as_an_entity(desk, bank):
