@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import pickle
 import pkgutil
 import sys
 
@@ -37,6 +38,14 @@ def test_each_exception_has_the_name_that_records_give_it():
     stored = [f"{module}:{name}" for module, names in RECORDED.items() for name in names.split()]
     classes = map(pkgutil.resolve_name, stored)
     assert [f"{kind.__module__}:{kind.__qualname__}" for kind in classes] == stored
+
+
+def test_the_classes_of_the_contract_have_the_path_that_a_release_can_load():
+    """A step may return an `Entry`, and the kit of a release finds the clauses by this path."""
+    classes = [one for one in vars(durable_core.contract).values() if isinstance(one, type)]
+    ours = {one.__module__ for one in classes if one.__module__.startswith("durable")}
+    assert ours == {"durable_core.contract"}
+    assert b"cdurable_core.contract\nFinished\n" in pickle.dumps(Finished(1), protocol=0)
 
 
 @pytest.mark.parametrize("module", ["durable_flow.limit", "durable_flow.limit._limit"])

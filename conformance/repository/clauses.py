@@ -24,7 +24,7 @@ ENGINE = tuple(
     module
     for package in (durable_core, durable_flow.runtime, durable_flow.testing)
     for module in _modules_of(package)
-    if module != CONTRACT
+    if not module.startswith(CONTRACT)
 )
 """The modules that are searched for clauses after the contract."""
 

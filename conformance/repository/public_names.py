@@ -104,7 +104,7 @@ class Reference:
         if member is None:
             return False
         is_offered = f"{module}:{name}" in self.source.places.get(_definition(member), ())
-        is_variable = _is_type_variable(member) and not member.is_alias
+        is_variable = _is_type_variable(member) and (member.is_exported or not member.is_alias)
         return (is_offered or is_variable) and _definition(member) in self._documented
 
 

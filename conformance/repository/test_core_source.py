@@ -40,7 +40,7 @@ def names():
 
 
 def test_core_uses_no_bytecode_no_heap_and_no_any(names):
-    assert "Protocol" in names["contract.py"]
+    assert "Protocol" in names["contract/_required/durable.py"]
     found = {file: used & BANNED for file, used in names.items() if used & BANNED}
     assert found == {"_values/hints.py": {"Any"}}  # which recognizes it in a user's annotation
 

@@ -1,7 +1,6 @@
 """Both engines do with the programs of "Where the guarantee lives" what the page says."""
 
 import asyncio
-import inspect
 import itertools
 import re
 from datetime import timedelta
@@ -10,7 +9,8 @@ import pytest
 
 import durable_core
 import durable_flow.runtime
-from durable_core import Completed, Failed, contract
+from durable_conformance._store_clauses import store_clauses
+from durable_core import Completed, Failed
 from durable_core.errors import Fenced
 from durable_flow.runtime import cancel
 from examples.tests.pages import GUIDE, Page, blocks_of
@@ -84,9 +84,8 @@ async def test_the_store_fences_a_small_engine_that_has_stalled(page, service, d
 
 def test_the_clauses_of_the_page_are_in_the_contract():
     clauses = re.findall(r"CKP-[A-Z-]+", TEXT)
-    source = inspect.getsource(contract)
     assert clauses
-    assert [clause for clause in clauses if f"[{clause}]" not in source] == []
+    assert set(clauses) <= store_clauses().keys()
 
 
 def tables():

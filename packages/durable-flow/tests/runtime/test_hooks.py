@@ -305,7 +305,7 @@ async def test_core_asks_a_store_and_its_codec_only_for_what_the_contract_declar
     asked = set()
     await use_every_feature(recording(MemoryDurable(codec=recording(JsonCodec(), asked)), asked))
     undeclared = {name for name in asked - declared_members() if not name.startswith("__")}
-    assert not undeclared, "declare it in contract.py, and ask for it with `offers`"
+    assert not undeclared, "declare it in the contract, and ask for it with `offers`"
     # The others are asked of a joined client, of a guest, by the console, and by the cache.
     unasked = HOOKS.keys() - asked
     assert unasked <= {"last_records", "explain_commit", "publish_in", "queue", "prefer"}
