@@ -60,6 +60,7 @@ class Browser:
         ]
         options = {
             "goog:chromeOptions": {"binary": CHROMIUM, "args": flags},
+            "acceptInsecureCerts": True,  # that of `tls_proxy`
             "goog:loggingPrefs": {"browser": "ALL"},
         }
         begun = self._send("POST", "/session", {"capabilities": {"alwaysMatch": options}})

@@ -4,7 +4,8 @@ import asyncio
 import socket
 import threading
 from collections.abc import Callable, Coroutine, Generator
-from contextlib import contextmanager
+from concurrent.futures import Future
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import TypeVar
@@ -13,16 +14,23 @@ import busy_shop
 import uvicorn
 from bank import Bank
 from outage import Outage
+from starlette.applications import Starlette
+from starlette.routing import Mount
 from starlette.types import ASGIApp
+from tls_proxy import tls_proxy
 
+import durable_core
 from asking import console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
+from durable_core import Store
 from durable_flow.runtime import Worker
 from durable_flow.schedule import backfill, pause, schedule
 from little_shop import BODIES, fill
 
 T = TypeVar("T")
+
+_MOUNTED_AT = "/ops/durable"
 
 EVERY_PAGE = (
     *("overview", "list", "list?contains=invoice", "list?queue=gpu", "failed", "names", "start"),
@@ -41,7 +49,7 @@ class Served:
     """A console that a thread serves, with its store."""
 
     url: str
-    store: MemoryDurable
+    store: Store
     loop: asyncio.AbstractEventLoop
     stop: Callable[[], None]
 
@@ -56,43 +64,60 @@ class Served:
 
 @contextmanager
 def served(
-    wrap: Callable[[ASGIApp], ASGIApp] = lambda app: app, *, clock: ManualClock | None = None
+    wrap: Callable[[ASGIApp], ASGIApp] = lambda app: app,
+    *,
+    clock: ManualClock | None = None,
+    store_url: str | None = None,
+    is_proxied: bool = False,
 ) -> Generator[Served]:
-    """A shop and its console."""
-    is_up, loops = threading.Event(), list[asyncio.AbstractEventLoop]()
-    store = MemoryDurable() if clock is None else MemoryDurable(clock=clock)
+    """A shop and its console, by default in memory.
+
+    If it `is_proxied`, the console is mounted under a path, behind a proxy that ends TLS.
+    """
+    started = Future[tuple[Store, uvicorn.Server, asyncio.AbstractEventLoop]]()
     listening = socket.create_server(("127.0.0.1", 0))
-    server = uvicorn.Server(
-        uvicorn.Config(
-            wrap(console(store, name="shop", may_write=True)),
-            log_level="warning",
-            lifespan="off",
-            ws="none",
-        )
-    )
+    port = listening.getsockname()[1]
 
     async def serve() -> None:
-        loops.append(asyncio.get_running_loop())
-        await fill(store)
-        is_up.set()
-        await server.serve(sockets=[listening])
+        try:
+            async with _open_store(store_url, clock) as store:
+                await fill(store)
+                app = wrap(console(store, name="shop", may_write=True))
+                if is_proxied:
+                    app = Starlette(routes=[Mount(_MOUNTED_AT, app)])
+                options = uvicorn.Config(app, log_level="warning", lifespan="off", ws="none")
+                server = uvicorn.Server(options)
+                started.set_result((store, server, asyncio.get_running_loop()))
+                await server.serve(sockets=[listening])
+        except BaseException as error:
+            if started.done():
+                raise
+            started.set_exception(error)
 
     thread = threading.Thread(target=asyncio.run, args=(serve(),))
     thread.start()
-    assert is_up.wait(60)
+    with listening:
+        store, server, loop = started.result(180)
 
-    def stop() -> None:
-        server.should_exit = True
-        thread.join(60)
-        listening.close()
+        def stop() -> None:
+            server.should_exit = True
+            thread.join(60)
 
-    try:
-        yield Served(f"http://127.0.0.1:{listening.getsockname()[1]}", store, loops[0], stop)
-    finally:
-        stop()
+        direct = nullcontext(f"http://127.0.0.1:{port}")
+        try:
+            with tls_proxy(port, _MOUNTED_AT) if is_proxied else direct as url:
+                yield Served(url, store, loop, stop)
+        finally:
+            stop()
 
 
-async def fill_every_page(store: MemoryDurable) -> None:
+def _open_store(url: str | None, clock: ManualClock | None) -> AbstractAsyncContextManager[Store]:
+    if url is not None:
+        return durable_core.open(url)
+    return nullcontext(MemoryDurable() if clock is None else MemoryDurable(clock=clock))
+
+
+async def fill_every_page(store: Store) -> None:
     """Adds what `EVERY_PAGE` needs to the shop."""
     await Worker(store, name="web-2", log_messages=False).settle(BODIES)
     await Outage(store).fail("lost/1", cut_off=["pay"])

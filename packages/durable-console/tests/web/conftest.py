@@ -1,9 +1,30 @@
 """The browser that the tests of this folder share."""
 
+import zlib
+
 import pytest
+import tls_proxy
 from served import served
 
 from browser import chromium
+
+_DEPLOYMENTS = ("postgres", "redis", "proxy")
+
+
+def pytest_generate_tests(metafunc):
+    """A test of `site` runs in memory and in each deployment.
+
+    Its name picks the deployment that is `slow`. The others are `nightly`, because they would
+    double the time of the browser's tests.
+    """
+    if "deployment" not in metafunc.fixturenames:
+        return
+    picked = _DEPLOYMENTS[zlib.crc32(metafunc.function.__name__.encode()) % len(_DEPLOYMENTS)]
+    others = [
+        pytest.param(one, marks=pytest.mark.slow if one == picked else pytest.mark.nightly)
+        for one in _DEPLOYMENTS
+    ]
+    metafunc.parametrize("deployment", ["memory", *others])
 
 
 @pytest.fixture(scope="session")
@@ -28,6 +49,18 @@ def manual_page_clock(browser):
 
 
 @pytest.fixture
-def site():
-    with served() as opened:
+def site(deployment, request, tmp_path):
+    """The shop on each store. On SQLite it is mounted under a path, behind a TLS proxy."""
+    match deployment:
+        case "postgres":
+            serving = served(store_url=request.getfixturevalue("postgres_database"))
+        case "redis":
+            serving = served(store_url=request.getfixturevalue("own_redis").url)
+        case "proxy":
+            if tls_proxy.MISSING:
+                pytest.skip(tls_proxy.MISSING)
+            serving = served(store_url=f"sqlite:///{tmp_path}/site.db", is_proxied=True)
+        case _:
+            serving = served()
+    with serving as opened:
         yield opened

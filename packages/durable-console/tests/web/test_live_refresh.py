@@ -185,7 +185,7 @@ def test_a_deleted_workflow_and_a_stopped_console_say_so(browser, site):
     notice = refreshed(browser, "#notice")
     assert "It has been deleted. There is no workflow 'refund/8841'." in notice
     site.stop()
-    assert "The console has stopped" in refreshed(browser, "#notice")
+    assert "cannot be reached" in refreshed(browser, "#notice")  # also if a proxy still answers
 
 
 def test_a_page_says_that_it_is_logged_out_until_that_is_over(browser):
