@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 import durable_core
-from asking import ask, console
+from asking import ask, confirm, console
 from durable_console._cli import main
 from durable_core import Cancelled, Retry
 from durable_flow.runtime import Run, Worker, cancel, result, start
@@ -61,7 +61,7 @@ class Shop:
     def post(self, action, **form):
         def post(store):
             data = {"workflow": "order/1", **form}
-            return ask(console(store, may_write=True), f"/{action}", data)
+            return confirm(console(store, may_write=True), f"/{action}", data)
 
         return self.with_store(post)
 
@@ -126,7 +126,7 @@ def test_the_page_gives_it_up(shop):
 def test_the_bulk_form_gives_it_up_or_says_why_not(shop, step, shown, done):
     async def post(store):
         site = console(store, may_write=True)
-        await ask(site, "/bulk", {"action": "cancel", "count": "1", "step": step})
+        await confirm(site, "/bulk", {"action": "cancel", "count": "1", "step": step})
         async with asyncio.timeout(60):
             while shown not in (await ask(site, "/jobs")).text:  # noqa: ASYNC110
                 await asyncio.sleep(0)

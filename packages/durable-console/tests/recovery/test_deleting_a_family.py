@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from asking import ask
+from asking import ask, confirm
 from durable_console._service.reading import former_children
 from durable_core import StepFailed
 from durable_flow import entity
@@ -143,7 +143,7 @@ async def test_the_console_asks_too(outage, page, path, form, choice, left):
     refused = await ask(outage.site, path, form, sec_fetch_site="same-origin")
     assert "nothing was deleted" in refused.text
     assert await ids(outage) == ["order/1", "shipment/1"]
-    await ask(outage.site, path, form | {"children": choice}, sec_fetch_site="same-origin")
+    await confirm(outage.site, path, form | {"children": choice}, sec_fetch_site="same-origin")
     async with asyncio.timeout(30):
         while await ids(outage) != left:  # noqa: ASYNC110 - it runs in the background
             await asyncio.sleep(0.01)
@@ -243,5 +243,5 @@ async def test_the_console_offers_to_delete_the_children_from_before_an_again(ou
     assert 'name="children" value="delete"' in await outage.page("workflow?id=loop/1")
     assert searches == []
     form = {"workflow": "loop/1", "children": "delete"}
-    await ask(outage.site, "/delete", form, sec_fetch_site="same-origin")
+    await confirm(outage.site, "/delete", form, sec_fetch_site="same-origin")
     assert await ids(outage) == ["bill/2.1", "other/2"]

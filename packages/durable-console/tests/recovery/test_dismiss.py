@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from asking import ask
+from asking import confirm
 from durable_core import Cancelled, GiveUp, Retry, StepFailed
 from durable_flow.runtime import Worker, result
 from durable_flow.saga import Saga
@@ -58,9 +58,9 @@ async def test_a_plain_cancel_promises_no_end(refused):
 
 async def test_the_page_ends_it(refused):
     page = await refused.page(f"workflow?id={ORDER}")
-    assert 'name="dismiss" value="yes"' in page.partition('id="end"')[2]
+    assert 'name="dismiss" value="yes"' in page.partition("End it …")[0]
     fields = {"workflow": ORDER, "dismiss": "yes"}
-    await ask(refused.site, "/cancel", fields, sec_fetch_site="same-origin")
+    await confirm(refused.site, "/cancel", fields, sec_fetch_site="same-origin")
     await refused.work()
     assert await has_ended_without_cleanup(refused)
 

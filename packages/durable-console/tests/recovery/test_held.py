@@ -49,7 +49,7 @@ async def assert_is_shown(desk, operator):
     assert await desk.verdicts("order/1 is held") == ["bad"]
     for path in "overview", "workflow?id=order/1":
         page = text_of(await desk.page(path))
-        for text in "order/1 is held at 'charge'", "Roll back", "run.patched", "to go on without":
+        for text in "order/1 is held at 'charge'", "Roll back", "run.patched", "go on without":
             assert text in page
     assert "held at 'charge'" in text_of(await desk.page("list?state=held"))
     assert await gauges(desk.store) == {"HistoryLeft": 1, "ChildAbandoned": 0, "LateStep": 0}

@@ -9,7 +9,7 @@ import pytest
 from desk import Desk, text_of
 from outage import ONCE, Outage, commands_in
 
-from asking import ask
+from asking import confirm
 from durable_core import Finished
 from durable_flow import Retry, Saga, StepFailed, workflow
 from durable_flow.runtime import result, signal, start
@@ -154,7 +154,7 @@ async def test_the_page_records_a_parcel(outage):
     assert 'action="supply"' in page
     assert 'action="fork"' not in page
     fields = {"workflow": "checkout/1", "step": "ship", "value": '"parcel 7"'}
-    await ask(outage.site, "/supply", fields, sec_fetch_site="same-origin")
+    await confirm(outage.site, "/supply", fields, sec_fetch_site="same-origin")
     await outage.work()
     assert await result(outage.store, "checkout/1") == Finished("parcel 7")
 
@@ -242,7 +242,7 @@ async def test_a_retry_after_the_deadline_does_as_said(monkeypatch, side, said, 
     *_, retry = await advice(shop, side)
     assert f"a retry {said}" in await shop.cli("show checkout/1")
     checkout.bug = ""
-    assert "may still complete the work" in await shop.do(retry)
+    assert "may still complete the work" in await shop.do(f"{retry} --yes")
     assert shop.done == done
 
 

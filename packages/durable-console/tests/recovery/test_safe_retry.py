@@ -11,7 +11,7 @@ from outage import Outage
 
 import durable_core
 import durable_flow.runtime
-from asking import ask
+from asking import ask, confirm
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.reading.search import WorkflowFilter
 from durable_flow import BlockingClient
@@ -105,7 +105,7 @@ async def test_a_child_alone_is_left_out_everywhere_with_the_name_of_the_outermo
     assert "None is safe to retry" in await outage.page("failed?name=shipment")
     await outage.work()
     assert outage.done == []
-    await ask(outage.site, "/revive", {"workflow": "shipment/1", "force": "yes"})
+    await confirm(outage.site, "/revive", {"workflow": "shipment/1", "force": "yes"})
     await outage.work()
     assert outage.done == ["ship"]
 

@@ -178,7 +178,7 @@ async def test_a_retry_is_said_to_cancel_an_overdue_run(outage, monkeypatch, way
         assert "Otherwise the deadline cancels it" in await desk.page(path)
     assert ("durable fork" in await desk.cli("show", "order/1", "--full")) == bool(policy)
     if way == "retry":
-        assert "Otherwise the deadline cancels it" in await desk.cli("retry", "order/1")
+        assert "Otherwise the deadline cancels it" in await desk.cli("retry", "order/1", "--yes")
     else:
         _, fork = commands_in(await desk.cli("show", "order/1", "--full"))
         await desk.cli(*fork.split())
@@ -278,7 +278,7 @@ async def test_no_cancellation_is_promised_where_a_shield_may_complete_the_work(
         assert "may still complete the work" in said
         assert not re.search("only cancels|it as cancelled", said)
     outage.down.clear()
-    await desk.cli("retry", "order/1")
+    await desk.cli("retry", "order/1", "--yes")
     await desk.settle([order])
     assert outage.done == ["charge", "ship"]
 

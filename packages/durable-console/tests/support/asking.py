@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import html
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -23,6 +25,20 @@ class Answer:
     status: int
     headers: Mapping[str, str]
     text: str
+
+
+def hidden_fields(form: str) -> dict[str, str]:
+    """Returns them as a browser sends them, with CR LF for each line break."""
+    hidden = re.findall(r'type="hidden" name="([^"]*)" value="([^"]*)"', form)
+    return {name: re.sub(r"\r\n|\r|\n", "\r\n", html.unescape(text)) for name, text in hidden}
+
+
+async def confirm(app: ASGIApp, path: str, form: Mapping[str, str], **headers: str) -> Answer:
+    """Posts a form, and presses the button of the confirmation if that follows."""
+    answer = await ask(app, path, form, **headers)
+    if answer.status != 200:
+        return answer
+    return await ask(app, path, {**form, **hidden_fields(answer.text)}, **headers)
 
 
 async def ask(

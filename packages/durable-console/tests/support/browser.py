@@ -127,6 +127,14 @@ class Browser:
         self._do(f"/element/{self._element(selector)}/click")
         self.point_at(0, 0)
 
+    def confirm(self) -> str:
+        """Presses the button of a confirmation as soon as it is there. Returns what it has said."""
+        self.wait_for("#confirmation", "change nothing")
+        self.run("return new Promise((shown) => requestAnimationFrame(shown))")
+        shown = self.text("main")
+        self.load_by(lambda: self.click("#confirmation button"))
+        return shown
+
     def point_at(self, x: float, y: float) -> None:
         """Moves the mouse to a place in the window."""
         self._tell("Input.dispatchMouseEvent", {"type": "mouseMoved", "x": x, "y": y})

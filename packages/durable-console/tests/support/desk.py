@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from click.testing import CliRunner
 from workbench import Workbench
 
-from asking import ask, console
+from asking import ask, confirm, console, hidden_fields
 from durable_conformance.memory import MemoryDurable
 from durable_console._cli import main
 from durable_console.doctor import examined
@@ -43,11 +43,10 @@ class Desk(Workbench):
         return [one.verdict for one in await examined(self.store) if text in one.said]
 
     async def submit(self, page, action):
-        """Posts the hidden fields of a form as a browser does, with CR LF for each line break."""
+        """Posts the hidden fields of a form as a browser does, and confirms if it is asked to."""
         form = page.partition(f'action="{action}"')[2].partition("</form>")[0]
-        hidden = re.findall(r'type="hidden" name="([^"]*)" value="([^"]*)"', form)
-        fields = {name: re.sub(r"\r\n|\r|\n", "\r\n", html.unescape(text)) for name, text in hidden}
-        answer = await ask(self.site, f"/{action}", fields, sec_fetch_site="same-origin")
+        fields = hidden_fields(form)
+        answer = await confirm(self.site, f"/{action}", fields, sec_fetch_site="same-origin")
         assert answer.status == 303, answer.text
 
 

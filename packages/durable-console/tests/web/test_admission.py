@@ -11,6 +11,7 @@ from fastapi import Depends, FastAPI, Header, HTTPException, Request
 from fastapi.responses import RedirectResponse
 from fastapi.security import HTTPBearer
 
+from asking import hidden_fields
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
 from durable_flow.runtime import start, status
@@ -44,7 +45,10 @@ def visitor(site):
 
 async def delete(store, admit, headers=None):
     async with visitor(console(store, may_write=True, admit=admit)) as browser:
-        return await browser.post("/delete", data={"workflow": "order/1"}, headers=headers)
+        answer = await browser.post("/delete", data={"workflow": "order/1"}, headers=headers)
+        if answer.status_code != 200:
+            return answer
+        return await browser.post("/delete", data=hidden_fields(answer.text), headers=headers)
 
 
 async def test_each_route_refuses_a_visitor_without_a_login(store):

@@ -266,6 +266,8 @@ def test_a_result_is_supplied(browser, site, caplog):
         browser.open(f"{site.url}/workflow?id=lost/1")
         browser.type("[action=supply] [name=value]", value)
         browser.click("[action=supply] button")
+        if answer == "due":
+            assert "The result of 'pay': \"4711\"" in browser.confirm()
         browser.wait_for(selector, answer)
     assert all("400" in complaint for complaint in browser.complaints())
     site.do(outage.work())
@@ -287,10 +289,10 @@ def test_the_first_button_of_a_bulk_retry_is_the_safe_one(browser, site, caplog,
 
     def press(button, label, workflow):
         browser.open(f"{site.url}/{page}name=shipment")
-        if button == "button.danger":
-            browser.click("summary.danger")
         assert label in browser.text(f"{form} {button}")
         browser.click(f"{form} {button}")
+        if button == "button.danger":
+            assert "Force the retry" in browser.confirm()
         browser.wait(lambda: site.do(outage.state(workflow)) == "due", lambda: "no retry")
         site.do(outage.work())
 
@@ -298,7 +300,7 @@ def test_the_first_button_of_a_bulk_retry_is_the_safe_one(browser, site, caplog,
     browser.wait_for("main", "left out 1 with a caution")
     assert outage.done == ["refund", "ship"]
     assert "force=" not in caplog.text
-    press("button.danger", "Force the retry", "shipment/2")
+    press("button.danger", "anyway …", "shipment/2")
     assert outage.done == ["refund", "ship", "ship"]
 
 
@@ -334,6 +336,7 @@ def test_a_refused_result_stays_in_its_form(browser, site):
     assert "shell" not in browser.text(".lead")
     assert browser.run("return document.forms[0].value.value") == '"<b>ch_123'
     browser.type("[name=value]", f'{END}"{ENTER}')
+    browser.confirm()
     browser.wait_for(".lead", "due")
     site.do(outage.work())
     assert site.do(durable_flow.runtime.result(site.store, "lost/1")).value == "<b>ch_123"
@@ -359,11 +362,10 @@ def test_the_unsafe_retry_of_a_cause_comes_second_and_keeps_the_filter(browser, 
     query = "?since=2h&reason=cut+off&name=lost"
     browser.open(f"{site.url}/failed{query}")
     assert browser.run("return document.querySelector('.reason button').disabled")
-    assert browser.text(".reason button.danger") == ""
-    browser.click(".reason summary.danger")
     browser.click(".reason button.danger")
+    browser.confirm()
     browser.wait_for("h1", "None failed")
-    assert browser.run("return location.search") == query
+    assert browser.run("return location.search").startswith(f"{query}&retry=")
 
 
 @pytest.mark.slow
@@ -379,14 +381,15 @@ def test_a_batch_is_finished_without_a_declined_child(browser, site):
     browser.open(f"{site.url}/workflow?id=mixed_batch/1")
     browser.click("#recovery a")
     browser.wait_for("h1", "parcel/")
-    browser.click("#cancel summary")
-    browser.click("#cancel button")
+    browser.click("#actions [action=cancel] button")
+    browser.confirm()
     browser.wait_for(".lead", "cancellation requested")
     site.do(outage.work())
     browser.wait_for("#parent-to-retry", "how it can go on")
     browser.click("#parent-to-retry a")
     browser.wait_for("#recovery", "The value is null")
     browser.type("[action=supply] [name=value]", f"null{ENTER}")
+    browser.confirm()
     browser.wait_for("#recovery [action=revive]", "Retry")
     browser.click("#recovery [action=revive] button")
     browser.wait_for(".lead", "due")

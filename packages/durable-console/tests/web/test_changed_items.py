@@ -8,7 +8,7 @@ import pytest
 from desk import text_of
 
 import durable_core
-from asking import ask, console
+from asking import ask, confirm, console
 from durable_core import GiveUp
 from durable_flow.runtime import Again, Worker, delete, start, status
 from durable_flow.schedule import pause, schedule, schedules
@@ -182,7 +182,7 @@ async def test_each_store_tells_a_run_that_has_gone_on_from_another_one(url):
         site = console(store, may_write=True)
 
         async def send(page, action, **typed):
-            return (await ask(site, f"/{action}", hidden_in(page.text, action) | typed)).status
+            return (await confirm(site, f"/{action}", hidden_in(page.text, action) | typed)).status
 
         await start(store, "order/1", "book")
         await start(store, "loop/1")

@@ -9,12 +9,6 @@ from browser import MISSING
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
 
-_FORCING = """
-const forms = document.querySelectorAll("form[action=force], form:has([name=force])");
-const buttons = [...forms].flatMap((form) => [...form.querySelectorAll("button")]);
-return buttons.map((button) => button.checkVisibility());
-"""
-
 
 @pytest.fixture
 def outage(site):
@@ -22,13 +16,12 @@ def outage(site):
 
 
 def force(browser):
-    """Checks that no button forces until another press has shown it, and presses both."""
-    assert browser.run(_FORCING) == [False]
-    browser.click("[id^=force] summary")
-    assert browser.run(_FORCING) == [True]
-    shown = browser.text("[id^=force]")
-    browser.load_by(lambda: browser.click("[id^=force] button"))
-    return shown
+    """Presses the button that forces, and then that of its confirmation. Returns what that said."""
+    button = "form:is([action=force], :has(input[name=force])) button, button[name=force]"
+    assert browser.text(button).endswith("…")
+    browser.load_by(lambda: browser.click(button))
+    assert "overrides a refusal" in browser.text(".hazards")
+    return browser.confirm()
 
 
 @pytest.mark.parametrize("root", ["refunding/1", "notifying_order/1"])
@@ -54,7 +47,7 @@ def test_the_advised_cancellation_works_in_its_place(browser, site, outage):
     outage.down.clear()
     browser.open(f"{site.url}/workflow?id=refunding/1")
     browser.click("#recovery .first")
-    browser.click("#recovery [action=cancel] button")
+    browser.confirm()
     browser.wait_for(".lead", "cancellation requested")
     site.do(outage.work())
     assert "ship" not in outage.done
@@ -63,7 +56,7 @@ def test_the_advised_cancellation_works_in_its_place(browser, site, outage):
 @pytest.mark.parametrize(
     ("path", "report"),
     [
-        ("failed?name=refunding", "The last retry was forced for 2"),
+        ("failed?name=refunding", "It was forced for 2"),
         ("bulk?action=retry&name=refunding", "retried 2 workflows"),
     ],
 )
@@ -71,7 +64,7 @@ def test_retry_all_anyway_names_what_it_forces(browser, site, outage, path, repo
     for number in 1, 2:
         site.do(outage.fail(f"refunding/{number}"))
     browser.open(f"{site.url}/{path}")
-    assert browser.text("[id^=force] summary") == "Retry all 2 anyway …"
+    assert browser.text("button[name=force]") == "Retry all 2 anyway …"
     assert "A retry does not undo 'refund' of refunding/2" in force(browser)
     browser.wait_for("main", report)
 
@@ -81,7 +74,7 @@ def test_a_held_workflow_is_reached_from_the_overview_and_forced(browser, site):
     site.do(shop.rename("order/7"))
     browser.open(f"{site.url}/overview")
     browser.load_by(lambda: browser.click(".alarm-text.held a"))
-    assert "Force order/7 to go on without charge" in force(browser)
+    assert "Force order/7 to go on without 'charge'" in force(browser)
     browser.wait_for("#recovery", "was forced")
     site.do(shop.work())
     assert shop.done == ["charge", "charge", "ship"]

@@ -116,7 +116,8 @@ def test_a_focused_retry_stays_with_its_cause_and_retries_what_it_counts(browser
     assert "no stamps" in browser.run(_CAUSE_OF_FOCUS)
     assert browser.text(":focus") == "Retry all 2"
     browser.load_by(browser.enter)
-    browser.wait(lambda: " retried: " not in refreshed(browser, "main"), lambda: "the last retry")
+    browser.wait(lambda: "Done: retried 2" in refreshed(browser, "main"), lambda: "the last retry")
+    assert "Not retried: 4 more with this cause" in browser.text(".later")
     assert browser.text("h1") == "7 workflows failed"
     states = [site.do(status(site.store, f"letter/{number}")).state for number in range(6)]
     assert states == ["due"] * 2 + ["failed"] * 4

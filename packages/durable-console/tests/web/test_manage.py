@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 import busy_shop
 import pytest
 
-from asking import ask, console
+from asking import ask, confirm, console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console._service.actions.bulk import BulkJob
@@ -97,7 +97,7 @@ async def test_a_bulk_action_changes_no_more_than_was_confirmed(store, site):
     form = {"action": "delete", "state": "failed"}
     assert (await ask(site, "/bulk", form | {"count": "2"})).status == 400
     assert (await store.counts())["failed"] == 3
-    assert (await ask(site, "/bulk", form | {"count": "3"})).headers["location"] == "jobs"
+    assert (await confirm(site, "/bulk", form | {"count": "3"})).headers["location"] == "jobs"
     while "Done: deleted 3 workflows" not in await text_of(site, "/jobs"):  # noqa: ASYNC110
         await asyncio.sleep(0)
     assert (await store.counts())["failed"] == 0
@@ -264,7 +264,7 @@ async def test_an_id_as_a_name_is_listed_and_selects_nothing_to_change(store, si
 
 async def test_an_action_ignores_a_stray_name(store, site):
     form = {"workflow": "mail/0", "name": "x"}
-    assert (await ask(site, "/delete?name=y", form=form)).status == 303
+    assert (await confirm(site, "/delete?name=y", form=form)).status == 303
     assert await status(store, "mail/0") is None
 
 

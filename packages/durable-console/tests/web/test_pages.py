@@ -11,7 +11,7 @@ import pytest
 from desk import Desk, text_of
 from starlette.types import ASGIApp
 
-from asking import ask, console
+from asking import ask, confirm, console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console._service.reading import queries
@@ -535,7 +535,7 @@ async def test_without_write_nothing_can_be_changed(store: MemoryDurable) -> Non
 async def test_another_site_cannot_change_anything(
     site: ASGIApp, headers: dict[str, str], status: int
 ) -> None:
-    assert (await ask(site, "/delete", {"workflow": "invoice/1"}, **headers)).status == status
+    assert (await confirm(site, "/delete", {"workflow": "invoice/1"}, **headers)).status == status
 
 
 async def test_beyond_this_machine_a_token_is_needed(store: MemoryDurable) -> None:

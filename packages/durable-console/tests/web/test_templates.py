@@ -50,8 +50,8 @@ def test_each_form_says_what_its_page_has_shown(name):
     for call in calls:
         if isinstance(call.node, nodes.Name) and call.node.name == "post":
             assert "seen" in [keyword.key for keyword in call.kwargs], f"line {call.lineno}"
-    # a start has no item yet, and a bulk action sends the digest of its preview
-    if name not in ("forms.html", "start.html", "bulk.html"):
+    # a start has no item yet, and a confirmation sends the digest of what it shows
+    if name not in ("forms.html", "start.html", "bulk.html", "confirm.html"):
         assert 'method="post"' not in SOURCES[name], "use the macro `post`"
 
 

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import click
 
-from durable_console._cli.options import Trouble, check_chosen_queue, known, with_store
+from durable_console._cli import confirming
+from durable_console._cli.options import YES, Trouble, check_chosen_queue, known, with_store
 from durable_console._cli.typed_ids import changes_workflow
 from durable_console._service.actions import jobs
+from durable_console._service.confirmations import endings, overrides
+from durable_console._service.confirmations.confirmation import Confirmation
 from durable_console._service.recovery.members import Member
 from durable_console._service.text.formatting import one_line
 from durable_core import Store
@@ -16,9 +21,10 @@ from durable_flow._history.withdrawals import why_not_rerun
 
 @click.command()
 @click.argument("workflow", metavar="JOB")
+@YES
 @with_store
 @changes_workflow
-async def withdraw(store: Store, workflow: str) -> None:
+async def withdraw(store: Store, workflow: str, yes: bool) -> None:
     """Cancel a job unless it has begun.
 
     A job that waits in its queue, for its delay or for a limit never runs, and ends as cancelled.
@@ -26,6 +32,7 @@ async def withdraw(store: Store, workflow: str) -> None:
     """
     await check_chosen_queue(store, workflow)
     await known(store, workflow)
+    confirming.ask(endings.of_withdrawal(workflow), yes=yes)
     match await jobs.withdraw(store, workflow):
         case "withdrawn":
             click.echo(f"{one_line(workflow)} is withdrawn: it had not begun")
@@ -38,7 +45,9 @@ async def withdraw(store: Store, workflow: str) -> None:
             raise Trouble(f"{workflow} has not been enqueued")
 
 
-async def retry_cancelled(store: Store, member: Member, *, is_safe: bool, dry_run: bool) -> None:
+async def retry_cancelled(
+    store: Store, member: Member, *, is_safe: bool, ask: Callable[[Confirmation], None]
+) -> None:
     """Is `retry` for a job or a workflow that has ended as cancelled."""
     workflow = member.workflow
     if why := why_not_rerun(workflow, member.records):
@@ -47,9 +56,8 @@ async def retry_cancelled(store: Store, member: Member, *, is_safe: bool, dry_ru
         raise Trouble(
             f"left out {workflow}, which was cancelled: if its work is still wanted, pass --force"
         )
-    if dry_run:
-        click.echo(f"would retry {one_line(workflow)}, which was cancelled")
-    elif await jobs.rerun(store, workflow):
+    ask(overrides.of_rerun(workflow))
+    if await jobs.rerun(store, workflow):
         click.echo("it was cancelled, and runs again")
     else:
         raise Trouble(f"left out {workflow}, which has changed meanwhile")

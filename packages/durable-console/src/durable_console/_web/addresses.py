@@ -22,14 +22,19 @@ def page_of_schedule(name: str, **query: str) -> str:
     return f"{_with_query('schedules', query)}#schedule-{quote(name)}"
 
 
+def page_of_failed(form: FormData, **query: str) -> str:
+    """Returns the address of the failures, with the filter that a form of that page repeats."""
+    fields = {"since": form.get("since"), "reason": form.get("text"), **name_and_queue(form)}
+    return _with_query("failed", {**fields, **query})
+
+
 def page_of_form(action: str, form: FormData) -> str:
     """Returns the address of the item that a form is for, or "" if it names none."""
     back = str(form.get("back", ""))
     if back.startswith(_PAGES_WITH_REMEDIES):
         return back
     if action == "revive-group":
-        fields = {"since": form.get("since"), "reason": form.get("text"), **name_and_queue(form)}
-        return _with_query("failed", fields)
+        return page_of_failed(form)
     if action == "bulk":
         return _with_query("bulk", {"action": form.get("action"), **filter_fields(form)})
     if action.endswith("-queue"):

@@ -17,28 +17,30 @@ from durable_console._service.reading.known_names import similar_names
 from durable_console._service.recovery.families import Families
 from durable_console._service.recovery.surveys import survey_of
 from durable_console._service.status.nouns import noun_for
+from durable_console._web.bulk_actions import BulkActions
 from durable_console._web.filters import (
     name_and_queue,
     read_filter,
 )
-from durable_console._web.forms import Acts
-from durable_console._web.presenters.bulk import left_out_of_retry
 from durable_console._web.presenters.failed import MOST_CAUSES, FailedPage
-from durable_console._web.presenters.shortlist import Shortlist
-from durable_console._web.rendering import MOST_RELATIVES, PAGE_SIZE, Renderer
+from durable_console._web.rendering import MOST_RELATIVES, Renderer
 from durable_core import Store
 from durable_core.contract import Listed
 
 
 class FailedView:
-    """Shows what has failed, and the bulk retries that `forms` runs."""
+    """Shows what has failed, and the bulk retries that `bulk` runs."""
 
     def __init__(
-        self, store: Store, renderer: Renderer, forms: Acts, may_change: Callable[[Listed], bool]
+        self,
+        store: Store,
+        renderer: Renderer,
+        bulk: BulkActions,
+        may_change: Callable[[Listed], bool],
     ) -> None:
         self._store = store
         self._renderer = renderer
-        self._forms = forms
+        self._bulk = bulk
         self._may_change = may_change
 
     async def show(self, request: Request) -> Response:
@@ -49,7 +51,13 @@ class FailedView:
         fields = name_and_queue(request.query_params)
         selection = replace(await read_filter(self._store, fields), since=since, reason=reason)
         groups, counts = await together(selection.groups(self._store), read_counts(self._store))
-        jobs = list(self._forms.jobs.values())
+        own = request.query_params.get("retry", "")  # which has led to this page
+        failed = {one.workflow for group in groups for one in group.workflows}
+        retries = [
+            entry.about_those_in(failed)
+            for entry in self._bulk.entries
+            if entry.id == own or (entry.cause and entry.job.is_running)
+        ]
         # the groups take turns, so that some of each are read
         turns = zip_longest(*(group.workflows for group in groups[:MOST_CAUSES]))
         shown = [one for turn in turns for one in turn if one is not None]
@@ -68,10 +76,8 @@ class FailedView:
             suggested=await self._renderer.suggest_names(),
             similar=[] if groups else await similar_names(self._store, selection.name),
             fields=fields,
-            jobs=jobs,
-            advice=self._forms.advice,
-            left_out=left_out_of_retry(self._forms.left_out),
-            forced=Shortlist(self._forms.forced, PAGE_SIZE),
+            retries=retries,
+            is_retry_unknown=bool(own) and all(entry.id != own for entry in retries),
             since=since,
             text=text,
             reason=reason,

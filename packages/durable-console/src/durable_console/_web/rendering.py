@@ -15,7 +15,7 @@ from durable_console._service.fleet.state_counts import read_counts
 from durable_console._service.reading import estimates
 from durable_console._service.reading.known_names import known_names
 from durable_console._service.status.nouns import Noun, noun_of_store
-from durable_console._web import pages
+from durable_console._web import notices, pages
 from durable_console._web.guard import HEADERS
 from durable_console._web.presenters.frame import Frame
 from durable_core import Store
@@ -51,7 +51,8 @@ class Renderer:
     def render(self, request: Request, frame: Frame, **variables: object) -> Response:
         """Responds with a page, or with 304 where nothing on it has changed but the time."""
         template = self._templates.get_template(f"{frame.view}.html")
-        html = template.render(**self._globals, **frame.variables, **variables)
+        notice = notices.notice_for(request)
+        html = template.render(**self._globals, **frame.variables, **variables, done=notice)
         timeless = re.sub(r"(<time[^>]*>)[^<]*", r"\1", html)
         tag = f'"{hashlib.blake2b(timeless.encode(), digest_size=12).hexdigest()}"'
         headers = {**HEADERS, "ETag": tag, "X-Now": frame.now.isoformat()}
@@ -64,7 +65,7 @@ class Renderer:
         no_time, no_counts = datetime.fromtimestamp(0, UTC), estimates.Counts({"failed": 0})
         frame = Frame(view, no_time, no_counts, self._noun)
         template = self._templates.get_template(f"{view}.html")
-        html = template.render(**self._globals, **frame.variables, **variables)
+        html = template.render(**self._globals, **frame.variables, **variables, done="")
         return Response(html, status, HEADERS, "text/html")
 
     async def choose_noun(self) -> Noun:

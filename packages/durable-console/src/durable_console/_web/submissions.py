@@ -5,16 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from starlette.requests import Request
-from starlette.responses import RedirectResponse, Response
+from starlette.responses import Response
 
-from durable_console._web import audit
+from durable_console._web import audit, notices
 from durable_console._web.error_page import ErrorPages
 from durable_console._web.filters import (
     check_selectors,
 )
 from durable_console._web.forms import Act
-from durable_console._web.guard import HEADERS
 from durable_console._web.hidden_fields import restored
+from durable_console._web.presenters.confirmation import ConfirmationPage
+from durable_console._web.rendering import Renderer
+from durable_console._web.second_press import Unconfirmed
 from durable_console._web.seen import check_unchanged
 from durable_core import Store
 
@@ -23,10 +25,17 @@ class Submissions:
     """The view behind all actions. `acts` has their handlers by route."""
 
     def __init__(
-        self, store: Store, acts: Mapping[str, Act], errors: ErrorPages, *, may_write: bool
+        self,
+        store: Store,
+        acts: Mapping[str, Act],
+        renderer: Renderer,
+        errors: ErrorPages,
+        *,
+        may_write: bool,
     ) -> None:
         self._store = store
         self._acts = acts
+        self._renderer = renderer
         self._errors = errors
         self._may_write = may_write
 
@@ -44,11 +53,15 @@ class Submissions:
         try:
             check_selectors(action, form.multi_items())
             await check_unchanged(self._store, action, form)
-            target = await act(form)
+            done = await act(form)
+        except Unconfirmed as asked:
+            page = ConfirmationPage(asked.change, action, form)
+            frame = await self._renderer.read_frame("confirm")
+            return self._renderer.render(request, frame, page=page)
         except BaseException as error:  # its message may repeat a value
             audit.record(request, action, form, f"failed with {type(error).__name__}")
             if not isinstance(error, Exception):
                 raise
             return self._errors.of_action(error, action, form)
         audit.record(request, action, form, "accepted")
-        return RedirectResponse(target, 303, HEADERS)
+        return notices.redirect(request, notices.Done(done) if isinstance(done, str) else done)

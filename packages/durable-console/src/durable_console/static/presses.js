@@ -59,6 +59,11 @@
     document.getElementById("notice").textContent = "Sent. If no answer comes, reload the page to see what has happened.";
   });
 
+  // Back and Reload lead from a confirmation to its item, and do not send the form again.
+  addEventListener("DOMContentLoaded", () => {
+    if (document.body.dataset.address) history.replaceState(null, "", document.body.dataset.address);
+  });
+
   previous = exchange(null);
   addEventListener("pageshow", (event) => {
     requestAnimationFrame(() => (shownAt = performance.now()));

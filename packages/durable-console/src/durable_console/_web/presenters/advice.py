@@ -20,7 +20,6 @@ _WHILE_HELD = "Once you have deployed, this spares it the wait. It forces nothin
 Control: TypeAlias = Literal[
     "other page",
     "supply",
-    "forced retry",
     "retry",
     "force",
     "end",
@@ -33,11 +32,12 @@ Control: TypeAlias = Literal[
 
 
 class RetryButton(NamedTuple):
-    """The button of a retry, and the sentences beside it."""
+    """The button of a retry, and the sentences beside it. `asks` says that a question follows."""
 
     label: str
     is_primary: bool
     note: str
+    asks: bool = False
 
 
 class AdviceBox:
@@ -64,12 +64,6 @@ class AdviceBox:
         groups = groupby(sorted(self._recovery.cautions, key=kind), key=kind)
         return [Shortlist(list(cautions), _MOST_OF_KIND) for _, cautions in groups]
 
-    @property
-    def may_have_compensated(self) -> bool:
-        """Whether giving up a step could run a cleanup for the second time."""
-        hold_up = self._recovery.hold_up
-        return hold_up is not None and hold_up.cause == "raised"
-
     def control_for(self, action: Action) -> Control:
         """Returns how to offer an action."""
         is_own = action.workflow == self._view.workflow
@@ -86,8 +80,6 @@ class AdviceBox:
         match action.kind:
             case "supply" | "cancel" | "show" if not is_own:
                 return "other page"
-            case "retry" if not action.is_safe:
-                return "forced retry"
             case "supply" | "retry" | "force" | "cancel":
                 return action.kind
             case "fork" if is_own and not self._view.listed.other_queue:
@@ -95,10 +87,12 @@ class AdviceBox:
             case _:
                 return "command"
 
-    def is_primary_cancel(self, action: Action) -> bool:
-        """Returns whether a cancellation is advised, and neither a result nor a plain retry is."""
-        others = (one for one in self._recovery.advised if one.kind in ("supply", "retry"))
-        return not action.is_alternative and not any(one.is_safe for one in others)
+    def is_primary_ending(self, action: Action) -> bool:
+        """Returns whether it is the first advised ending, and nothing gentler is advised."""
+        advised = self._recovery.advised
+        if any(one.is_safe for one in advised if one.kind in ("supply", "retry")):
+            return False
+        return action == next((one for one in advised if one.kind in ("cancel", "skip")), None)
 
     def settles_caution(self, action: Action) -> bool:
         """Returns whether a caution waits for the result that an action supplies."""
@@ -128,12 +122,13 @@ class AdviceBox:
             label += " the request" if self._view.entity else " its parent"
         if is_overdue:
             label += " past the deadline"
+        if not action.is_safe:
+            label += " by force"
         is_primary = action.is_safe and not (action.is_alternative or is_overdue)
-        return RetryButton(label, is_primary, self._condition_of(action) + effect)
+        asks = not action.is_safe or bool(recovery.overdue)
+        return RetryButton(label, is_primary, self._condition_of(action) + effect, asks)
 
     def _condition_of(self, retry: Action) -> str:
-        if retry.has_condition and not retry.is_safe:  # which stands above its first button
-            return ""
         if retry.has_condition or self._recovery.futility:
             return f"{retry.said}. "
         if self._recovery.hold_up and not self._is_finishing():

@@ -1,72 +1,58 @@
 """The preview of a bulk action, and its progress."""
 
-from __future__ import annotations
-
-from collections.abc import Mapping, Sequence
+import secrets
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, field, replace
+from datetime import datetime
 
 from durable_console._service.actions.bulk import BulkJob
-from durable_console._service.recovery.surveys import Survey
+from durable_console._service.confirmations.confirmation import Confirmation
+from durable_console._web.presenters.confirmation import MOST_SUBJECTS
 from durable_console._web.presenters.shortlist import Shortlist
 from durable_core.contract import Listed
 
-_MOST_PREVIEWED = 20
-_MOST_LEFT_OUT = 50
-_MOST_FORCED = 10
-
-
-def left_out_of_retry(reasons: Mapping[str, str]) -> Shortlist[tuple[str, str]]:
-    """Returns the first runs that a safe retry has left out, each with its reason."""
-    return Shortlist(list(reasons.items()), _MOST_LEFT_OUT)
-
-
-def with_caution(survey: Survey, runs: Sequence[Listed]) -> Shortlist[tuple[str, str]]:
-    """Returns the first runs that only a forced retry runs, each with its reason."""
-    ids = [one.workflow for one in runs if one.workflow in survey.cautions]
-    first = [(workflow, survey.reason(workflow)) for workflow in ids[:_MOST_FORCED]]
-    return Shortlist(first, _MOST_FORCED, total=len(ids))
+_MOST_LISTED = 50  # of those that were left out, or forced
 
 
 class BulkPage:
-    """Asks whether to apply an action to all that match the filter `fields`."""
+    """Asks whether to apply an action to all that match the filter `fields`.
+
+    `job` lacks those of `matching` that a plain retry leaves out.
+    """
 
     def __init__(
-        self, job: BulkJob, digest: str, notes: Sequence[str], fields: Mapping[str, str]
+        self,
+        job: BulkJob,
+        matching: Sequence[Listed],
+        change: Confirmation,
+        digest: str,
+        fields: Mapping[str, str],
     ) -> None:
         self.job = job
+        self.change = change
         self.digest = digest
-        self.notes = notes
         self.fields = fields
-        self.workflows = Shortlist(job.workflows, _MOST_PREVIEWED)
-        self.is_destructive = job.action == "delete"
+        self.scope = replace(job, workflows=matching).scope
+        self.workflows = Shortlist(matching, MOST_SUBJECTS)
         self.descendants = len(job.unselected)
-        self.safe = len(job.survey.safe(job.workflows)) if job.survey else 0
-        self.with_caution = len(job.workflows) - self.safe
-        self.forced = with_caution(job.survey or Survey(), job.workflows)
-
-    @property
-    def effect(self) -> str:
-        """What the action does to each run."""
-        is_job = self.job.noun == "job"
-        if self.job.action == "retry":
-            if is_job:
-                return "Each runs again, with all its attempts."
-            return "A workflow resumes where it stopped, and a job runs again."
-        if any(one.workflow in self.job.roles for one in self.job.workflows):
-            return "This cannot be undone."  # the notes say what it does to entities
-        if self.job.action == "delete":
-            effect = "Each stops immediately, without cleanup, and loses its records."
-        elif is_job:
-            effect = "Each is stopped, and is not retried."
-        else:
-            effect = "Each runs its cleanup and ends, and so do its children."
-        return f"{effect} This cannot be undone."
+        self.safe = len(job.workflows)
+        self.with_caution = len(job.left_out)
 
 
+@dataclass(frozen=True, slots=True)
 class JobEntry:
-    """A bulk action that runs, or has ended."""
+    """A bulk action that runs, or has ended.
 
-    def __init__(self, job: BulkJob) -> None:
-        self.job = job
+    Attributes:
+        cause: The name and the reason, if it retries a cause of the page Failed.
+        later: The ids of the runs that had failed of that cause since the page counted them.
+    """
+
+    job: BulkJob
+    began: datetime
+    cause: tuple[str, str] | None = None
+    later: Set[str] = frozenset()
+    id: str = field(default_factory=lambda: secrets.token_hex(6))
 
     @property
     def status(self) -> str:
@@ -87,5 +73,22 @@ class JobEntry:
 
     @property
     def left_out(self) -> Shortlist[tuple[str, str]]:
-        """The runs that it has not retried."""
-        return left_out_of_retry(self.job.left_out)
+        """The first runs that it has not retried, each with its reason."""
+        return Shortlist(list(self.job.left_out.items()), _MOST_LISTED)
+
+    @property
+    def forced(self) -> Shortlist[str]:
+        """The first runs that it retries in spite of a caution."""
+        return Shortlist(self.job.forced, _MOST_LISTED)
+
+    def about_those_in(self, failed: Set[str]) -> JobEntry:
+        """Returns a copy that remarks only on the runs with these ids."""
+        job = self.job
+        is_futile = job.survey is not None and not failed.isdisjoint(job.survey.futile)
+        job = replace(
+            job,
+            left_out={one: why for one, why in job.left_out.items() if one in failed},
+            futile=job.futile if is_futile else 0,
+            first_advice=job.first_advice if is_futile else "",
+        )
+        return replace(self, job=job, later=self.later & failed)

@@ -14,7 +14,6 @@ from durable_console._service.recovery.surveys import Survey
 from durable_console._service.status import attempts
 from durable_console._service.status.nouns import Noun
 from durable_console._service.text.formatting import grouped
-from durable_console._web.presenters.bulk import with_caution
 from durable_console._web.presenters.shortlist import Shortlist
 from durable_core.contract import Failure, Listed
 
@@ -71,7 +70,7 @@ class Cause:
         self.cautions = survey.counted(runs, page.noun)
         self.warnings = self.cautions + survey.deadlines(runs, page.noun)
         self.past_retry = Shortlist(survey.past_retry(runs), 1)
-        self.forced = with_caution(survey, runs)
+        self.is_overdue = bool(survey.deadlines(survey.safe(runs), page.noun))
         self.retryable = sum(map(page.may_change, runs))
 
     @property

@@ -216,6 +216,17 @@ class WorkflowPage:
         return Shortlist(self.view.request.then if self.view.request else (), _MOST_CALLS)
 
     @property
+    def descendants_to_delete(self) -> str:
+        """What to call the descendants that a deletion may keep or delete, or ""."""
+        if self.view.entity is not None:
+            return "any children of its requests"
+        if self.view.timeline.children:
+            return "its descendants"
+        return (
+            "any children of its earlier iterations" if self.view.may_have_former_children else ""
+        )
+
+    @property
     def may_end_snooze(self) -> bool:
         """Whether to offer "Run now"."""
         return self.may_change and snoozes_until(self.view.listed) is not None

@@ -1,0 +1,45 @@
+"""Shows a `Confirmation` in a terminal, and asks its question."""
+
+import sys
+
+import click
+
+from durable_console._cli.options import confirm
+from durable_console._cli.recovery import warn
+from durable_console._service.confirmations.confirmation import Confirmation
+from durable_console._service.text.formatting import count, one_line
+
+
+def explain(change: Confirmation) -> None:
+    """Prints what to know about these very runs, whether or not anybody is asked."""
+    warn(*change.notes)
+    for one in change.subjects:
+        if one.caution and one.detail:
+            warn(f"caution for {one.workflow}: {one.caution}", one.detail)
+        elif not change.is_spelled_out:
+            warn(one.detail)
+    if unlisted := sum(1 for one in change.subjects if one.caution and not one.detail):
+        warn(f"{count(unlisted, 'more has', 'more have')} a caution: --dry-run lists them")
+
+
+def approve(
+    change: Confirmation, *, yes: bool, dry_run: bool = False, is_filtered: bool = False
+) -> None:
+    """Ends the command unless the change is to be made.
+
+    `is_filtered` asks about a harmless change too: nobody has seen yet what a filter selects.
+    """
+    if dry_run:
+        click.echo(one_line(f"would {change.verb} {change.what}"))
+        raise click.exceptions.Exit
+    is_needed = bool(change.hazards) or is_filtered
+    is_settled = yes or (change.is_spelled_out and not sys.stdin.isatty())
+    if is_needed and not is_settled:
+        warn(f"{change.effect} {change.warning}".strip())
+        confirm(one_line(change.question))
+
+
+def ask(change: Confirmation, *, yes: bool, dry_run: bool = False) -> None:
+    """Explains a change, and ends the command unless it is to be made."""
+    explain(change)
+    approve(change, yes=yes, dry_run=dry_run)

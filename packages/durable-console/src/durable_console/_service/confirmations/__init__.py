@@ -1,0 +1,14 @@
+"""The rule on which changes a person has to confirm. The CLI and the pages only render it.
+
+A change is confirmed if it overrides a refusal, drops work, or cannot be undone. Starting a run, an
+answer to its question, a plain retry and a pause are none of these: they add to what the
+application does by itself.
+
+| Module | Has |
+| --- | --- |
+| `confirmation` | what a person is shown before such a change |
+| `endings` | cancellations, withdrawals and deletions |
+| `overrides` | retries, forced ones, and supplied results |
+| `many` | the actions on all runs that match a filter |
+| `schedules` | triggers and the stop of a backfill |
+"""

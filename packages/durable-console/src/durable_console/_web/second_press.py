@@ -1,0 +1,25 @@
+"""Holds a form back until its sender has seen what it does, and has pressed again.
+
+The server decides that for each request, so no page can offer such a change with a single press.
+"""
+
+from starlette.datastructures import FormData
+
+from durable_console._service.confirmations.confirmation import Confirmation
+
+CONFIRMED = "confirmed"
+"""The hidden field of a confirmation's page, with the digest of what that page showed."""
+
+
+class Unconfirmed(Exception):
+    """Nothing was changed, and the answer to the form is the page of this confirmation."""
+
+    def __init__(self, change: Confirmation) -> None:
+        super().__init__(change.question)
+        self.change = change
+
+
+def require_confirmation(form: FormData, change: Confirmation) -> None:
+    """Raises `Unconfirmed`, unless the change is harmless or the form confirms this very one."""
+    if change.hazards and form.get(CONFIRMED) != change.digest:
+        raise Unconfirmed(change)

@@ -1,0 +1,63 @@
+"""When a command asks: by the same rule as the console, but a script need not repeat itself."""
+
+import os
+import pty
+import subprocess
+import sys
+from datetime import timedelta
+
+import pytest
+from bank import Bank
+from desk import Desk
+from outage import Outage
+
+import durable_core
+from durable_flow.runtime import start, status
+
+
+def in_terminal(url, line, answer):
+    ours, theirs = pty.openpty()
+    with open(ours, "wb", buffering=0) as keyboard, open(theirs, "rb") as terminal:
+        keyboard.write(f"{answer}\n".encode())
+        return subprocess.run(
+            [sys.executable, "-m", "durable_console", *line.split()],
+            env={**os.environ, "DURABLE_URL": url},
+            stdin=terminal,
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+        )
+
+
+async def test_a_script_needs_yes_for_a_retry_that_a_deadline_turns_into_a_cancel(monkeypatch):
+    desk = Desk(monkeypatch)
+    outage = Outage(desk.store)
+    await start(desk.store, "shipment/1", deadline=timedelta(hours=1))
+    await outage.fail("shipment/2")
+    desk.clock.advance(timedelta(hours=2))
+    assert "This drops work." in await desk.cli("retry", "shipment/1")
+    assert "retried 1" in await desk.cli("retry", "shipment/2")
+    assert [await outage.state(f"shipment/{number}") for number in (1, 2)] == ["failed", "due"]
+
+
+async def test_a_skip_shows_the_message_that_it_drops(monkeypatch):
+    desk = Desk(monkeypatch)
+    await Bank(desk.store).hold_up("before")
+    [request] = await desk.store.workflows(state="failed")
+    for command in "cancel", "delete":
+        said = await desk.cli(command, request.workflow, "--dry-run")
+        assert 'Its message: Deposit {"cents": 20, "memo": "before"}' in said
+
+
+@pytest.mark.slow
+async def test_a_person_is_asked_before_a_result_is_recorded(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    async with durable_core.open(url) as store:
+        await Outage(store).fail("lost/1", cut_off=["pay"])
+        declined = in_terminal(url, 'supply lost/1 pay "paid" --safe', "n")
+        assert "This cannot be undone." in declined.stderr
+        assert "Record \"paid\" as the result of 'pay' of lost/1?" in declined.stdout
+        assert (declined.returncode, (await status(store, "lost/1")).state) == (1, "failed")
+        accepted = in_terminal(url, 'supply lost/1 pay "paid" --safe', "y")
+        assert (accepted.returncode, (await status(store, "lost/1")).state) == (0, "due")
