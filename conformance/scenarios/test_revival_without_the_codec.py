@@ -3,9 +3,9 @@
 import json
 
 import durable_core
-from durable_console._service.recovery.families import Families
 from durable_console._service.recovery.surveys import survey_of
 from durable_core import Finished, JsonCodec, Retry
+from durable_flow._recovery.families import Families
 from durable_flow.runtime import Worker, result, revive, start
 
 

@@ -130,8 +130,8 @@ async def test_a_second_cancel_names_the_command_that_runs_the_cleanup(followed)
 
 async def test_a_forced_retry_announces_the_cancellation(followed):
     said = await followed.do(f"retry {ORDER} --force --yes")
-    assert "--force raises Cancelled at 'ship'" in said
-    assert "--force runs" not in said
+    assert "a forced retry raises Cancelled at 'ship'" in said
+    assert "A forced retry runs" not in said
     assert await has_refunded(followed)
 
 
@@ -140,7 +140,7 @@ async def test_a_forced_retry_that_runs_the_cleanup_after_a_child_is_not_called_
     assert f"cancel {ORDER} --give-up ship" in await outage.cli(f"show {ORDER}")
     assert "left out" in await outage.cli(f"retry {ORDER}", 1)
     said = await outage.do(f"retry {ORDER} --force --yes")
-    assert "--force raises Cancelled at 'ship'" in said
+    assert "a forced retry raises Cancelled at 'ship'" in said
     assert "cannot help" not in said
     assert await has_refunded(outage)
 
@@ -177,7 +177,7 @@ async def test_a_shielded_step_is_given_up_with_a_caution_or_forced(shielded, ca
         assert f"durable retry {ORDER} --force" in said
     shielded.down.clear()
     said = await shielded.do(f"retry {ORDER} --force --yes")
-    assert f"--force runs 'ship' of {ORDER} again" in said
+    assert f"A forced retry runs 'ship' of {ORDER} again" in said
     assert shielded.done == ["charge", "mail", "ship"]
 
 
@@ -191,7 +191,7 @@ async def test_a_step_past_the_point_of_no_return_is_forced_too(outage, caplog):
     for said in await advice_of_log_and_show(outage, caplog):
         assert "Giving up 'ship' undoes nothing" in said
     outage.down.clear()
-    assert "--force runs 'ship'" in await outage.do(f"retry {ORDER} --force --yes")
+    assert "A forced retry runs 'ship'" in await outage.do(f"retry {ORDER} --force --yes")
     assert outage.done == ["charge", "print", "mail", "ship"]
 
 

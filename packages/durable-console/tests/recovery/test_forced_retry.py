@@ -29,7 +29,7 @@ async def test_force_names_the_step_of_a_child_that_a_step_has_followed(outage):
     outage.down.clear()
     assert "--force" in await outage.cli("retry notifying_order/1", 1)
     said = await outage.do("retry notifying_order/1 --force --yes")
-    assert "--force runs 'ship' of shipment/1 again" in said
+    assert "A forced retry runs 'ship' of shipment/1 again" in said
     assert "cannot help" not in said
     assert outage.done == ["notify", "ship"]
 
@@ -38,7 +38,7 @@ async def test_force_names_the_lost_attempt_of_such_a_child(outage):
     await outage.fail("notifying_order/1", "lost/1", cut_off=["pay"])
     said = await outage.cli("retry notifying_order/1 --force --dry-run")
     assert "lost/1 has a lost attempt" in said
-    assert "--force runs 'pay' of lost/1 again" in said
+    assert "A forced retry runs 'pay' of lost/1 again" in said
 
 
 @pytest.mark.usefixtures("texts")
@@ -46,7 +46,7 @@ async def test_force_names_a_step_whose_handler_has_raised_another_error(outage)
     await outage.fail("polite/1")
     outage.down.clear()
     said = await outage.do("retry polite/1 --force --yes")
-    assert "--force runs 'ship' of polite/1 again" in said
+    assert "A forced retry runs 'ship' of polite/1 again" in said
     assert "cannot help" not in said
     assert outage.done == ["refund", "ship"]
 

@@ -1,5 +1,7 @@
 """The worker sends an operator to `durable show` where only the whole family can tell."""
 
+from datetime import timedelta
+
 import pytest
 
 
@@ -23,3 +25,17 @@ async def test_the_line_ends_with_show_in_a_family_and_after_a_later_call(
         f"durable show {one}" for one in advised
     ]
     assert not any("durable retry" in line for line in lines)
+
+
+async def test_a_sleep_after_the_failure_leaves_the_retry_safe_for_the_log_too(outage, caplog):
+    async def cooling_off(run):
+        try:
+            await run.step("ship", outage.call, "ship")
+        except ConnectionError:
+            await run.sleep("cool off", timedelta(0))
+            raise
+
+    outage.functions["cooling_off"] = cooling_off
+    await outage.fail("cooling_off/1")
+    assert "To retry it: durable retry cooling_off/1\n" in await outage.cli("show cooling_off/1")
+    assert "durable show" not in caplog.text

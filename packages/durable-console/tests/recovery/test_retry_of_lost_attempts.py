@@ -8,9 +8,9 @@ from datetime import timedelta
 import pytest
 from desk import Desk, text_of
 
-from durable_console._service.recovery.families import Families
 from durable_console._service.recovery.surveys import survey_of
 from durable_core import Cancelled, GiveUp, Retry, StepFailed
+from durable_flow._recovery.families import Families
 from durable_flow.blocking import BlockingClient
 from durable_flow.runtime import Run, Worker, cancel, result, start
 

@@ -72,7 +72,7 @@ async def test_a_forced_retry_of_all_first_lists_what_it_repeats(outage):
     outage.down.clear()
     previewed = await outage.cli("retry --all --force --dry-run")
     for said in previewed, await outage.cli("retry --all --force", 1):
-        assert "--force runs 'ship' of shipment/1 again." in said
+        assert "A forced retry runs 'ship' of shipment/1 again." in said
         assert "2 workflows, such as refunding_order/1, have a call after the failure" in said
     assert "retried 2 workflows" in await outage.do("retry --all --force --yes")
     assert outage.done == ["refund", "ship"]
@@ -83,7 +83,7 @@ async def test_a_forced_retry_lists_what_it_repeats_and_asks(outage, root, child
     await outage.fail(root, child)
     outage.down.clear()
     asked = await outage.cli(f"retry {root} --force", 1)
-    assert "--force runs 'ship' of refunding/1 again." in asked.partition("[y/N]")[0]
+    assert "A forced retry runs 'ship' of refunding/1 again." in asked.partition("[y/N]")[0]
     assert await outage.state(root) == "failed"
     await outage.do(f"retry {root} --force --yes")
     assert outage.done == ["refund", "ship"]

@@ -10,8 +10,8 @@ from outage import Outage
 
 from asking import ask
 from durable_console._service.recovery.cautions import find_cautions
-from durable_console._service.recovery.families import Families
 from durable_core import Cancelled, StepFailed
+from durable_flow._recovery.families import Families
 from durable_flow.runtime import start, status
 
 

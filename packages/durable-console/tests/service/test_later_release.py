@@ -14,9 +14,9 @@ from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_console._cli import main
 from durable_console._cli.tables import doing
 from durable_console._service.recovery.advice import advise
-from durable_console._service.recovery.families import Families
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
+from durable_flow._recovery.families import Families
 from durable_flow.fork import fork
 from durable_flow.runtime import Run, Worker, start, status
 

@@ -12,11 +12,11 @@ from durable_console._cli.typed_ids import changes_workflow
 from durable_console._service.actions import jobs
 from durable_console._service.confirmations import endings, overrides
 from durable_console._service.confirmations.confirmation import Confirmation
-from durable_console._service.recovery.members import Member
 from durable_console._service.text.formatting import one_line
 from durable_core import Store
 from durable_core.engines.records import command_line
 from durable_flow._history.withdrawals import why_not_rerun
+from durable_flow._recovery.members import Member
 
 
 @click.command()

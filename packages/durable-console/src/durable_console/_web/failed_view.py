@@ -14,7 +14,6 @@ from durable_console._service.fleet.state_counts import read_counts
 from durable_console._service.reading import queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.known_names import similar_names
-from durable_console._service.recovery.families import Families
 from durable_console._service.recovery.surveys import survey_of
 from durable_console._service.status.nouns import noun_for
 from durable_console._web.bulk_actions import BulkActions
@@ -26,6 +25,7 @@ from durable_console._web.presenters.failed import MOST_CAUSES, FailedPage
 from durable_console._web.rendering import MOST_RELATIVES, Renderer
 from durable_core import Store
 from durable_core.contract import Listed
+from durable_flow._recovery.families import Families
 
 
 class FailedView:

@@ -15,11 +15,11 @@ from starlette.datastructures import FormData
 
 from durable_console._service.fleet import queues
 from durable_console._service.reading import other_queues
-from durable_console._service.reading.encoded import read_history
 from durable_console._service.reading.queries import Group
 from durable_console._service.run_view import RunView
 from durable_core import Store, keys
 from durable_core.contract import Listed, Written
+from durable_flow._timeline.status import read_history
 from durable_flow.runtime import status
 from durable_flow.runtime.history._records import has_begun_again
 

@@ -13,6 +13,7 @@ from durable_flow._history.sagas import (
     next_open_key,
     noted_open,
     open_changes,
+    pivot_in,
 )
 from durable_flow.runtime._marks import mark_caution
 lazy from durable_flow.runtime.execution._saga_pass import SagaPass
@@ -56,5 +57,5 @@ def _advice(active: SagaPass, blocks: Collection[OpenBlock], *, is_reached: bool
         )
     if keys.CANCEL in active.records:  # another line says what holds up the cancellation
         return keep
-    effect = describe_cancel(active.records, blocks)
+    effect = describe_cancel(pivot_in(active.records, blocks))
     return f"{keep}. {effect}. To cancel it: `{command_line('cancel', active.workflow)}`"

@@ -1,13 +1,14 @@
-"""The status of a workflow, also in a store without a catalog, such as a split store."""
+"""The status and the history of a workflow, also in a store that has no catalog."""
 
 from collections.abc import Mapping
 from datetime import datetime
 
 import durable_flow.runtime
-from durable_core import Store, keys
+from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed, RecordSearch, State, Written
 from durable_core.engines.stores import agrees_with_load, load_at_least
-from durable_core.history.sealing import Sealer
+from durable_core.history.sealing import CODEC_NOTE, Sealer
+from durable_flow.runtime.history._codec_note import is_of_other_codec
 
 
 def has_catalog(store: object) -> bool:
@@ -20,6 +21,17 @@ async def read_status(store: Store, workflow: str) -> Listed | None:
     if has_catalog(store):
         return await durable_flow.runtime.status(store, workflow)
     return await status_from_history(store, workflow, await store.checkpointer.history(workflow))
+
+
+async def read_history(store: Store, workflow: str) -> dict[str, Written]:
+    """Returns the records of a workflow.
+
+    Raises: `NotParsed`, also where the codec reads them as other values.
+    """
+    history = await store.checkpointer.history(workflow)
+    if CODEC_NOTE in history and is_of_other_codec(history[CODEC_NOTE].value):
+        raise NotParsed(workflow, CODEC_NOTE, "", "another codec wrote it")
+    return history
 
 
 async def status_from_history(

@@ -8,7 +8,6 @@ from dataclasses import replace
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.confirmations.confirmation import Confirmation, Hazard, Subject
 from durable_console._service.reading.held import HeldRun
-from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.forcing import describe_repeats
 from durable_console._service.recovery.held import effect_of_force, refusal_of_force
 from durable_console._service.recovery.notes import of_deadlines
@@ -18,6 +17,7 @@ from durable_console._service.recovery.supplying import Target
 from durable_console._service.recovery.surveys import Survey
 from durable_console._service.text.formatting import as_text, count, headline, shortened
 from durable_core import Store
+from durable_flow._recovery.families import Families, Unreadable
 
 _FORCES = (
     "A forced retry does not undo what has followed the failure, such as a refund, and may repeat "

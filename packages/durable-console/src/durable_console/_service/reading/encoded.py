@@ -10,11 +10,11 @@ from typing import cast
 
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Failure, Listed, Written
-from durable_core.history.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
+from durable_core.history.sealing import Sealer, is_sealed, label_of
 from durable_flow._history.jobs import ENQUEUED_BY, POSITIONAL
+from durable_flow._timeline.status import read_history
 from durable_flow.runtime import status
 from durable_flow.runtime.history._by_hand import BY_HAND
-from durable_flow.runtime.history._codec_note import is_of_other_codec
 
 ADVICE = "pass the application's codec or store with --app module:attribute"
 UNREADABLE = f"(encoded: {ADVICE})"
@@ -129,17 +129,6 @@ def explain(unreadable: NotParsed) -> str:
     return (
         f"this codec cannot decode {unreadable.key!r} of workflow {unreadable.workflow!r}: {ADVICE}"
     )
-
-
-async def read_history(store: Store, workflow: str) -> dict[str, Written]:
-    """Returns the records of a workflow.
-
-    Raises: `NotParsed`, also where the codec reads them as other values.
-    """
-    history = await store.checkpointer.history(workflow)
-    if CODEC_NOTE in history and is_of_other_codec(history[CODEC_NOTE].value):
-        raise NotParsed(workflow, CODEC_NOTE, "", "another codec wrote it")
-    return history
 
 
 async def check_codec(store: Store, workflow: str) -> None:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from durable_console._service.reading.held import HeldGroup
-from durable_console._service.recovery.members import Member
 from durable_console._service.recovery.notes import RESTORE_CODE
 from durable_console._service.recovery.offers import Action, Recovery, retry_command
 from durable_console._service.recovery.retries import safe_retry
 from durable_console._service.text.formatting import count
 from durable_core.engines.records import FORCED, IN_HANDLER
 from durable_core.errors import ChildAbandoned
+from durable_flow._recovery.members import Member
 from durable_flow.runtime.history._cancellation import dismiss_command
 from durable_flow.runtime.history._held import HeldAt
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from durable_console._service.recovery.families import Families
 from durable_console._service.recovery.offers import Action, Recovery
 from durable_console._service.status.activity import awaited_turn
 from durable_core import keys
 from durable_core.contract import Catalog, Listed, offers
 from durable_core.engines.records import command_line
+from durable_flow._recovery.families import Families
 from durable_flow.runtime import status
 from durable_flow.runtime.history._schedules import schedule_name_of
 

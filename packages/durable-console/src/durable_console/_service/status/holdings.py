@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TypeAlias
 
-from durable_console._service.reading import encoded, queries
+from durable_console._service.reading import queries
 from durable_console._service.reading.concurrency import together
 from durable_core import NotParsed, Store
 from durable_core.contract import KeptSlots, LimitSeen, Listed, WaitList, Written, offers
 from durable_flow._history.limits import without_suffix
+from durable_flow._timeline.status import read_history
 from durable_flow._timeline.waits import running_steps
 from durable_flow.runtime import status
 from durable_flow.runtime.history._holds import Held, hold_key, open_holds
@@ -85,7 +86,7 @@ async def _read(store: Store, workflow: str, limits: Sequence[LimitSeen]) -> lis
         return []
     history: Mapping[str, Written] = {}
     with suppress(NotParsed):  # this process lacks the key of the codec
-        history = await encoded.read_history(store, workflow)
+        history = await read_history(store, workflow)
     return await _find(store, one, history, limits)
 
 

@@ -9,11 +9,12 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Literal, TypeAlias
 
-from durable_console._service.reading import encoded, queries
+from durable_console._service.reading import queries
 from durable_console._service.reading.known_names import known_names
 from durable_console._service.status import attempts
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed
+from durable_flow._timeline.status import read_history
 from durable_flow._timeline.timeline import Timeline, build_timeline
 from durable_flow.runtime.history._handlers import job_name
 from durable_flow.runtime.history.reasons import JOB_STEP, split_reason
@@ -61,7 +62,7 @@ async def _noun_of_name(store: Store, name: str) -> Noun | None:
         if one.moved is None or one.records > _MOST_RECORDS:
             continue
         try:
-            history = await encoded.read_history(store, one.workflow)
+            history = await read_history(store, one.workflow)
         except NotParsed:
             return None
         timeline = build_timeline(one, history, None, one.moved)

@@ -9,9 +9,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from typing import cast
 
 from durable_core.contract import State, Torn
-from durable_flow._history.limits import is_declared_limit
-from durable_flow._timeline.wording import error_first
-from durable_flow.runtime.history.reasons import JOB_STEP
+from durable_flow._timeline.wording import error_first, is_named_step
 
 STATES: tuple[State, ...] = (
     "failed",
@@ -204,11 +202,6 @@ def choices(wanted: str) -> list[str]:
 def headline(reason: str) -> str:
     """Returns the line of a reason that names the error."""
     return error_first(reason).strip().partition("\n")[0]
-
-
-def is_named_step(step: str) -> bool:
-    """Returns whether the application has chosen the name of a step."""
-    return step not in ("", JOB_STEP) and not is_declared_limit(step)
 
 
 def of_step(preposition: str, step: str, noun: str = "step") -> str:

@@ -8,10 +8,10 @@ from typing import Literal, NamedTuple
 
 from durable_console._service.reading import queries
 from durable_console._service.status.holdings import Holdings, slots_of
-from durable_console._service.text.formatting import is_named_step
 from durable_console._web.presenters.shortlist import Shortlist
 from durable_core.contract import LimitSeen
 from durable_flow._history.limits import period_of, without_suffix
+from durable_flow._timeline.wording import is_named_step
 
 _MOST_RUNS = 20  # of each list
 

@@ -14,11 +14,12 @@ from durable_console._service.recovery.held import describe
 from durable_console._service.status import activity
 from durable_console._service.status.obstacles import Obstacle
 from durable_console._service.status.remarks import Remarks
-from durable_console._service.text.formatting import distance, headline, is_named_step
+from durable_console._service.text.formatting import distance, headline
 from durable_console._web.pages import page_of_obstacle, visible
 from durable_console._web.presenters.inline import ago, clipped, link, span, until
 from durable_core.contract import Listed, Wait
 from durable_flow._timeline.waits import overdue_steps, running_steps, snoozes_until
+from durable_flow._timeline.wording import is_named_step
 from durable_flow.runtime.history._held import held_at
 
 _NO_CHILDREN: Mapping[str, str] = MappingProxyType({})

@@ -7,9 +7,8 @@ from itertools import dropwhile
 from durable_core import keys
 from durable_core.engines.records import (
     History,
-    attempt_key,
     attempt_keys,
-    exhausted_key,
+    failure_key,
     read_failure,
 )
 from durable_core.errors import NotParsed
@@ -44,21 +43,18 @@ def fails_with_lost_attempt(records: History, reason: str, failed: Collection[st
 def may_have_been_acted_on(records: History, failed: Collection[str]) -> bool:
     """Returns whether the workflow or a relative may have gone on from these failed calls."""
     has_failed_child = any(keys.CHILD + call in records for call in failed)
-    return keys.PARENT in records or has_failed_child or _has_call_after(records, failed)
-
-
-def _has_call_after(records: History, failed: Collection[str]) -> bool:
-    """Returns whether another call has a record that is later than the failure of one of these."""
-    marks = {prefix + call for call in failed for prefix in (keys.FAILED, keys.START)}
     with suppress(NotParsed):  # as above
-        marks.update(child_end_key(records, call) or attempt_key(call, 1) for call in failed)
-    later = map(keys.call_of, dropwhile(lambda key: key not in marks, records))
-    return any(call not in failed and not keys.is_reserved(call) for call in later)
+        if any(has_step_after(records, call) for call in failed):
+            return True
+    return keys.PARENT in records or has_failed_child
 
 
 def has_step_after(records: History, call: str) -> bool:
-    """Returns whether another step or child has a record that is later than a call's failure."""
-    failure = exhausted_key(records, call) or child_end_key(records, call)
+    """Returns whether another step or child has a record that is later than a call's failure.
+
+    The start of an `at_most_once` step stands for a failure that has no record.
+    """
+    failure = failure_key(records, call) or child_end_key(records, call) or keys.START + call
     later = dropwhile(lambda key: key != failure, records)
     others = (keys.call_of(key) for key in later if not key.startswith(_OF_WAITS))
     return any(other != call and not keys.is_reserved(other) for other in others)

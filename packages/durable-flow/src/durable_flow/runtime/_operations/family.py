@@ -21,7 +21,7 @@ from typing import cast
 from durable_core import keys
 from durable_core.contract import Durable, Failed, Recorded
 from durable_core.engines.failures import attach_details, details_of
-from durable_core.engines.stores import thresholds
+from durable_core.engines.stores import load_at_least, thresholds
 from durable_core.errors import NotAsked, NotParsed
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime import history
@@ -29,6 +29,7 @@ from durable_flow.runtime._operations.details import with_noted_details
 from durable_flow.runtime._operations.store_calls import revive_failed, send_to_engine
 from durable_flow.runtime.history._children import (
     NOTICE,
+    has_left_child,
     noted_children,
     starting_call,
     starting_link,
@@ -73,6 +74,12 @@ async def is_ending(durable: Durable, parent: str) -> bool:
     """Returns whether a parent is cancelled, or is being deleted. [RUN-CANCEL-CHILD]"""
     records = await durable.checkpointer.load(parent)
     return keys.CANCEL in records or keys.DELETING in records
+
+
+async def has_parent_ended(durable: Durable, parent: str, child: history.History) -> bool:
+    """Is `has_left_child` for a parent that has yet to be read."""
+    records = await load_at_least(durable.checkpointer, parent, [keys.OUTCOME, keys.LIFE])
+    return has_left_child(records, child)
 
 
 async def wake_parent(durable: Durable, parent: str) -> None:

@@ -13,10 +13,11 @@
 from contextlib import suppress
 
 from durable_core import keys
-from durable_core.contract import Catalog, Durable, Failed, Finished, offers
+from durable_core.contract import Catalog, Durable, Failed, offers
 from durable_core.engines.stores import can_read, listed_in, load_at_least
 from durable_core.errors import NotParsed, RetryRefused
 from durable_flow.runtime import history
+from durable_flow.runtime._operations.family import has_parent_ended
 from durable_flow.runtime._operations.store_calls import send_to_engine
 from durable_flow.runtime.history._child_ids import is_group
 from durable_flow.runtime.history._held import held_at
@@ -34,8 +35,8 @@ async def check_retry(store: Durable, workflow: str) -> None:
         refusal = standing_refusal(records)
         if refusal is not None and refusal.is_futile:
             raise RetryRefused(workflow, refusal.reason, refusal.remedy)
-        if (parent := _deciding_parent(records)) is not None:
-            raise await _refusal_of_child(store, workflow, parent)
+        if (parent := deciding_parent(records)) is not None:
+            raise await _refusal_of_child(store, workflow, records, parent)
 
 
 async def request_force(store: Durable, workflow: str) -> None:
@@ -67,14 +68,15 @@ async def _record_force(store: Durable, workflow: str) -> bool:
     return await send_to_engine(store, workflow, *force_request())
 
 
-def _deciding_parent(records: history.History) -> str | None:
+def deciding_parent(records: history.History) -> str | None:
     """Returns the parent of a child, unless that child has only its cleanup left."""
     return None if keys.CANCEL in records else history.parent_of(records)
 
 
-async def _refusal_of_child(store: Durable, child: str, parent: str) -> RetryRefused:
-    ended = await store.result(parent)
-    if isinstance(ended, Finished):
+async def _refusal_of_child(
+    store: Durable, child: str, records: history.History, parent: str
+) -> RetryRefused:
+    if await has_parent_ended(store, parent, records):
         reason = f"{parent}, which started it, has ended without it"
         return RetryRefused(child, reason, "Start another one")
     outermost = await _outermost_failed(store, parent)
@@ -91,7 +93,7 @@ async def _outermost_failed(store: Durable, parent: str) -> str:
     seen = {parent}
     while is_group(parent) or isinstance(await store.result(parent), Failed):
         records = await load_at_least(store.checkpointer, parent, [keys.PARENT, keys.CANCEL])
-        above = history.parent_of(records) if is_group(parent) else _deciding_parent(records)
+        above = history.parent_of(records) if is_group(parent) else deciding_parent(records)
         if above is None or above in seen:
             break
         seen.add(parent := above)

@@ -23,7 +23,7 @@ from durable_core.engines.records import (
     count_numbered,
     read_outcome,
 )
-from durable_core.engines.values import is_dict
+from durable_core.engines.values import is_dict, is_list
 from durable_core.errors import NotParsed
 from durable_flow.runtime.history._records import format_1_keys
 
@@ -179,3 +179,12 @@ def parent_of(records: History) -> str | None:
             return parent
         case _:
             return None
+
+
+def has_left_child(parent: History, child: History) -> bool:
+    """Returns whether the run that started a child has finished, or has continued as new."""
+    if keys.OUTCOME in parent:
+        return True
+    life = parent[keys.LIFE] if keys.LIFE in parent else None
+    link = child[keys.PARENT]
+    return life is not None and is_list(link) and list(link[2:]) != [life]

@@ -15,7 +15,7 @@ LINK = "durable_flow.runtime.worker._features.parent:ParentLink"
 REVIVAL = "durable_flow.runtime._engine.records.revival"
 
 
-@breaks("RUN-RETRY-CHILD", f"{CHECKS}:_deciding_parent", "a child is retried alone")
+@breaks("RUN-RETRY-CHILD", f"{CHECKS}:deciding_parent", "a child is retried alone")
 def _(real, records):
     return None
 

@@ -7,11 +7,16 @@ from durable_core.backend.crossings import on_behalf_of
 from durable_core.contract import Failed, Finished
 from durable_core.engines.failures import attach_details, details_of
 from durable_core.engines.records import as_noted
-from durable_core.engines.values import is_list
 from durable_core.errors import Fenced, GiveUp
-from durable_core.keys import CANCEL, INPUT, LIFE, PARENT
+from durable_core.keys import CANCEL, INPUT, PARENT
 from durable_flow.runtime import history
-from durable_flow.runtime._operations.family import is_ending, is_left_over, report_end, wake_parent
+from durable_flow.runtime._operations.family import (
+    has_parent_ended,
+    is_ending,
+    is_left_over,
+    report_end,
+    wake_parent,
+)
 from durable_flow.runtime.history._cancellation import cancel_reason
 from durable_flow.runtime.history._children import starting_link
 from durable_flow.runtime.history._records import last_failure_id, reported_trace
@@ -71,7 +76,7 @@ class ParentLink(Feature):
                 # its worker died after the parent had the failure, and before the store had it
                 return Fail(reported, None, error=GiveUp(reported), trace=reported_trace(records))
             # the parent of a cancelled child does not wait for a cleanup that has failed
-            if not self._is_cancelled and await self._has_parent_ended(parent, records[PARENT]):
+            if not self._is_cancelled and await has_parent_ended(self._store, parent, records):
                 why = f" ({parent}, which started it, has ended without it: start another one)"
                 reason = reported.removesuffix(why) + why  # it may have been refused before
                 return Fail(reason, None, error=RetryRefused(reason), trace=reported_trace(records))
@@ -79,13 +84,6 @@ class ParentLink(Feature):
         holder = self._lease.turn.holder
         await self._store.checkpointer.record(holder, history.began_key(holder.token), None)
         return None
-
-    async def _has_parent_ended(self, parent: str, link: object) -> bool:
-        """Returns whether the iteration of the parent that started this workflow is over."""
-        if isinstance(await self._store.result(parent), Finished):
-            return True
-        life = (await self._store.checkpointer.load(parent)).get(LIFE)
-        return life is not None and is_list(link) and list(link[2:]) != [life]
 
     async def announce_end(self, end: Finish | Fail) -> None:
         """Notifies the parent. A failure is first noted in the child's records."""

@@ -1,20 +1,15 @@
-"""Explains why a retry would only replay a failure."""
-
-from __future__ import annotations
+"""Finds why a retry would only replay a failure."""
 
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Literal
 
-from durable_console._service.recovery.families import Families, Unreadable
-from durable_console._service.recovery.members import Member
+from durable_flow._recovery.families import Families, Unreadable
+from durable_flow._recovery.members import Member
 from durable_flow._timeline.asks import unanswered_asks
+from durable_flow.runtime.history._children import has_left_child
 
-NEW_RUN = (
-    "To try again, start a new run under a new id, because the old id has the old idempotency keys."
-)
-
-_NEW_CHILD = "To try that one again, start it under a new id, which gives it new idempotency keys."
-_CHILD_ENDS = {"Cancelled": "was cancelled", "Deleted": "was deleted"}
+_FINAL_ENDS = "Cancelled", "Deleted"  # of a child
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,49 +17,65 @@ class Futility:
     """Why a retry cannot help.
 
     Attributes:
+        cause: The parent of `member` has ended, its saga is undone, it was cancelled, the child of
+            its `call` is gone, or the failure of its `call` is final.
         member: The workflow itself, or a descendant that its retry reaches.
-        call: The call of that member whose failure stays. Without one, neither new code nor a fork
-            is offered.
         gone_on: A descendant that was retried alone, or "".
     """
 
-    said: str
+    cause: Literal["parent ended", "undone", "cancelled", "child gone", "final"]
     member: Member
     call: str = ""
     gone_on: str = ""
+
+    @property
+    def may_run_anew(self) -> bool:
+        """Whether new code or a fork may get past the failure."""
+        return self.cause == "final"
 
 
 async def find_futility(families: Families, top: Member) -> Futility | None:
     """Searches a workflow and the descendants that its retry reaches. Raises: `Unreadable`."""
     if not top.is_failed or top.cancelled_by_force:
         return None
-    parent = await families.read(top.parent) if top.parent and not top.is_cancelled else None
-    if parent is not None and parent.listed.state == "finished":  # the worker refuses to run it
-        said = f"A retry cannot help {top.workflow}: its parent {top.parent} has ended without it."
-        return Futility(said, top)
+    parent = await families.read(top.parent) if top.parent and top.needs_parent else None
+    if parent is not None and has_left_child(parent.records, top.records):
+        return Futility("parent ended", top)
     async for member in families.reached_by_retry(top):
         if await families.has_ended_as_undone(member):
-            said = f"A retry cannot help {member.workflow}: its saga is undone."
-            if top.request is not None:  # which gets no new run
-                return Futility(said, top)
-            return Futility(f"{said} {NEW_RUN}" if member is top else f"{said} {_NEW_CHILD}", top)
+            return Futility("undone", member)
         if member.has_ended_as_cancelled:
-            said = f"A retry cannot help {top.workflow}: {member.workflow} was cancelled."
-            return Futility(said, top)
+            return Futility("cancelled", member)
         for child in member.rerun_children if member.is_failed else ():
             if await families.read(child) is None:
-                said = f"{child} is gone. Check whether it had finished before you go on."
-                return Futility(f"A retry cannot help {top.workflow}: {said}", top)
+                return Futility("child gone", member, member.call_by_child[child])
         if call := await final_failure(families, member):
-            said = f"A retry cannot help {member.workflow} unless its code has changed"
-            gone_on = await _find_gone_on(families, member)
-            return Futility(f"{said}: {_explain(member, call)}.", member, call, gone_on)
+            return Futility("final", member, call, await _find_gone_on(families, member))
     return None
 
 
+async def find_missing_child(families: Families, top: Member) -> tuple[str, Member | None]:
+    """Returns a child whose result no retry brings, or "". A failed one comes with its member.
+
+    Another failure has ended its parent, so nothing shows whether its branch can do without it.
+    """
+    async for member in families.reached_by_retry(top):
+        if member.is_cancelled or not member.is_failed:
+            continue
+        for call, child in member.children.items():
+            if member.child_end(call) == "Cancelled" and member.has_failed_with(ExceptionGroup):
+                return child, None
+        for child in member.kept_children:
+            is_unseen = member.call_by_child[child] in member.unseen_calls
+            below = await families.read(child) if is_unseen else None
+            if below is not None and await find_futility(families, below):
+                return child, below
+    return "", None
+
+
 async def _find_gone_on(families: Families, top: Member) -> str:
-    with suppress(Unreadable):  # a caution says so
-        async for below in families.descend(top, lambda one: one.failed_children):
+    with suppress(Unreadable):  # which is a hazard
+        async for below in families.failed_below(top):
             if below.has_gone_on and (not below.is_cancelled or below.listed.state == "finished"):
                 return below.workflow
     return ""
@@ -114,7 +125,7 @@ def _has_new_round(member: Member, call: str) -> bool:
     if (
         recorded.has_result
         or recorded.declared_failure_key
-        or member.child_end(call) in _CHILD_ENDS
+        or member.child_end(call) in _FINAL_ENDS
     ):
         return False
     return recorded.is_prepared_for_retry
@@ -128,15 +139,3 @@ def _is_failure_final(member: Member, call: str) -> bool:
     if recorded.has_result or call in member.noted or _has_new_round(member, call):
         return False
     return bool(member.child_end(call)) or recorded.has_failed
-
-
-def _explain(member: Member, call: str) -> str:
-    if child := member.children.get(call):
-        if ended := _CHILD_ENDS.get(member.child_end(call)):
-            return f"its child {child} {ended}, and does not run again"
-        return f"it has already acted on the failure of its child {child}, which does not run again"
-    if answer := unanswered_asks(member.records).get(call):
-        return f"the request of {call!r} was {answer.why}, and a retry does not ask again"
-    if member.call(call).declared_failure_key:
-        return f"the failure of its step {call!r} is recorded as the result of that step"
-    return f"it has already acted on the failure of its step {call!r}, which does not run again"

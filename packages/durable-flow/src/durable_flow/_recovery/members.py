@@ -1,23 +1,22 @@
 """What the history of one workflow shows about its failure."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Collection, Iterator, Mapping
 from datetime import datetime
 from functools import cached_property
 
-from durable_console._service.recovery.pivots import Pivot, pivot_in
-from durable_console._service.text.formatting import is_named_step
 from durable_core import keys
 from durable_core.contract import Listed, Written
 from durable_flow._history.finishes import BEGUN
 from durable_flow._history.sagas import (
     Decision,
+    Pivot,
     decision_key,
     decisions_in,
     ends_with_decision,
+    noted_open,
     open_undos,
+    pivot_in,
 )
 from durable_flow._timeline.asks import open_asks
 from durable_flow._timeline.entities import (
@@ -27,13 +26,16 @@ from durable_flow._timeline.entities import (
     read_line,
     read_request,
 )
+from durable_flow._timeline.wording import is_named_step
 from durable_flow.runtime import history
+from durable_flow.runtime._operations.retry_checks import deciding_parent
 from durable_flow.runtime.history._cancellation import HoldUp, has_ended_as_cancelled
 from durable_flow.runtime.history._child_ids import batch_of, is_group, is_item
 from durable_flow.runtime.history._children import end_key
 from durable_flow.runtime.history._deadlines import current_deadline
 from durable_flow.runtime.history._forks import answer_keys
 from durable_flow.runtime.history._refusals import Refusal, standing_refusal
+from durable_flow.runtime.history._traces import mentions_error
 from durable_flow.runtime.history.reader._inspected_call import InspectedCall
 from durable_flow.runtime.history.reader._inspection import Inspection
 from durable_flow.runtime.history.reasons import JOB_STEP, split_reason
@@ -102,6 +104,10 @@ class Member:
         """Returns whether its last failure is a `GiveUp` with this text."""
         return (self.listed.reason or "")[:_COMPARED] == text[:_COMPARED]
 
+    def has_failed_with(self, error: type[Exception]) -> bool:
+        """Returns whether the stored reason names an exception."""
+        return mentions_error(self.listed.reason or "", error)
+
     # Sagas
 
     @cached_property
@@ -114,10 +120,20 @@ class Member:
         """The undos of the sagas inside which it has failed, and that have not ended since."""
         return open_undos(self.records)
 
+    @property
+    def next_undo(self) -> str:
+        """The next undo of a saga that is being undone, or ""."""
+        return next((undo for one in self.decisions for undo in one.owed(self.records)), "")
+
     @cached_property
     def pivot(self) -> Pivot | None:
         """Where it stands to the point of no return of its last saga, if that is known."""
         return pivot_in(self.records)
+
+    @property
+    def is_finish_in_reach(self) -> bool:
+        """Whether each open block has a `finish`, and the last failed pass has entered it."""
+        return all(block.has_finish for block in noted_open(self.records).values())
 
     @property
     def begun_pivot(self) -> str:
@@ -128,6 +144,14 @@ class Member:
     def unanswered_pivot(self) -> str:
         """That step if it has no answer yet, or ""."""
         return self.pivot.step if self.pivot and self.pivot.side == "at" else ""
+
+    @property
+    def is_pivot_in_trouble(self) -> bool:
+        """Whether that step has failed or lost its worker, or holds up a cancellation."""
+        if not (step := self.unanswered_pivot):
+            return False
+        has_failed = self.is_failed or self.listed.lapses > 0 or self.call(step).was_tried
+        return has_failed or self.hold_up is not None
 
     def precedes_pivot(self, call: str) -> bool:
         """Returns whether a call has begun before the `begun_pivot`."""
@@ -182,7 +206,7 @@ class Member:
     @property
     def needs_parent(self) -> bool:
         """Whether it is a failed child with more left to do than its cleanup. [RUN-RETRY-CHILD]"""
-        return self.is_failed and self.parent is not None and not self.is_cancelled
+        return self.is_failed and deciding_parent(self.records) is not None
 
     @cached_property
     def noted(self) -> frozenset[str]:
@@ -319,6 +343,10 @@ class Member:
     def first_failure(self, call: str) -> str | None:
         """Returns the key of the first failure of a call that the workflow's code could see."""
         return self.call(call).first_failure_key
+
+    def is_followed(self, call: str) -> bool:
+        """Returns whether another call has followed the first failure of a call."""
+        return any(self.calls_after(self.first_failure(call), call))
 
     def calls_after(self, key: str | None, call: str) -> Iterator[str]:
         """Yields the calls that are newer than a record of `call`, except the rest of its batch."""

@@ -1,20 +1,17 @@
 """Reads the members of families, each once, so that many children cost one read of their parent."""
 
-from __future__ import annotations
-
 import math
+from asyncio import gather  # noqa: TID251  # a task group would wrap the store's error
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeAlias
 
-from durable_console._service.reading.concurrency import together
-from durable_console._service.reading.encoded import ADVICE, read_history
-from durable_console._service.recovery.members import Member
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed, Torn, Written
 from durable_flow._history.finishes import BEGUN
 from durable_flow._history.sagas import UNDOING
-from durable_flow._timeline.status import has_catalog, read_status
+from durable_flow._recovery.members import Member
+from durable_flow._timeline.status import has_catalog, read_history, read_status
 from durable_flow._timeline.timeline import find_failed_step
 from durable_flow.runtime.history._child_ids import is_group
 from durable_flow.runtime.history._entities import role_of
@@ -26,7 +23,12 @@ _AT_ONCE = 20
 
 
 class Unreadable(Exception):
-    """A member was not read. The message says why, and what to do."""
+    """A member was not read: the codec cannot decode it, or else enough have been read."""
+
+    def __init__(self, workflow: str, *, is_undecoded: bool) -> None:
+        super().__init__(workflow)
+        self.workflow = workflow
+        self.is_undecoded = is_undecoded
 
 
 class Families:
@@ -44,9 +46,7 @@ class Families:
         await self._fetch(workflow, listed)
         if workflow in self._members:
             return self._members[workflow]
-        if workflow in self._undecoded:
-            raise Unreadable(f"{workflow} cannot be read, and so was not checked: {ADVICE}.")
-        raise Unreadable("This page has not checked the whole family: durable show does.")
+        raise Unreadable(workflow, is_undecoded=workflow in self._undecoded)
 
     @property
     def is_cut_short(self) -> bool:
@@ -80,7 +80,7 @@ class Families:
         for first in range(0, len(workflows), _AT_ONCE):
             batch = workflows[first : first + _AT_ONCE]
             if self._reads_left:
-                await together(*(self._fetch(one.workflow, one) for one in batch))
+                await gather(*(self._fetch(one.workflow, one) for one in batch))
             for one in batch:
                 yield one
                 member = self._members.get(one.workflow)
@@ -104,7 +104,7 @@ class Families:
             batch = [child for child in pending[:_AT_ONCE] if child not in seen]
             del pending[:_AT_ONCE]
             seen.update(batch)
-            await together(*map(self._fetch, batch))
+            await gather(*map(self._fetch, batch))
             for child in batch:
                 if member := await self.read(child):
                     yield member
@@ -113,6 +113,10 @@ class Families:
     def reached_by_retry(self, top: Member) -> AsyncIterator[Member]:
         """Yields a member, and the descendants that its retry reaches."""
         return self.descend(top, lambda member: member.rerun_children)
+
+    def failed_below(self, top: Member) -> AsyncIterator[Member]:
+        """Yields a member, and the descendants whose failures have come up to it."""
+        return self.descend(top, lambda member: member.failed_children)
 
     async def retrying_parents(self, member: Member) -> list[Member]:
         """Returns the failed ancestors whose retry reaches a member, the nearest first."""

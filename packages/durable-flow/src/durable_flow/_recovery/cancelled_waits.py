@@ -4,13 +4,11 @@ A store lists the waits of the last pass, which may be from before the request. 
 question of its own, and a saga that is past its point of no return still needs its answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
-from durable_console._service.recovery.pivots import pivot_in
 from durable_core import keys
 from durable_core.contract import Listed, Written
+from durable_flow._history.sagas import pivot_in
 from durable_flow._timeline.entities import is_cancel_ignored
 from durable_flow.runtime.history.reader._inspection import Inspection
 

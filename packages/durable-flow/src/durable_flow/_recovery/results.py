@@ -1,0 +1,109 @@
+"""Which calls take a result from an operator: cut-off steps, a `Saga.finish`, ended children."""
+
+from typing import Literal, TypeAlias
+
+from durable_core.contract import Torn
+from durable_flow._recovery.families import Families
+from durable_flow._recovery.hazards import find_hazards
+from durable_flow._recovery.members import Member
+from durable_flow.runtime.history._child_ids import is_group
+
+NoResult: TypeAlias = Literal[
+    "has result",
+    "group",
+    "child ended",
+    "child not failed",
+    "child unseen",
+    "child followed",
+    "child finished",
+    "child cancelling",
+    "child can run",
+    "pivot of child",
+    "pivot not failed",
+    "retried",
+    "followed",
+    "not cut off",
+]
+
+
+async def why_step_takes_none(
+    families: Families, member: Member, step: str, *, is_safe: bool
+) -> NoResult | None:
+    """Returns `None` for a step that takes a result. Any unknown outcome does unless `is_safe`."""
+    call = member.call(step)
+    if not is_safe and member.is_failed and call.is_outcome_unknown:
+        return None
+    for hazard in await find_hazards(families, member.listed):
+        if hazard.takes_result and (hazard.workflow, hazard.call) == (member.workflow, step):
+            return None
+    if call.has_result and not isinstance(member.records[step], Torn):
+        return "has result"
+    if step == member.unanswered_pivot and not member.reader.is_of_later_release:
+        return why_pivot_takes_none(member)
+    awaited = () if member.is_failed else [wait.key for wait in member.listed.waiting]
+    if call.retry_due and step in awaited:
+        return "retried"
+    return "followed" if member.is_followed(step) else "not cut off"
+
+
+def why_pivot_takes_none(member: Member) -> NoResult | None:
+    """Returns `None` if the `unanswered_pivot` of a member takes a result."""
+    if member.parent:  # whose own saga a result of the wrong type would undo
+        return "pivot of child"
+    return None if member.is_pivot_in_trouble else "pivot not failed"
+
+
+async def why_child_takes_none(families: Families, parent: Member, call: str) -> NoResult | None:
+    """Returns `None` if the call of a child takes a result."""
+    child = parent.children[call]
+    if parent.call(call).has_result:
+        return "has result"
+    if is_group(child):
+        return "group"
+    if parent.child_end(call) in ("Cancelled", "Deleted"):
+        return "child ended"
+    if not parent.is_failed or child not in parent.failed_children:
+        return "child not failed"
+    if child not in await replaceable_children(families, parent):
+        is_unseen = child in parent.kept_children and not parent.is_followed(call)
+        return "child unseen" if is_unseen else "child followed"
+    below = await families.read(child)
+    if below is None or below.has_ended_as_cancelled:
+        return None
+    if below.listed.state == "finished":
+        return "child finished"
+    return "child cancelling" if below.is_cancelled else "child can run"
+
+
+async def parent_of_call(families: Families, caller: Member, call: str) -> Member | None:
+    """Returns the caller or its group, if the call has started a child there."""
+
+    def groups_of(member: Member) -> list[str]:
+        return [child for child in member.failed_children if is_group(child)]
+
+    async for member in families.descend(caller, groups_of):
+        if call in member.calls:
+            return member if call in member.children else None
+    return None
+
+
+def replaceable_in(parent: Member) -> list[str]:
+    """Returns the failed children that a retry reaches, unless a call may have compensated."""
+    return parent.rerun_children if parent.is_failed and not parent.reactions else []
+
+
+async def replaceable_children(families: Families, caller: Member) -> dict[str, Member]:
+    """Returns the failed children in place of whose ends a retry would take recorded results.
+
+    Each comes with its parent: the caller, or a group of its `run.children`.
+    """
+
+    def groups_of(member: Member) -> list[str]:
+        return [child for child in replaceable_in(member) if is_group(child)]
+
+    return {
+        child: parent
+        async for parent in families.descend(await families.caller_of(caller), groups_of)
+        for child in replaceable_in(parent)
+        if not is_group(child)
+    }
