@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
+from urllib.parse import urlencode
 
 from asgiref.sync import async_to_sync
 from django.conf import settings
@@ -12,6 +13,7 @@ from django.core.exceptions import PermissionDenied
 from django.db import connections, transaction
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.urls import NoReverseMatch, URLPattern, re_path, reverse
+from django.utils.encoding import escape_uri_path
 from django.views.decorators.csrf import csrf_exempt
 from starlette.types import ASGIApp, Message, Scope
 
@@ -121,7 +123,16 @@ def _refuse(request: HttpRequest, login_url: str) -> HttpResponse:
         raise PermissionDenied
     from django.contrib.auth.views import redirect_to_login  # which needs the apps loaded
 
-    return redirect_to_login(request.get_full_path(), login_url)
+    return redirect_to_login(_address_after_login(request), login_url)
+
+
+def _address_after_login(request: HttpRequest) -> str:
+    """A form is lost on the way. Its address then says so, and links to the page that had it."""
+    if request.method != "POST":
+        return request.get_full_path()
+    path, mark, query = request.headers.get("referer", "").partition("?")
+    back = path.rpartition("/")[2] + mark + query
+    return f"{escape_uri_path(request.path)}?{urlencode({'back': back})}"
 
 
 def _check_permission(permission: object) -> None:

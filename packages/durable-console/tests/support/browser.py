@@ -178,6 +178,10 @@ class Browser:
         )
         path.write_bytes(base64.b64decode(cast("dict[str, str]", taken)["data"]))
 
+    def forget_cookies(self) -> None:
+        """Ends every session of a site."""
+        self._tell("Network.clearBrowserCookies", {})
+
     def complaints(self) -> list[str]:
         """Returns what the page wrote to the console since the last call: errors, and what the
         policy refused.

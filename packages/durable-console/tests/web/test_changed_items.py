@@ -96,8 +96,8 @@ async def test_the_next_iteration_is_cancelled_but_not_answered(desk):
     await work(desk)
     form = hidden_in(page, "answer") | {"value": "true"}
     refusal = await assert_refused(desk, "answer", form, "loop/1 has begun again")
-    assert 'name="value" value="true"' in refusal
-    assert " disabled>Send" in refusal
+    assert '<pre class="value">true</pre>' in refusal
+    assert "<form" not in refusal
     await desk.submit(page, "cancel")
 
 
@@ -162,11 +162,7 @@ async def test_a_corrected_form_has_all_its_hidden_fields(desk):
     [
         ("/list?contains=ann&before=soon", None, 'name="before" value="soon"'),
         ("/failed?since=soon", None, 'name="since" value="soon"'),
-        (
-            "/count-backfill-schedule",
-            {"name": "order", "since": "soon"},
-            'name="since" value="soon"',
-        ),
+        ("/start", {"workflow": "order/1", "delay": "soon"}, 'name="delay" value="soon"'),
     ],
 )
 async def test_an_error_page_has_the_menu_and_the_form(desk, path, form, field):

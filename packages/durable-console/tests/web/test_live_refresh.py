@@ -159,7 +159,7 @@ def test_an_amount_stays_with_a_question_that_somebody_else_has_answered(browser
     assert "no longer applies" in browser.text("#notice")
     browser.load_by(browser.enter)
     assert "400" in browser.text(".lead")
-    assert browser.run("return document.querySelector('[name=value]').value") == "500"
+    assert browser.text("main pre") == "500"
     assert "discount" not in site.do(site.store.checkpointer.load("offer/1"))
 
 

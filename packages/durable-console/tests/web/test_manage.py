@@ -212,7 +212,7 @@ async def test_each_write_is_logged_with_who_made_it_and_without_values(site, ca
     lines = [one for one in caplog.record_tuples if one[0] == "durable_console.audit"]
     target = "ann\\nroot (192.0.2.7): answer workflow='label/a' key='weight'"
     assert [line[1:] for line in lines] == [
-        (logging.INFO, f"{target}: failed with ValueError"),
+        (logging.INFO, f"{target}: failed with Mistyped"),
         (logging.INFO, f"{target}: accepted"),
         (logging.INFO, "an unknown address: pause-queue queue='gpu': accepted"),
     ]
@@ -273,7 +273,7 @@ async def test_a_selector_that_would_be_ignored_is_refused(store, site):
         "/limits?queue=gpu",
         "/list?tag=customer%3DBob&tag=region%3Deu",
         "/bulk?action=delete&state=failed&workflow=mail/0",
-        "/failed?prefix=order/",
+        "/failed?state=due",
     ):
         assert (await ask(site, path)).status == 400
     for path, form in (

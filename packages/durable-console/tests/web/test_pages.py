@@ -151,7 +151,7 @@ async def test_nobody_is_told_that_none_waits_where_not_all_were_looked_at(
     await Worker(store).settle({"nap": nap})
     page = re.sub("<[^>]*>", "", (await ask(site, "/overview")).text)
     assert "Nothing needs attention" not in page
-    assert "some workflows may wait for a signal: durable list --asking shows which" in page
+    assert "some workflows may wait for a signal" in page
     every = await queries.asking(store, await store.counts(), "nap/", all_of_them=True)
     assert (str(every), every.workflows[0].workflow) == (
         "1 workflow waits for a signal",
@@ -254,7 +254,8 @@ async def test_an_answer_is_taken_once_and_only_where_it_is_asked_for(
     again = await ask(site, "/answer", form | {"value": "false"})
     assert (again.status, "was answered before, with true" in again.text) == (400, True)
     assert (await ask(site, "/answer", form | {"workflow": "refund/none"})).status == 400
-    assert "is not JSON" in (await ask(site, "/answer", form | {"value": "yes"})).text
+    unread = {"workflow": "contract/lena", "key": "signed", "value": "yes"}
+    assert "is not JSON" in (await ask(site, "/answer", unread)).text
 
 
 async def test_an_answer_form_asks_for_the_type_that_the_workflow_waits_for(

@@ -7,7 +7,7 @@ from urllib.parse import quote, urlencode
 
 from starlette.datastructures import FormData
 
-from durable_console._web.filters import filter_fields, name_and_queue
+from durable_console._web.filters import fields_of_failed, filter_fields
 
 _PAGES_WITH_REMEDIES = ("list?", "workflow?", "schedules#")
 
@@ -24,7 +24,7 @@ def page_of_schedule(name: str, **query: str) -> str:
 
 def page_of_failed(form: FormData, **query: str) -> str:
     """Returns the address of the failures, with the filter that a form of that page repeats."""
-    fields = {"since": form.get("since"), "reason": form.get("text"), **name_and_queue(form)}
+    fields = {"since": form.get("since"), "reason": form.get("text"), **fields_of_failed(form)}
     return _with_query("failed", {**fields, **query})
 
 

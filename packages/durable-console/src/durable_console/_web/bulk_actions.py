@@ -14,7 +14,7 @@ from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.encoded import check_codec
 from durable_console._service.status.nouns import noun_for
 from durable_console._web.addresses import page_of_failed
-from durable_console._web.filters import filter_fields, name_and_queue, read_filter
+from durable_console._web.filters import fields_of_failed, filter_fields, read_filter
 from durable_console._web.forms import (
     CANCEL_REASON,
     Act,
@@ -112,7 +112,7 @@ class BulkActions:
             if entry.cause == cause and entry.job.is_running:
                 return Done(page_of_failed(form, retry=entry.id))
         since = await queries.moment(self._store, str(form.get("since", "")), UTC)
-        selection = await read_filter(self._store, name_and_queue(form))
+        selection = await read_filter(self._store, fields_of_failed(form))
         shown = replace(selection, since=since, reason=str(form.get("text", "")))
         failed = queries.with_cause(await shown.groups(self._store), *cause)
         counted = those_seen(failed, str(form.get("seen", "")))

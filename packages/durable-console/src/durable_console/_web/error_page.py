@@ -1,29 +1,39 @@
-"""The page of an error: what went wrong, and what can be done next."""
+"""The page of an error: what went wrong, and what can be done next.
+
+It offers a form again only if that can succeed: after an error about a typed field, or after a
+failure of the console or its store. Otherwise it shows what was typed as text.
+"""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 
 from starlette.datastructures import FormData
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import Response
+from starlette.responses import RedirectResponse, Response
 
-from durable_console._service.actions.operations import AnswerCancelled
 from durable_console._service.reading import encoded
 from durable_console._web.addresses import page_of_form
-from durable_console._web.filters import (
-    check_selectors,
-)
+from durable_console._web.filters import check_selectors
+from durable_console._web.guard import HEADERS
+from durable_console._web.presenters.errors import ErrorPage
 from durable_console._web.refused_forms import RefusedForm, refused_form
 from durable_console._web.rendering import Renderer
 from durable_console._web.seen import Changed
+from durable_console._web.typed_fields import Mistyped, about
 from durable_core.errors import DurableError, NotParsed
 
 log: logging.Logger = logging.getLogger("durable_console")
 
 type View = Callable[[Request], Awaitable[Response]]
+
+_UNAVAILABLE = 503
+_WITHOUT_FORM = (
+    "Nothing was done, because this request came without its form. If you had to log in again, go "
+    "back and send the form once more."
+)
 
 
 class ErrorPages:
@@ -37,39 +47,51 @@ class ErrorPages:
 
         async def answer(request: Request) -> Response:
             try:
-                _check_address(request)
-                return await view(request)
+                with about():  # a page refuses only what its address asks for
+                    _check_address(request)
+                    return await view(request)
             except Exception as error:
+                is_search = request.method != "POST"
                 search = refused_form("get", _route_of(request), request.query_params)
-                return self._render(*_explain(error), search)
+                return self._of_error(error, search if is_search else None)
 
         return answer
 
     def saying(self, sentence: str, status: int) -> Response:
         """Returns a page that has only a sentence."""
-        return self._render(sentence, status)
+        return self._render(ErrorPage(sentence), status)
 
     def of_action(self, error: Exception, action: str, form: FormData) -> Response:
         """Returns the page of a form whose action has raised an error."""
-        return self._render(
-            *_explain(error),
-            refused_form("post", action, form),
-            page_of_form(action, form),
-            has_changed=isinstance(error, (Changed, AnswerCancelled)),
-        )
+        return self._of_error(error, refused_form("post", action, form), page_of_form(action, form))
 
-    def _render(
-        self,
-        sentence: str,
-        status: int,
-        form: RefusedForm | None = None,
-        back: str = "",
-        *,
-        has_changed: bool = False,
+    def of_address(
+        self, request: Request, views: Collection[str], actions: Collection[str]
     ) -> Response:
-        return self._renderer.render_without_store(
-            "said", status, sentence=sentence, form=form, back=back, has_changed=has_changed
-        )
+        """Answers a request that no route takes."""
+        route = _route_of(request)
+        if depth := _depth_of(request):  # the menu and the styles have relative addresses
+            return RedirectResponse(f"{'../' * depth}unknown", 307, HEADERS)
+        if route in actions:  # a login leads here if it has interrupted a form
+            back = request.query_params.get("back", "")
+            is_page = back.partition("?")[0] in views
+            answer = self._render(ErrorPage(_WITHOUT_FORM, back if is_page else ""), 405)
+            answer.headers["Allow"] = "POST"
+        elif request.method in ("GET", "HEAD"):
+            answer = self.saying("The console has no page at this address.", 404)
+        else:
+            answer = self.saying(f"Nothing was done: this address takes no {request.method}.", 405)
+            answer.headers["Allow"] = "GET, HEAD"
+        return answer
+
+    def _of_error(self, error: Exception, form: RefusedForm | None, back: str = "") -> Response:
+        message, status = _explain(error)
+        may_succeed = isinstance(error, Mistyped) or status == _UNAVAILABLE
+        wrong = None if form is None else form.input_of(error)
+        return self._render(ErrorPage(message, back, form, may_succeed, wrong), status)
+
+    def _render(self, page: ErrorPage, status: int) -> Response:
+        return self._renderer.render_without_store("said", status, page=page)
 
 
 def _explain(error: Exception) -> tuple[str, int]:
@@ -85,11 +107,18 @@ def _explain(error: Exception) -> tuple[str, int]:
             return error.detail, error.status_code
         case _:
             log.error("a request has failed", exc_info=error)
-            return "The console's log has the cause.", 503
+            return "The console's log has the cause.", _UNAVAILABLE
 
 
 def _route_of(request: Request) -> str:
     return request.url.path.rpartition("/")[2]
+
+
+def _depth_of(request: Request) -> int:
+    """Returns how many folders below the console a browser takes an address to be."""
+    path: str = request.scope["path"].removeprefix(request.scope.get("root_path", ""))
+    raw_path: bytes = request.scope.get("raw_path") or b""
+    return max(path.count("/") - 1 - raw_path.lower().count(b"%2f"), 0)
 
 
 def _check_address(request: Request) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from datetime import UTC
 from itertools import zip_longest
 
@@ -17,12 +16,10 @@ from durable_console._service.reading.known_names import similar_names
 from durable_console._service.recovery.surveys import survey_of
 from durable_console._service.status.nouns import noun_for
 from durable_console._web.bulk_actions import BulkActions
-from durable_console._web.filters import (
-    name_and_queue,
-    read_filter,
-)
+from durable_console._web.filters import read_failures
 from durable_console._web.presenters.failed import MOST_CAUSES, FailedPage
 from durable_console._web.rendering import MOST_RELATIVES, Renderer
+from durable_console._web.typed_fields import about
 from durable_core import Store
 from durable_core.contract import Listed
 from durable_flow._recovery.families import Families
@@ -47,9 +44,9 @@ class FailedView:
         """What failed, by reason; also only since some time, or with some text in the reason."""
         text = request.query_params.get("since", "")
         reason = request.query_params.get("reason", "")
-        since = await queries.moment(self._store, text, UTC)
-        fields = name_and_queue(request.query_params)
-        selection = replace(await read_filter(self._store, fields), since=since, reason=reason)
+        with about("since"):
+            since = await queries.moment(self._store, text, UTC)
+        search, selection = await read_failures(self._store, request.query_params, since)
         groups, counts = await together(selection.groups(self._store), read_counts(self._store))
         own = request.query_params.get("retry", "")  # which has led to this page
         failed = {one.workflow for group in groups for one in group.workflows}
@@ -75,7 +72,8 @@ class FailedView:
             page=page,
             suggested=await self._renderer.suggest_names(),
             similar=[] if groups else await similar_names(self._store, selection.name),
-            fields=fields,
+            search=search,
+            fields=search.fields,
             retries=retries,
             is_retry_unknown=bool(own) and all(entry.id != own for entry in retries),
             since=since,

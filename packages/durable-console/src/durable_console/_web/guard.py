@@ -103,9 +103,8 @@ class Guard:
                 secure=request.url.scheme == "https",
             )
             return answer
-        return _refusal(
-            "Open this console with the address that it printed, which ends in ?token=…", 401
-        )
+        advice = "Open this console with the address that it printed, which ends in ?token=…"
+        return _refusal(f"Nothing was done. {advice}" if request.method == "POST" else advice, 401)
 
 
 def _check_token(token: object) -> None:

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from starlette.datastructures import FormData
+
+from durable_console._service.actions.operations import WorkflowHandle
+from durable_console._service.recovery import supplying
 from durable_console._web.answer_form import PREFIX
+from durable_console._web.typed_fields import Mistyped, about
+from durable_core import Store, keys
 
 
 class _Layout(NamedTuple):
@@ -15,7 +21,14 @@ class _Layout(NamedTuple):
     method: str = "post"
 
 
-_NAME_AND_QUEUE = {"name": "Name", "queue": "Queue"}
+_OF_BOTH_SEARCHES = {
+    "find": "Key, id or name",
+    "name": "Name",
+    "queue": "Queue",
+    "contains": "Id contains",
+    "prefix": "Id begins with",
+    "reason": "Error contains",
+}
 _LAYOUTS = {
     "supply": _Layout("Record the result", {"value": "Result, as JSON"}),
     "answer": _Layout("Send", {"value": "Answer", "why": "Reason"}),
@@ -28,7 +41,7 @@ _LAYOUTS = {
         "Start",
         {
             "workflow": "Id",
-            "value": "Input, as JSON",
+            "value": "Input",
             "tag": "Tags",
             "queue": "Queue",
             "delay": "Delay",
@@ -36,20 +49,9 @@ _LAYOUTS = {
         },
     ),
     "list": _Layout(
-        "Find",
-        {
-            **_NAME_AND_QUEUE,
-            "contains": "Id contains",
-            "prefix": "Id begins with",
-            "tag": "Tags",
-            "reason": "Error contains",
-            "before": "Changed before (UTC)",
-        },
-        "get",
+        "Find", {**_OF_BOTH_SEARCHES, "tag": "Tags", "before": "Changed before (UTC)"}, "get"
     ),
-    "failed": _Layout(
-        "Find", {"since": "Since (UTC)", "reason": "Error contains", **_NAME_AND_QUEUE}, "get"
-    ),
+    "failed": _Layout("Find", {**_OF_BOTH_SEARCHES, "since": "Since (UTC)"}, "get"),
     "runs": _Layout("Search", {"name": "Name", "search": "In arguments and context"}, "get"),
     "keys": _Layout("Find", {"name": "Name", "key": "Key"}, "get"),
 }
@@ -78,6 +80,11 @@ class RefusedForm:
     typed: list[Typed] = field(default_factory=list[Typed])
     hidden: dict[str, str] = field(default_factory=dict[str, str])
 
+    def input_of(self, error: Exception) -> Typed | None:
+        """Returns the input that an error is about, if it says so."""
+        name = error.field if isinstance(error, Mistyped) else ""
+        return next((one for one in self.typed if one.name == name), None)
+
 
 def refused_form(method: str, action: str, given: Mapping[str, object]) -> RefusedForm | None:
     """Returns what was submitted, or `None` for a form without inputs."""
@@ -92,3 +99,41 @@ def refused_form(method: str, action: str, given: Mapping[str, object]) -> Refus
         elif method == "post" or name == "state":  # the rest of a search may be what is wrong
             refused.hidden[name] = str(value)
     return refused if refused.typed else None
+
+
+type _Act[T] = Callable[[FormData], Awaitable[T]]
+
+
+def with_blame[T](store: Store, acts: Mapping[str, _Act[T]]) -> dict[str, _Act[T]]:
+    """Wraps the handlers that do not mark their refusals.
+
+    If the item of their form would still take it, a refusal was about the typed text.
+    """
+
+    def wrap(act: _Act[T], takes_it: Callable[[Store, FormData], Awaitable[bool]]) -> _Act[T]:
+        async def blaming(form: FormData) -> T:
+            try:
+                with about():
+                    return await act(form)
+            except Mistyped as refusal:
+                if await takes_it(store, form):
+                    raise
+                raise ValueError(str(refusal)) from refusal
+
+        return blaming
+
+    checks = {"supply": _takes_result, "count-backfill-schedule": _takes_backfill}
+    return {**acts, **{name: wrap(acts[name], check) for name, check in checks.items()}}
+
+
+async def _takes_result(store: Store, form: FormData) -> bool:
+    one = (await WorkflowHandle.open(store, str(form.get("workflow", "")))).listed
+    if one is not None:  # if the step takes none, this says why
+        await supplying.find_target(store, one, str(form.get("step", "")), is_safe=True)
+    return one is not None
+
+
+async def _takes_backfill(store: Store, form: FormData) -> bool:
+    name = str(form.get("name", "")).removeprefix(keys.SCHEDULE)
+    one = (await WorkflowHandle.open(store, keys.SCHEDULE + name)).listed
+    return one is not None and one.state != "finished"

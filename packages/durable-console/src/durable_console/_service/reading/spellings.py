@@ -91,9 +91,14 @@ def _as_in(ids: Iterable[str], given: WorkflowFilter) -> Iterator[WorkflowFilter
             yield replace(given, prefix=workflow[: len(prefix)], contains=part)
 
 
+async def find_name(store: Store, typed: str) -> str | None:
+    """Returns the name of some workflow that differs from a text at most in case."""
+    return await _Names(store).find(typed)
+
+
 async def stored_name(store: Store, typed: str) -> str:
     """Returns the name that differs from a text only in case, or else the text."""
-    return await _Names(store).find(typed) or typed
+    return await find_name(store, typed) or typed
 
 
 class _Names:

@@ -11,7 +11,7 @@ from durable_console._service.actions.bulk import APPLIES_TO
 from durable_console._service.reading import queries
 from durable_console._service.status.obstacles import Obstacle
 from durable_console._service.summaries.listing import Listing
-from durable_console._web.filters import respelled
+from durable_console._web.filters import Search, respelled
 from durable_console._web.presenters.frame import Tab
 from durable_core.contract import Listed
 from durable_flow._timeline.entities import is_idle_line
@@ -36,14 +36,15 @@ class ListRow(NamedTuple):
 
 
 class ListPage:
-    """`fields` is the filter as it was typed, or in the spelling that has found something."""
+    """`fields` is the exact filter, in the spelling that has found something."""
 
-    def __init__(self, listing: Listing, typed: Mapping[str, str], *, is_first: bool) -> None:
+    def __init__(self, listing: Listing, search: Search, *, is_first: bool) -> None:
         self._listing = listing
         self._selection = selection = listing.selection
-        self._query = respelled(typed, selection) if listing.is_respelled else typed
+        self._query = respelled(search.fields, selection) if listing.is_respelled else search.fields
         is_before_a_cursor = selection.is_by_time and not is_first
         self.fields: Mapping[str, str] = {} if is_before_a_cursor else self._query
+        self.search = search._replace(fields=self.fields)
         self.found = listing.page.workflows
         self.remarks = listing.remarks
         self.is_respelled = listing.is_respelled
@@ -81,7 +82,7 @@ class ListPage:
     def tab(self, state: str = "") -> Tab:
         """Returns the link to the same filter in another state, or in all."""
         query = {"state": state} if state else {}
-        query |= {name: text for name, text in self.fields.items() if name != "state"}
+        query |= {name: text for name, text in self.search.as_typed.items() if name != "state"}
         if state in ("finished", "cancelled"):  # which belongs to no queue
             query.pop("queue", None)
         address = f"list?{urlencode(query)}" if query else "list"
