@@ -26,6 +26,7 @@ pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 
 ENTER = "\ue007"
 END = "\ue010"
+FITS = "return document.documentElement.scrollWidth <= document.body.clientWidth"
 FINISHED = ".tiles a[href$=finished] b"
 
 
@@ -139,9 +140,7 @@ def test_five_thousand_steps_a_keyboard_and_a_phone(browser: Browser) -> None:
                 browser.look(width, 844, scheme)
                 for view in views:
                     browser.open(f"{shop.url}/{view}")
-                    assert browser.run(
-                        "return document.documentElement.scrollWidth <= innerWidth"
-                    ), (view, width)
+                    assert browser.run(FITS), (view, width)
         browser.open(f"{shop.url}/workflow?id=crawl/shop")
         assert "5\N{NARROW NO-BREAK SPACE}000" in str(
             browser.run("return document.querySelector('.facts').innerText")
@@ -190,8 +189,7 @@ def test_the_management_views_fit_every_window(browser: Browser) -> None:
                     for name, (path, text) in views.items():
                         browser.open(f"{shop.url}/{path}")
                         assert text in browser.text("main")
-                        fits = "return document.documentElement.scrollWidth <= innerWidth"
-                        assert browser.run(fits), (name, width)
+                        assert browser.run(FITS), (name, width)
                         if folder:
                             browser.picture(Path(folder, f"{name}-{scheme}-{width}.png"))
         finally:

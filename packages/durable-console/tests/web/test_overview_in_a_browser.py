@@ -23,7 +23,7 @@ from durable_flow.runtime import Worker, cancel, start, status
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
 
-_FITS = "return document.documentElement.scrollWidth <= innerWidth"
+_FITS = "return document.documentElement.scrollWidth <= document.body.clientWidth"
 _CUT_OFF = "return [...document.querySelectorAll(arguments[0])].some((one) => " + (
     "one.getBoundingClientRect().right > one.closest('li, tr').getBoundingClientRect().right + 1)"
 )
