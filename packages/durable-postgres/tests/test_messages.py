@@ -40,7 +40,7 @@ FROM generate_series(1, {MANY}) AS n
 """
 NAMED_IDS = """
 INSERT INTO workflow_sent (workflow, once, key, at)
-SELECT 'w', %s || n, 'inbox:1', now() - %s FROM generate_series(1, %s) AS n
+SELECT %s, %s || n, 'inbox:1', now() - %s FROM generate_series(1, %s) AS n
 """
 NEW_HOUR = "UPDATE workflow_checkpoint SET at = at - interval '1 hour'"
 STORED = """
@@ -97,8 +97,8 @@ async def test_the_first_restart_of_an_hour_forgets_older_ids(durable, operator,
     assert operator.execute("SELECT count(*) FROM workflow_sent").fetchone() == (kept,)
 
 
-def add_ids(operator, prefix, count, hours):
-    operator.execute(NAMED_IDS, (prefix, hours * HOUR, count))
+def add_ids(operator, prefix, count, hours, workflow="w"):
+    operator.execute(NAMED_IDS, (workflow, prefix, hours * HOUR, count))
     operator.execute(NEW_HOUR)
 
 
@@ -171,8 +171,18 @@ async def test_an_entity_keeps_ids_for_a_day(durable, operator, end):
     (turn,) = await durable.begin(NOW, HOUR)
     add_ids(operator, "recent ", 5, 23)
     add_ids(operator, "old ", 5, 25)
+    add_ids(operator, "of another ", 5, 25, workflow="w2")
     await end(durable, turn)
-    assert [count_ids(operator, one) for one in ("recent ", "old ")] == [5, 0]
+    assert [count_ids(operator, one) for one in ("recent ", "old ", "of another ")] == [5, 0, 5]
+
+
+async def test_a_workflow_beside_an_entity_keeps_ids_for_a_week(durable, operator):
+    """DUR-RESTART-ONCE"""
+    await restart(durable)
+    await durable.checkpointer.supply("w2", f"{ENTITY_TURN}1", None)
+    add_ids(operator, "old ", 5, 25)
+    await restart(durable)
+    assert count_ids(operator, "old ") == 5
 
 
 async def test_a_client_that_gives_no_life_still_starts(durable, operator):

@@ -63,14 +63,14 @@ async def test_the_first_restart_of_an_hour_forgets_older_ids(durable, path, hou
     assert execute(path, "SELECT count(*) FROM workflow_sent WHERE once <> ''") == [(kept,)]
 
 
-def add_ids(path, prefix, count, hours):
+def add_ids(path, prefix, count, hours, workflow="w"):
     """Adds ids that are so many hours old, and lets a new hour begin."""
     statement = """
         WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < ?2)
         INSERT INTO workflow_sent (workflow, once, key, at)
-        SELECT 'w', ?1 || n, 'inbox:1', (SELECT max(at) FROM workflow_checkpoint) - ?3 FROM numbers
+        SELECT ?4, ?1 || n, 'inbox:1', (SELECT max(at) FROM workflow_checkpoint) - ?3 FROM numbers
     """
-    execute(path, statement, prefix, count, hours * MICROSECONDS)
+    execute(path, statement, prefix, count, hours * MICROSECONDS, workflow)
     execute(path, "UPDATE workflow_checkpoint SET at = at - ?", MICROSECONDS)
 
 
@@ -154,5 +154,15 @@ async def test_an_entity_keeps_ids_for_a_day(durable, path, end):
     (turn,) = await durable.begin(timedelta(0), HOUR)
     add_ids(path, "recent ", 5, 23)
     add_ids(path, "old ", 5, 25)
+    add_ids(path, "of another ", 5, 25, workflow="w2")
     await end(durable, turn)
-    assert [count_ids(path, one) for one in ("recent ", "old ")] == [5, 0]
+    assert [count_ids(path, one) for one in ("recent ", "old ", "of another ")] == [5, 0, 5]
+
+
+async def test_a_workflow_beside_an_entity_keeps_ids_for_a_week(durable, path):
+    """DUR-RESTART-ONCE"""
+    await restart_after(durable, ["first"])
+    await durable.checkpointer.supply("w2", f"{ENTITY_TURN}1", None)
+    add_ids(path, "old ", 5, 25)
+    await restart(durable)
+    assert count_ids(path, "old ") == 5

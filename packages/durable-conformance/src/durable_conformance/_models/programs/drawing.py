@@ -10,11 +10,12 @@ from random import Random
 from durable_conformance import _reference as reference
 from durable_conformance._models.programs import table
 from durable_conformance._models.programs.calls import DRAWN_IDS, RIVAL, Call, Draw, Ref, Row
+from durable_conformance._models.programs.freedoms import BEGIN_A_RUN
 from durable_conformance._models.programs.machine import Machine
 from durable_conformance._models.programs.model import CLIENTS
 from durable_conformance._models.programs.situations import Situation, situations_of
 from durable_conformance._models.programs.table import Mix
-from durable_core.keys import INPUT, LIFE, OUTCOME
+from durable_core.keys import ENTITY_TURN, INPUT, LIFE, OUTCOME
 
 _WRITES = 80
 _SAMPLE = 0.03  # the chance of a watched read after a write, for each unit of its weight
@@ -22,9 +23,9 @@ _WATCHED = 1 / 3  # the chance that a program watches a read, for each unit of i
 _AIMED = 0.85  # of the writes
 _EXPLORING = 0.3  # of the writes are the least tried of some candidates
 _LOSING = 0.15  # the chance of a loss, while a pass has seen the last record
+_ENTITIES = 0.5  # of the workflows that restart after some days
 _CANDIDATES = 12
 _VISITS = 0.03  # the chance that a new process comes by, after a write that leaves work running
-_BEGIN_A_RUN = ("restart", "file_and_restart", "deliver_or_start")
 
 
 class Drawing:
@@ -78,6 +79,39 @@ class Drawing:
         for workflow in DRAWN_IDS:
             yield from self._read(self._reads, "reader", workflow)
         yield from self._read(self._lists, "reader", "")
+        yield from self._placed(self._let_days_pass())
+
+    def _let_days_pass(self) -> Iterator[Call]:
+        """Workflows restart, and again days later, some as entities. Then senders repeat messages.
+
+        That comes last, because hardly any other state outlasts a day.
+        """
+        rows = {row.method: row for row in reversed(self._writes)}  # the first of each method
+        if not {"advance", "restart"} <= rows.keys():
+            return
+        append = rows["checkpointer.append"]
+        for workflow in self._held():
+            yield Call("one", append, (workflow, None), {"once": "k"})
+            restart = (Ref("turn", workflow), None)
+            yield Call("one", rows["restart"], restart, {"after": Ref("message", workflow)})
+        sent = [(one, old.once) for one in DRAWN_IDS for old in self._model.see(one).ledger.sent]
+        if not sent:
+            return
+
+        yield Call("clock", table.ADVANCE, (self._random.choice((2, 5)) * table.DAY,))
+        for client in sorted({"one", "away"}.intersection(self._readers)):
+            yield Call(client, table.BEGIN, (table.ZERO, table.LEASE), {"limit": len(DRAWN_IDS)})
+        endings = [rows[method] for method in ("restart", "file_and_restart") if method in rows]
+        for workflow in self._held():
+            if self._random.random() < _ENTITIES:
+                record = (Ref("holder", workflow), f"{ENTITY_TURN}1", None)
+                yield Call("one", rows["checkpointer.record"], record)
+            yield self._draw(self._random.choice(endings), "one", workflow)
+        for workflow, once in sent:
+            yield Call("one", append, (workflow, None), {"once": once})
+
+    def _held(self) -> list[str]:
+        return [one for one in DRAWN_IDS if self._model.is_held(one)]
 
     def _admit_processes(self) -> Iterator[Call]:
         """Other processes open the store while work is running."""
@@ -108,7 +142,7 @@ class Drawing:
         for workflow in changed:
             rows = [row for row in self._watched if row in self._reads]
             yield from self._read(rows, "reader", workflow)
-        begins_a_run = bool(changed) and write.method in _BEGIN_A_RUN
+        begins_a_run = bool(changed) and write.method in BEGIN_A_RUN
         rows = self._sample_reads(write, is_new=is_new or begins_a_run)
         yield from self._read(rows, self._random.choice(self._readers), write.workflow)
         if begins_a_run:
@@ -144,7 +178,7 @@ class Drawing:
 
     def _show_slots(self, write: Call, before: Counter[str]) -> Iterator[Call]:
         """No read shows the slots of `enter`, so a step asks just below and above their number."""
-        holders = [Ref("holder", one) for one in DRAWN_IDS if self._model.is_held(one)]
+        holders = [Ref("holder", one) for one in self._held()]
         if not holders:
             return
         taken = self._taken_slots()
@@ -219,7 +253,7 @@ class Drawing:
         return has_finished and table.DELIVER_OR_START in self._writes
 
     def _may_compete_for_slots(self) -> bool:
-        return sum(map(self._model.is_held, DRAWN_IDS)) > 1 and bool(self._taken_slots())
+        return len(self._held()) > 1 and bool(self._taken_slots())
 
     def _aim(self, row: Row, client: str) -> Call | None:
         targets = self._targets(row)

@@ -10,9 +10,10 @@ from durable_conformance._models.programs.model import CLIENTS, Abilities, Model
 from durable_conformance._models.programs.table import BRIEF, DAY, LATE, SLEEP, WRITES
 from durable_conformance._reference import Claim
 from durable_conformance._support.marking import REFUSED, UNREADABLE
-from durable_core.keys import INPUT, OUTCOME
+from durable_core.keys import ENTITY_TURN, INPUT, OUTCOME
 
 _ENDS = ("finish", "restart", "file_and_restart", "pause", "fail", "hand_back", "put_back")
+BEGIN_A_RUN = ("restart", "file_and_restart", "deliver_or_start")
 _RENEWALS = ("renew", "checkpointer.renew", "checkpointer.extend")
 _SLOT_TAKERS = ("checkpointer.enter", "acquire")
 _MARGIN = timedelta(minutes=1)  # more than the ticks of a whole program
@@ -43,7 +44,10 @@ class Freedoms:
         self.expiries: dict[str, tuple[datetime, datetime]] = {}
         self._has_slots = set[str]()
         self._finished_in: dict[str, str] = {}  # the queue, which the model forgets then
-        self._last_moment = model.now + DAY - LATE  # the shortest time of DUR-RESTART-ONCE
+        # The two times of DUR-RESTART-ONCE, and the entities that have restarted after the first.
+        self._end_of_day = model.now + DAY - LATE
+        self._end_of_week = model.now + 7 * DAY - LATE
+        self._forgetful = set[str]()
 
     # ----------------------------------------------------------------------------------- open calls
 
@@ -58,6 +62,7 @@ class Freedoms:
             return self._is_open_instant(self.model.now + call.args[0])
         return (
             self._is_open_wakeup(call)
+            or self._is_open_repeat(call)
             or self._is_open_heartbeat(call)
             or self._is_open_report(call)
             or self._is_open_for_waiters(call)
@@ -66,9 +71,12 @@ class Freedoms:
         )
 
     def _is_open_instant(self, instant: datetime) -> bool:
-        if self.waited or instant > self._last_moment:
+        if self.waited or instant > self._end_of_week:
             return True
         return any(first - _MARGIN < instant <= last for first, last in self.expiries.values())
+
+    def _is_open_repeat(self, call: Call) -> bool:
+        return "once" in call.options and call.workflow in self._forgetful
 
     def _is_open_wakeup(self, call: Call) -> bool:
         """A wakeup before the start has no queue and no delay."""
@@ -192,6 +200,8 @@ class Freedoms:
             self._note_pass(call, claim)
         if call.method == "finish" and not self.model.has(workflow, OUTCOME):
             self._finished_in[workflow] = CLIENTS[call.client].queue
+        if self.model.now > self._end_of_day and self._restarts_an_entity(call):
+            self._forgetful.add(workflow)
         for other in call.filed:
             if not self.model.has(other, OUTCOME):
                 self._finished_in.pop(other, None)
@@ -203,6 +213,12 @@ class Freedoms:
             self.unranked.add(workflow)
         if call.options.get("ahead") and self.model.state(workflow).ledger.ahead:
             self.unranked.add(workflow)  # by their sum, or by the greater
+
+    def _restarts_an_entity(self, call: Call) -> bool:
+        records = self.model.see(call.workflow).ledger.records
+        has_turn = any(key.startswith(ENTITY_TURN) for key in records)
+        is_restart = call.method in (*BEGIN_A_RUN, "checkpointer.restart")
+        return call.method == "file_and_restart" or (is_restart and has_turn)
 
     def _note_pass(self, call: Call, claim: Claim) -> None:
         workflow = call.workflow
