@@ -101,7 +101,7 @@ def test_record_once_and_first_a_tie_is_a_win() -> None:
     assert answer == Recorded("1", True)
     again, answer = reference.record(again, NOW + SECOND, holder, "k", "2")
     assert answer == Recorded("1", False)
-    assert reference.history(again) == reference.history(state)
+    assert again.ledger.records == state.ledger.records
 
 
 def test_record_fenced_asks_for_the_last_token_issued_not_for_a_lower_one() -> None:
@@ -246,26 +246,14 @@ def test_torn_key_refuses_every_write_and_is_mended_in_its_place() -> None:
     assert reference.record(state, NOW, holder, "t", "1") == (state, torn)
     assert reference.supply(state, NOW, "t", "1") == (state, torn)
     assert reference.arrive(state, NOW, "t", "1") == (state, torn)
-    assert dict(reference.load(state)) == {"t": torn, "u": "1"}
+    assert dict(state.ledger.records) == {"t": torn, "u": "1"}
     mended, was_torn = reference.mend(state, "t", "2")
     assert was_torn
-    assert [
-        (key, written.value, written.at) for key, written in reference.history(mended).items()
-    ] == [
+    assert [(one.key, one.value, one.at) for one in mended.ledger.records.since(0)] == [
         ("t", "2", NOW),
         ("u", "1", NOW + SECOND),
     ]
     assert reference.mend(mended, "t", "3") == (mended, False)
-
-
-def test_load_skip_leaves_out_that_many_from_the_front() -> None:
-    """In first-recorded order. [CKP-LOAD-ORDER]"""
-    state = State("w")
-    for key in "cab":
-        state, _ = reference.supply(state, NOW, key, key)
-    assert list(reference.load(state)) == ["c", "a", "b"]
-    assert list(reference.load(state, 2)) == ["b"]
-    assert reference.load(state, 9) == {}
 
 
 # ---------------------------------------------------------------------------------------- scheduler

@@ -10,6 +10,9 @@ or changes its argument. Arguments are taken to be valid, see `durable_core.keys
 
 A wakeup is due by time alone. Where the claim of its workflow is live, `begin` leaves it as it is:
 so it comes back with its counts unchanged when the claim is released or expires. [DUR-BEGIN]
+
+A case of the suite takes each branch here and in the memory store, unless a comment that begins
+with "No case" says why not. `test_branches.py` checks that.
 """
 
 from __future__ import annotations
@@ -38,7 +41,6 @@ from durable_core.contract import (
     Turn,
     Wait,
     WorkerSeen,
-    Written,
 )
 from durable_core.contract import State as ListedState
 from durable_core.keys import (
@@ -180,20 +182,6 @@ class State:
 # ------------------------------------------------------------------------------------- Checkpointer
 
 
-def load(state: State, skip: int = 0) -> Mapping[str, object]:
-    """Returns the encodings in first-recorded order. [CKP-LOAD-ORDER]"""
-    records = state.ledger.records
-    return {record.key: record.value for record in records.since(skip)} if skip else records
-
-
-def history(state: State) -> dict[str, Written]:
-    """Returns the encodings, with time and maker. [CKP-HISTORY-SAME] [CKP-HISTORY-MAKER]"""
-    return {
-        one.key: Written(one.value, one.at, one.took, one.token, one.worker)
-        for one in state.ledger.records.since(0)
-    }
-
-
 def ask(state: State, holder: Pass, key: str) -> Answer | None:
     """Returns how a write by the holder would be refused or lose, or `None` when the key is free.
 
@@ -265,6 +253,7 @@ def tear(state: State, now: datetime, holder: Pass, key: str, reason: str) -> tu
     Clauses: [CKP-TRANSACT-TORN]
     """
     claim, answer = _claim_of(state, holder), ask(state, holder, key)
+    # No case: a store that does not undo runs nothing beside an effect.
     if claim is None or answer is not None:
         return state, answer or FENCED
     torn = Torn(reason)
@@ -306,7 +295,9 @@ def append(
     if gone is not None:
         return state, Entry(gone.key, encoded)  # [DUR-RESTART-ONCE]
     last = max(records.inbox, state.ledger.gone)
+    # No case: only a comparison with another store gives its choice.
     number = last + 1 if number is None else number
+    # No case: no workflow gets 2^53 messages.
     if not last < number < MAX_INBOX:
         raise ValueError(
             f"no entry {number} of workflow {state.workflow!r}: an entry's number is above {last} "
@@ -330,15 +321,14 @@ def claim(
 
     Raises: `ValueError` when the store chose a token that does not rise.
     """
-    if held_until(state, now) is not None:
-        held = state.ledger.claim
-        # the clock was set back, so the window is counted from this moment
-        back = held is not None and held.seen > now
-        return (
-            _with_claim(state, replace(held, seen=now)) if held is not None and back else state
-        ), None
+    held = state.ledger.claim
+    if held is not None and held_until(state, now) is not None:
+        # if the clock was set back, the window is counted from this moment
+        return (_with_claim(state, replace(held, seen=now)) if held.seen > now else state), None
     issued = state.ledger.issued
+    # No case: only a comparison with another store gives its choice.
     token = issued + 1 if token is None else token
+    # No case: as above.
     if token <= issued:
         raise ValueError(
             f"token {token} of workflow {state.workflow!r} does not rise above {issued}"
@@ -474,6 +464,7 @@ def enter(
     `lapses_at` says until when the pass of a slot holds its workflow, or `None` when it does not.
     """
     ends = {one: lapses_at(one) if one.until is None else one.until for one in places}
+    # No case: `Slots` removes those whose time is over, before it asks.
     taken = {one: end for one, end in ends.items() if end is not None and end > now}
     if any(
         (one.workflow, one.token, one.step) == (place.workflow, place.token, place.step)
@@ -523,6 +514,7 @@ def next_delivery(
     Clauses: [SCH-NEXT-ONE] [SCH-NEXT-LAPSED]
     """
     wakeup = state.wakeup
+    # No case: `Queue` offers only what is due.
     if wakeup is None or wakeup.reason is not None or now < wakeup.due:
         return state, None
     lapsed = 0 if wakeup.receipt is None else 1
@@ -647,6 +639,7 @@ def begin(
     Clauses: [DUR-BEGIN] [DUR-BEGIN-FRESH]
     """
     due = due_at(state)
+    # No case: `Queue` offers only what is due.
     if due is None or now < due:
         return state, None
     if OUTCOME in state.ledger.records:
@@ -699,6 +692,7 @@ def finish(
     ):
         return state, UNREAD
     written, answer = record(state, now, turn.holder, OUTCOME, encoded)
+    # No case: no step has the key of the outcome, so that is never torn.
     if not isinstance(answer, Recorded):
         return state, answer
     released = _ended(written, now, turn, Said())
@@ -890,9 +884,11 @@ def due(
         for one in (listed(state, now) for state in states)
         if one is not None and one.state == "due"
     )
-    late = [
-        (one.due, one.workflow, one) for one in shown if one.due is not None and one.due <= before
-    ]
+    late = list[tuple[datetime, str, Listed]]()
+    for one in shown:
+        assert one.due is not None
+        if one.due <= before:
+            late.append((one.due, one.workflow, one))
     return [one for *_, one in sorted(late, key=lambda place: place[:2])][:limit]
 
 
@@ -903,7 +899,10 @@ def ended(states: Iterable[State], since: datetime) -> Sequence[Minute]:
         records, said = state.ledger.records, state.ledger.said
         if OUTCOME in records:
             finished[records.record(OUTCOME).at] += 1
-        elif given_up(state) is not None and said.failure is not None:
+        elif given_up(state) is not None:
+            # No case: `Scheduler.give_up` alone notes no time, so that failure has no minute.
+            if said.failure is None:
+                continue
             given_up_at[said.failure.at] += 1
     minutes: dict[datetime, Minute] = {}
     for at in sorted(at for at in finished.keys() | given_up_at.keys() if at >= since):
@@ -942,7 +941,10 @@ def sweep(state: State, now: datetime, finished_before: datetime) -> tuple[State
     Clauses: [CAT-SWEEP]
     """
     records = state.ledger.records
-    if OUTCOME not in records or state.wakeup is not None or held_until(state, now) is not None:
+    # No case: `Memory.sweep` passes over the workflows that have a wakeup in any queue.
+    if state.wakeup is not None:
+        return state, False
+    if OUTCOME not in records or held_until(state, now) is not None:
         return state, False
     if records.record(OUTCOME).at >= finished_before:
         return state, False

@@ -35,6 +35,7 @@ class _Log:
 
     __slots__ = ("entries", "index", "items", "onces")
 
+    # No case: only `mend` and an older value begin with records.
     def __init__(self, items: list[Record]) -> None:
         self.items: list[Record] = items
         self.index: dict[str, int] = {record.key: position for position, record in enumerate(items)}
@@ -81,6 +82,7 @@ class Records(Mapping[str, object]):
     def __getitem__(self, key: str) -> object:
         return self.record(key).value
 
+    # No case: only the search for a linearization compares states.
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Records):
             return NotImplemented
@@ -88,12 +90,14 @@ class Records(Mapping[str, object]):
             return False
         return self._log is other._log or self.since(0) == other.since(0)
 
+    # No case: as above.
     def __hash__(self) -> int:
         return self._hash
 
     def record(self, key: str) -> Record:
         """Returns the record of a key. Raises: `KeyError`."""
         position = self._log.index[key]
+        # No case: callers ask only for a key that they have found.
         if position >= self._length:
             raise KeyError(key)
         return self._log.items[position]
@@ -121,6 +125,7 @@ class Records(Mapping[str, object]):
     def with_record(self, record: Record) -> Records:
         """Returns these and one more, whose key is not here."""
         log = self._log
+        # No case: only a state that is taken up again grows an older value.
         if not self._length or len(log.items) != self._length:
             log = _Log(log.items[: self._length])
         log.items.append(record)

@@ -136,7 +136,7 @@ def _discard(state: State, call: Call) -> State | None:
 
 
 def _load(state: State, call: Call) -> State | None:
-    loaded = list(reference.load(state).items())
+    loaded = list(state.ledger.records.items())
     return state if loaded == list(mapping(call.answer).items()) else None
 
 

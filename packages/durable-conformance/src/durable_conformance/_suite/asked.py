@@ -231,6 +231,19 @@ async def a_failure_is_reached_from_every_queue(bench: Bench) -> None:
     same(await other.revive(workflow), False, "revive of a workflow that is unknown")
 
 
+@shows("DUR-REVIVE", of=Reviver)
+async def only_a_failed_workflow_is_woken(bench: Bench) -> None:
+    """One that waits, sleeps or is unknown does not become due."""
+    workflows = [bench.workflow()]
+    for due in (None, await bench.scheduler.now() + LONG):
+        turn = await begun(bench)
+        await bench.durable.pause(turn, due)
+        workflows.append(turn.holder.workflow)
+    for workflow in workflows:
+        same(await bench.as_a(Reviver).revive(workflow), False, "revive without a failure")
+    await bench.nothing_due("revive wakes no workflow that has not failed")
+
+
 @shows("DUR-ARRIVE-AHEAD")
 async def before_those_that_came_since(bench: Bench) -> None:
     """An hour ahead it overtakes all, and a moment ahead nobody who waited already."""
@@ -312,3 +325,16 @@ async def a_repeat_is_answered_after_the_end(bench: Bench) -> None:
         "a repeat of what went with a restart",
     )
     same(again, entry, "what it gives")
+
+
+@shows("DUR-DELIVER-ASKED")
+async def a_new_id_is_no_repeat(bench: Bench) -> None:
+    """A finished workflow refuses it, although it knows other ids, also from before a restart."""
+    workflow = await started(bench)
+    read = await bench.durable.deliver(workflow, "read", once="removed")
+    await bench.durable.restart(await bench.turn(workflow), None, after=read.key)
+    await bench.durable.deliver(workflow, "kept", once="kept")
+    await bench.durable.finish(await bench.turn(workflow), "done")
+    what = "a message with a new id to a finished workflow"
+    async with unchanged(bench, workflow, what):
+        await raises(bench.durable.deliver(workflow, 1, once="new", asked=True), NotAsked, what)

@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from typing import TypeAlias
 
 from durable_conformance._suite._common import free, lists, unchanged
@@ -248,7 +248,7 @@ async def every_call_ends_when_nobody_answers(bench: Bench) -> None:
 # ---------------------------------------------------------------------------------------- ANY-VALID
 
 
-async def refused(call: Coroutine[object, object, object], what: str) -> None:
+async def refused(call: Awaitable[object], what: str) -> None:
     """Asks for a `ValueError`."""
     raised = await raises(call, ValueError, what)
     holds(
@@ -406,6 +406,9 @@ async def bad_numbers_are_refused(bench: Bench) -> None:
         scheduler.wake_at(turn.delivery, await scheduler.now(), lapses=-1), "wake_at with lapses=-1"
     )
     await refused(durable.fail(turn, "broken", LONG, attempt=0), "fail with attempt=0")
+    await refused(durable.fail(turn, "broken", -LONG), "fail with a negative delay")
+    beyond = datetime.max.replace(tzinfo=timezone(-LONG))
+    await refused(durable.pause(turn, beyond), "pause until after the year 9999 in UTC")
     await refused(
         durable.finish(turn, 1, seen="7"), "finish with a `seen` that is no key of a message"
     )

@@ -171,8 +171,9 @@ async def a_refused_argument_changes_nothing(bench: Bench) -> None:
         for value, outcome in ((wrong, 1), (1, wrong)):
             call = store.finish_with(turn, _KEY, value, outcome, took=_TOOK)
             await raises(call, NotEncodable, "finish_with with what the codec refuses")
-        call = store.finish_with(turn, OUTCOME, 1, 1, took=_TOOK)
-        await raises(call, ReservedKey, "finish_with with a reserved key")
+        for key in (OUTCOME, INPUT):
+            call = store.finish_with(turn, key, 1, 1, took=_TOOK)
+            await raises(call, ReservedKey, f"finish_with with the key {key!r}")
     await answers(bench.durable.hand_back(turn, NOW), "hand_back after refused calls")
 
 

@@ -100,3 +100,14 @@ async def it_can_be_taken_again(bench: Bench) -> None:
     await bench.elapse(MOMENT * 2)
     refusal = await bench.places.enter(await bench.claim(bench.workflow()), "limit", "s", most=2)
     holds(refusal is not None, "both slots are taken", refusal)
+
+
+@shows("PLC-DROP", "places", of=KeptSlots)
+async def also_the_only_slot_of_a_name(bench: Bench) -> None:
+    """Then the name has none, and the same step can take one again."""
+    holder = await bench.claim(bench.workflow())
+    for _ in range(2):
+        slot = await keep(bench, holder, "limit", "s")
+        await are_kept(bench, [slot], "after enter")
+        await answers(bench.as_a(KeptSlots).drop("limit", slot), "drop")
+        await are_kept(bench, [], "after the only one was dropped")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from durable_conformance._suite._common import superseded, together
+from durable_conformance._suite._common import begun, lists, superseded, together
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, Bench
 from durable_conformance._support.expect import answers, fenced, holds, same
@@ -141,6 +141,21 @@ async def one_that_is_kept_ends_by_time_alone(bench: Bench) -> None:
         await bench.places.leave(rival, "name", "s")
     await bench.elapse(keep)
     await taken(bench, rival, "name", True, f"after {keep}")
+
+
+@shows("PLC-END", "places", when=lists)
+async def a_sweep_frees_no_slot(bench: Bench) -> None:
+    """Not even the kept slot of a workflow that it purges."""
+    running, finishing = await begun(bench), await begun(bench)
+    await taken(bench, running.holder, "held", True, "at first")
+    await bench.places.enter(finishing.holder, "kept", "s", most=1, keep=LONG)
+    await taken(bench, finishing.holder, "ended", True, "at first")
+    await bench.durable.finish(finishing, "done")
+    await bench.catalog.sweep(await bench.scheduler.now() + LONG)
+    rival = await bench.claim(bench.workflow())
+    for name in ("held", "kept"):
+        await taken(bench, rival, name, False, f"after a sweep, while it is {name}")
+    await taken(bench, rival, "ended", True, "after its holder was purged")
 
 
 @shows("PLC-REPEAT", "places")

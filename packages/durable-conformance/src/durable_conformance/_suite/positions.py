@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import timedelta
-from typing import Protocol, runtime_checkable
 
 from durable_conformance._suite._edges import in_batches
 from durable_conformance._suite.starts import TOLERANCE
-from durable_conformance._suite.wait_lists import DAY, MOMENT, ONE, holding, refused
+from durable_conformance._suite.wait_lists import (
+    DAY,
+    MOMENT,
+    ONE,
+    StarterWithWaitList,
+    holding,
+    refused,
+)
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import holds
@@ -16,11 +22,6 @@ from durable_core.contract import Description, Pass, Start, Starter, Turn, WaitL
 
 BACKLOG = TOLERANCE + 100
 SHORT = timedelta(milliseconds=1)  # a patience that moves nobody ahead of the backlog
-
-
-@runtime_checkable
-class StarterWithWaitList(Starter, WaitList, Protocol):
-    """What the cases need."""
 
 
 def keeps_position(description: Description) -> bool:

@@ -164,6 +164,16 @@ async def after_another_end(bench: Bench) -> None:
 
 
 @shows("DUR-RESTART-FENCED")
+async def it_does_not_acknowledge(bench: Bench) -> None:
+    """A pass has lost its claim and not its delivery, which a fenced restart leaves taken."""
+    turn = await begun(bench)
+    await bench.checkpointer.release(turn.holder)
+    await bench.checkpointer.release(await bench.claim(turn.holder.workflow))
+    await fenced(bench.durable.restart(turn, 2), "restart by a superseded pass")
+    await bench.nothing_due("a fenced restart acknowledges nothing")
+
+
+@shows("DUR-RESTART-FENCED")
 async def one_that_landed_may_be_repeated(bench: Bench) -> None:
     """A repeat changes nothing and is no error, also while the next pass is running; in the
     iteration after that it is Fenced.
@@ -234,6 +244,18 @@ async def a_sender_that_repeats_is_not_heard_twice(bench: Bench) -> None:
         1,
         "how many messages a deleted id has after a new one",
     )
+
+
+@shows("DUR-RESTART-ONCE")
+async def other_messages_are_no_repeats(bench: Bench) -> None:
+    """After a restart, a message with another id or with none is added."""
+    workflow = await started(bench)
+    await bench.durable.deliver(workflow, "read")
+    last = await bench.durable.deliver(workflow, "read", once="id")
+    await bench.durable.restart(await bench.turn(workflow), 2, after=last.key)
+    entries = [await bench.durable.deliver(workflow, "new", once=once) for once in ("other", None)]
+    keys = ["input", "life:", *(one.key for one in entries)]
+    same(list(await bench.checkpointer.load(workflow)), keys, "the keys after two new messages")
 
 
 @shows("CKP-RESTART")

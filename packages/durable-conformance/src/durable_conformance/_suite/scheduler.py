@@ -142,6 +142,22 @@ async def though_everybody_closes(bench: Bench) -> None:
     await bench.nothing_due("all but the failed one were delivered")
 
 
+@shows("SCH-READY-EVENTUALLY")
+async def revive_resets_only_a_failure(bench: Bench) -> None:
+    """With `revive`, a delivery that is taken stays taken, and a backoff keeps its counts."""
+    workflow = bench.workflow()
+    await bench.scheduler.make_due(workflow)
+    delivery = await bench.take(workflow)
+    await bench.scheduler.make_due(workflow, revive=True)
+    await bench.nothing_due("revive does not take a delivery from its consumer")
+    later = await bench.scheduler.now() + LONG
+    await bench.scheduler.wake_at(delivery, later)
+    await bench.scheduler.wake_at(await bench.take(workflow), later, attempt=3, lapses=1)
+    await bench.scheduler.make_due(workflow, revive=True)
+    again = await bench.take(workflow)
+    same((again.attempt, again.lapses), (3, 1), "attempt and lapses of one that had not failed")
+
+
 @shows("SCH-READY-COALESCE")
 async def many_before_a_take_do_not_pile_up(bench: Bench) -> None:
     """Five wakeups before a take cause at most five deliveries, and never two concurrently."""

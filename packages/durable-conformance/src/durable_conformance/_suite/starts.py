@@ -10,6 +10,7 @@ from durable_conformance._suite._common import (
     firsts,
     joins,
     together,
+    unchanged,
     unencodable,
 )
 from durable_conformance._suite._edges import in_batches
@@ -25,7 +26,16 @@ from durable_conformance._support.expect import (
     raises,
     same,
 )
-from durable_core.contract import Entry, Prioritizer, Recorded, Start, Starter, StartReporter, Turn
+from durable_core.contract import (
+    Entry,
+    Prioritizer,
+    Recorded,
+    Start,
+    Starter,
+    StartReporter,
+    Turn,
+    Wait,
+)
 from durable_core.errors import NotAsked, NotEncodable
 from durable_core.keys import ENDING, INPUT, LIFE, STARTED, first_life
 
@@ -78,6 +88,18 @@ async def a_bad_start_stops_all(bench: Bench) -> None:
     await bench.nothing_due("refused calls start nothing")
 
 
+@shows("STA-ATOMIC", of=Starter)
+async def it_wakes_a_workflow_that_was_taken_before(bench: Bench) -> None:
+    """A message has come first, and the pass that it has caused pauses without the input."""
+    workflow = bench.workflow()
+    await bench.durable.deliver(workflow, "early")
+    turn = await bench.turn(workflow)
+    await start(bench, Start(workflow, 1))
+    await bench.no_turn("a pass holds the workflow")
+    await bench.durable.pause(turn, None)
+    await bench.turn(workflow)
+
+
 @shows("STA-ATOMIC", "joined", when=joins, of=Starter)
 async def in_the_transaction_of_the_application(bench: Bench) -> None:
     """A joined client's starts are there after the commit, and leave nothing after a rollback."""
@@ -126,6 +148,37 @@ async def a_supplied_input_is_woken_once(bench: Bench) -> None:
     await bench.durable.pause(turns[0], None)
     await start(bench, Start(workflow, 2))
     await bench.nothing_due("a start does not wake a workflow that has run")
+
+
+@shows("STA-ONCE", of=Starter)
+async def a_start_with_options_wakes_no_supplied_input(bench: Bench) -> None:
+    """The options would be lost, so the workflow must not run."""
+    workflow = bench.workflow()
+    await bench.checkpointer.supply(workflow, INPUT, 1)
+    for one in (
+        Start(workflow, delay=LONG),
+        Start(workflow, ahead=LONG),
+        Start(workflow, tags={"a": "1"}),
+        Start(workflow, note="note"),
+    ):
+        same(await start(bench, one), Recorded(1, False), "what the start gives")
+        await bench.nothing_due(f"{one} changes nothing")
+    same(await bench.checkpointer.load(workflow), {INPUT: 1}, "load")
+
+
+@shows("STA-ONCE", of=Starter)
+async def it_ends_no_wait_but_that_for_the_input(bench: Bench) -> None:
+    """A workflow that waits for another value goes on waiting. One that waits for it may run."""
+    for key in ("approval", INPUT):
+        workflow = bench.workflow()
+        await bench.scheduler.make_due(workflow)
+        await bench.durable.pause(
+            await bench.turn(workflow), None, waiting=[Wait("value", key, None)]
+        )
+        await bench.checkpointer.supply(workflow, INPUT, 1)
+        same(await start(bench, Start(workflow, 2)), Recorded(1, False), "what the start gives")
+        if key != INPUT:
+            await bench.nothing_due("a start does not wake a workflow that waits for a signal")
 
 
 @shows("STA-ONCE", of=Starter)
@@ -312,6 +365,20 @@ async def for_seven_days(bench: Bench) -> None:
         await send(bench, one, "b")
         same(await send(bench, one, "a", "id"), entry, f"what a repeat gives on day {day}")
         await bench.elapse(ALMOST_A_DAY)
+
+
+@shows("STA-REPEAT", of=Starter)
+async def a_message_of_an_earlier_run_starts_nothing(bench: Bench) -> None:
+    """Its run is gone, and the later runs have finished too. Another id does start one."""
+    one = Start(bench.workflow())
+    entry = await send(bench, one, "a", "id")
+    await bench.durable.finish(await bench.turn(one.workflow), "first")
+    await send(bench, one, "b")
+    await bench.durable.finish(await bench.turn(one.workflow), "second")
+    await send(bench, one, "c", "another id")
+    await bench.durable.finish(await bench.turn(one.workflow), "third")
+    async with unchanged(bench, one.workflow, "a repeat"):
+        same(await send(bench, one, "a", "id"), entry, "what a repeat gives")
 
 
 @shows("STA-AGAIN", of=Starter)

@@ -79,6 +79,15 @@ async def a_superseded_pass_sets_none(bench: Bench) -> None:
     await has(bench, old.workflow, {}, "after a fenced call")
 
 
+@shows("TAG-SET", of=Tags)
+async def a_deleted_workflow_gets_none(bench: Bench) -> None:
+    """Its pass gets Fenced, although no other pass has followed."""
+    holder = (await begun(bench)).holder
+    await bench.durable.delete(holder.workflow)
+    await fenced(bench.as_a(Tags).tag(holder, {"a": "1"}), "tag after a delete")
+    await has(bench, holder.workflow, {}, "after a fenced call")
+
+
 @shows("TAG-KEPT", of=Tags)
 async def until_the_workflow_goes(bench: Bench) -> None:
     """They are no records, outlive a restart and the end, and go with delete, discard and sweep."""

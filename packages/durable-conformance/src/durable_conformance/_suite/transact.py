@@ -475,6 +475,7 @@ async def a_failure_after_it_tears_the_key(bench: Bench) -> None:
     await raises(
         bench.checkpointer.supply(holder.workflow, "k", 1), EffectTorn, "supply of a torn key"
     )
+    await raises(bench.durable.arrive(holder.workflow, "k", 1), EffectTorn, "arrive of a torn key")
     await applied(bench, "c", 1, "an effect that failed half way, and was asked for twice more")
 
 

@@ -10,7 +10,7 @@ from durable_conformance._suite.catalog import one_of_each
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import answers, holds, same
-from durable_core.contract import Listed, Minute, Turn
+from durable_core.contract import Listed, Locator, Minute, Turn
 
 MINUTE = timedelta(minutes=1)
 
@@ -43,6 +43,22 @@ async def one_of_another_queue_says_which(bench: Bench) -> None:
     promised = {own.holder.workflow: "", "failed": name, "retrying": name, "waiting": name}
     found = sorted((one.workflow, one.other_queue) for one in await everything(bench))
     same(found, sorted(promised.items()), "the other queue of each workflow")
+
+
+@shows("CAT-QUEUE", "queues", of=Locator)
+async def locate_shows_it_as_its_own_queue_does(bench: Bench) -> None:
+    """From another queue, a workflow that sleeps has its state and its timer."""
+    other = bench.as_a(Locator, await bench.open(queue=f"{bench.at.queue}-other"))
+    turn = await begun(bench)
+    await bench.durable.pause(turn, turn.holder.at + LONG)
+    row = await answers(other.locate(turn.holder.workflow), "locate")
+    shown = row and (row.state, row.due is not None, row.other_queue)
+    same(
+        shown,
+        ("sleeping", True, bench.at.queue),
+        "its state, whether it has a timer, and its queue",
+    )
+    same(await other.locate(bench.workflow()), None, "what locate gives for an unknown id")
 
 
 @shows("CAT-LIST", when=lists)
@@ -135,6 +151,22 @@ async def the_last_to_move_comes_first(bench: Bench) -> None:
         ["finished", "waiting", "waiting", "running", "running", "running"],
         "their states",
     )
+
+
+@shows("CAT-LIST", when=lists)
+async def not_an_id_that_only_had_a_claim(bench: Bench) -> None:
+    """Nothing is left of it, in any view. The workflow beside it is due, and has had no pass."""
+    catalog, holder = bench.catalog, await bench.claim(bench.workflow())
+    await bench.checkpointer.release(holder)
+    workflow = await started(bench)
+    await bench.elapse(timedelta(milliseconds=5))  # a store may round a due time up
+    same([one.workflow for one in await everything(bench)], [workflow], "the workflows")
+    same(sum((await catalog.counts()).values()), 1, "the sum of the counts")
+    due = await catalog.due(holder.at + LONG)
+    same([one.workflow for one in due], [workflow], "the workflows that are due")
+    same(list(await catalog.recent()), [], "the recent workflows")
+    same(list(await catalog.ended(holder.at - LONG)), [], "the minutes with an end")
+    same(list(await catalog.workers()), [], "the workers")
 
 
 @shows("CAT-DUE", when=lists)

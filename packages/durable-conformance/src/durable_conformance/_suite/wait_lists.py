@@ -5,18 +5,24 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import timedelta
 from functools import partial
+from typing import Protocol, runtime_checkable
 
 from durable_conformance._suite._common import begun, superseded, together
 from durable_conformance._suite._edges import SEVERAL
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, answers, fenced, holds, same
-from durable_core.contract import Pass, Slot, Standing, Turn, WaitList, Withdrawals
+from durable_core.contract import Pass, Slot, Standing, Start, Starter, Turn, WaitList, Withdrawals
 
 ONE = (Slot("limit", "s", 1),)
 TWO = (Slot("limit", "s", 2),)
 DAY = timedelta(days=1)
 MOMENT = timedelta(milliseconds=50)
+
+
+@runtime_checkable
+class StarterWithWaitList(Starter, WaitList, Protocol):
+    """What some cases need."""
 
 
 async def holding(bench: Bench, slots: Sequence[Slot]) -> Pass:
@@ -202,6 +208,18 @@ async def in_its_own_queue(bench: Bench) -> None:
     await bench.turn(waiter, wait=EVENTUALLY)
 
 
+@shows("LIM-WAKE", of=StarterWithWaitList)
+async def also_one_that_asked_without_a_delivery(bench: Bench) -> None:
+    """Its pass came from `claim`, so it has no position in the queue to keep."""
+    holder, waiter = await holding(bench, ONE), bench.workflow()
+    await bench.as_a(Starter).start_many([Start(waiter, delay=7 * DAY)])
+    asking = await bench.claim(waiter)
+    await refused(bench, asking, ONE, "while it is taken")
+    await bench.checkpointer.release(asking)
+    await bench.as_a(WaitList).vacate(holder, ONE, LONG)
+    await woken(bench, [waiter], "after the slot was freed")
+
+
 @shows("LIM-GONE", of=WaitList)
 async def they_are_passed_over(bench: Bench) -> None:
     """Waiters that were deleted, have finished or have failed neither hold up the next nor run."""
@@ -247,6 +265,19 @@ async def the_wakeup_passes_on(bench: Bench) -> None:
     await granted(bench, turn.holder, ONE, "to the waiter that is first now")
 
 
+@shows("LIM-WITHDRAW", of=Withdrawals)
+async def it_passes_over_those_that_are_woken(bench: Bench) -> None:
+    """Three waiters are woken. When the second leaves, the fourth is due, and not the others."""
+    slots = [Slot("limit", "s", 3)]
+    holders = [await holding(bench, slots) for _ in range(3)]
+    waiters = [await asleep(bench, slots) for _ in range(5)]
+    for holder in holders:
+        await bench.as_a(WaitList).vacate(holder, slots, LONG)
+    await woken(bench, waiters[:3], "after three slots were freed")
+    await answers(bench.as_a(Withdrawals).withdraw(waiters[1], "limit"), "withdraw")
+    await woken(bench, [waiters[3]], "after the second waiter has left")
+
+
 @shows("LIM-DELETED", of=Withdrawals)
 async def the_next_is_woken(bench: Bench) -> None:
     """Waiters that are deleted after their wakeup leave all their lists, and hold up nobody."""
@@ -279,3 +310,11 @@ async def holders_and_waiters(bench: Bench) -> None:
     same([one.holders for one in seen], [((holder.workflow, s),) for s in "1s"], "the holders")
     same([workflow for workflow, _ in seen[1].waiters], waiters, "the waiters")
     same([one.name for one in await store.limits(limit=1)], ["a rate"], "the first name")
+
+
+@shows("LIM-LIST", of=WaitList)
+async def not_a_slot_whose_time_is_over(bench: Bench) -> None:
+    """Nobody has asked for it since, and its pass still runs."""
+    await holding(bench, [Slot("rate", "s", 1, MOMENT)])
+    await bench.elapse(MOMENT)
+    same(list(await answers(bench.as_a(WaitList).limits(), "limits")), [], "the limits")

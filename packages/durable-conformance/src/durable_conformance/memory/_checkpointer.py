@@ -68,7 +68,9 @@ class MemoryCheckpointer:
         codec: CheckpointCodec[Encoded] | None = None,
         home: Home | None = None,
     ) -> None:
+        # No case: the harness opens the halves through `MemoryDurable`.
         self.memory: Memory = Memory() if memory is None else memory
+        # No case: as above.
         self._home = Home("this memory store", moves=True) if home is None else home
         # Only what this codec encoded is ever handed to it, as long as all instances on one memory
         # are given the same one.
@@ -85,6 +87,7 @@ class MemoryCheckpointer:
     @property
     def monotonic(self) -> Callable[[], float]:
         """Seconds that pass as this store's clock does."""
+        # No case: the suite asks the whole store for its clock.
         return self.memory.clock.monotonic
 
     @property
@@ -177,6 +180,7 @@ class MemoryCheckpointer:
         """
         check_key(holder.workflow, key)
         given: object = effect
+        # No case: each store defines the type of its effects.
         if not callable(given) or iscoroutinefunction(given):
             raise Misconfigured(
                 f"the effect {key!r} of workflow {holder.workflow!r} must be a function over a "
@@ -408,7 +412,9 @@ class MemoryCheckpointer:
         if answer is reference.UNREAD:
             raise Unread(workflow)
         if isinstance(answer, reference.Refusal):
+            # No case: only the write of a pass is refused.
             raise Fenced(workflow, 0 if holder is None else holder.token, key)
+        # No case: only a mutant of the reference denies an equal encoding, which must then show.
         if answer.first or written is None or written == answer.value:
             return Recorded(self.decoded(workflow, key, answer.value), answer.first)
         return self._coding.recorded(

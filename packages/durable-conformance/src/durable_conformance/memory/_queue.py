@@ -24,7 +24,8 @@ class Sleeper:
         """Ends the sleep, or the next one."""
         try:
             self._loop.call_soon_threadsafe(self._event.set)
-        except RuntimeError:  # its loop is closed, and nobody sleeps there
+        except RuntimeError:
+            # No case: its loop is closed, and nobody sleeps there.
             pass
 
     def rest(self) -> None:
@@ -174,5 +175,6 @@ class Queue:
         self._hints.clear()
         self._urgent_hints.clear()
         for workflow, wakeup in self.wakeups.items():
+            # No case: it only saves a hint that `pop` would drop.
             if wakeup.reason is None:
                 self._push(wakeup.due, workflow)
