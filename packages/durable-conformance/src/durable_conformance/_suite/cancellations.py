@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from durable_conformance._suite._batch_writes import Purge, all_come_back, prepare_takes
 from durable_conformance._suite._common import for_each, lists, started
+from durable_conformance._suite._last_steps import LastStep
 from durable_conformance._suite._later_writes import write_and_read
 from durable_conformance._suite._reads import Call, Reads, prepare_reads
 from durable_conformance._suite._trials import (
@@ -26,7 +27,7 @@ from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers
 from durable_conformance._support.progress import note_milestone
-from durable_core.contract import CountEstimator, Durable, QueueEstimator, offers
+from durable_core.contract import CountEstimator, Durable, Finisher, QueueEstimator, offers
 
 T = TypeVar("T")
 
@@ -160,6 +161,16 @@ async def a_cancelled_sweep_leaves_no_half(bench: Bench) -> None:
         purge = await Purge.prepare(bench)
         await clients.cancel_and_write(name, purge.run, cancellation)
         await purge.judge(str(cancellation))
+
+
+@shows("ANY-WHOLE", of=Finisher)
+async def a_cancelled_finish_with_leaves_no_half(bench: Bench) -> None:
+    """Wherever it is cancelled, the turn has ended with both records, or goes on with neither."""
+    observer = await bench.open()
+    for name, cancellation in _one_by_one(bench, ["finish_with"]):
+        for step in await LastStep.prepare(bench, 1):
+            await _cancel(name, step.run, cancellation)
+            await step.judge(observer, f"that was {cancellation}")
 
 
 # -------------------------------------------------------------------------------------------- reads

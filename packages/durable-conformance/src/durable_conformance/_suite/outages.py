@@ -6,6 +6,7 @@ import asyncio
 from asyncio.tasks import sleep
 from datetime import timedelta
 from functools import partial
+from itertools import chain
 
 from durable_conformance._suite._batch_writes import Purge, all_come_back, prepare_takes
 from durable_conformance._suite._common import (
@@ -16,6 +17,7 @@ from durable_conformance._suite._common import (
     survives_kill,
     together,
 )
+from durable_conformance._suite._last_steps import LastStep
 from durable_conformance._suite._outage import (
     EARLY_WAVES,
     Outage,
@@ -74,11 +76,15 @@ async def _read_through(bench: Bench, outage: Outage) -> None:
 
 async def _write_through(bench: Bench, outage: Outage) -> None:
     require(bench, outage)
+    last_steps = [await LastStep.prepare(bench, 1) for _ in range(EARLY_WAVES + 2)]
     writes = writes_of(bench)
     controls = await Controls.measure(bench, writes)
     (witness,) = await prepare_trials(bench, writes[:1])
     waves = [await prepare_trials(bench, writes) for _ in range(EARLY_WAVES + 2)]
-    *early, during, after = [[trial.run for trial in wave] for wave in waves]
+    *early, during, after = [
+        [trial.run for trial in wave] + [step.run for step in steps]
+        for wave, steps in zip(waves, last_steps, strict=True)
+    ]
     await go_through(bench, outage, early=early, during=during, after=after)
 
     await _use_new_instance(bench)
@@ -89,6 +95,8 @@ async def _write_through(bench: Bench, outage: Outage) -> None:
     judge = controls.judge if keeps_turns else controls.judge_records
     for trial in trials:
         judge(trial, f"during a {outage}")
+    for step in chain(*last_steps):
+        await step.judge(bench.durable, f"during a {outage}", keeps_turns=keeps_turns)
 
 
 @shows("ANY-OUTAGE", real=True, when=survives_kill)

@@ -1,12 +1,13 @@
 """Mutants of `Finisher`."""
 # mypy: ignore-errors
 
+import asyncio
 from dataclasses import replace
 
 from durable_conformance import _reference as reference
 from durable_core.keys import OUTCOME
 from mutants.registry import mutant
-from mutants.store import RULES
+from mutants.store import RULES, Checkpointer, Durable
 
 
 def breaks(clause, text):
@@ -69,3 +70,39 @@ def _(old, state, *rest):
 def _(old, state, now, turn, step, outcome):
     is_recorded = step.key in state.ledger.records
     return (state, True) if is_recorded else old(state, now, turn, step, outcome)
+
+
+def as_before(old, *arguments, **options):
+    return old(*arguments, **options)
+
+
+def replaces_the_method(clause, text):
+    """A worker uses `finish_with` only if `finish` and `record` are of the same package."""
+
+    def register(finish_with):
+        whole = mutant(clause, text, Durable, finish_with=finish_with, finish=as_before)
+        return whole.also(Checkpointer, record=as_before)
+
+    return register
+
+
+@replaces_the_method("ANY-WHOLE", "finish_with takes a commit for each record")
+async def _(old, self, turn, key, value, outcome, *, took):
+    await self.checkpointer.record(turn.holder, key, value, took=took)
+    await self.finish(turn, outcome)
+    return True
+
+
+@replaces_the_method("ANY-WHOLE", "finish_with acknowledges first")
+async def _(old, self, turn, *rest, **took):
+    await self.scheduler.done(turn.delivery)
+    await asyncio.sleep(0)
+    return await old(self, turn, *rest, **took)
+
+
+@replaces_the_method("ANY-OUTAGE", "finish_with takes a timeout for a commit")
+async def _(old, *arguments, **took):
+    try:
+        return await old(*arguments, **took)
+    except TimeoutError:
+        return True
