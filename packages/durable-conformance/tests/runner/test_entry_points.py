@@ -113,7 +113,7 @@ def test_the_tests_run_whatever_plugins_there_are(folder: Path, mode: Sequence[s
     done = pytest_run(folder, "-k", "LOAD_EMPTY or WAKE_COUNT or covered", *mode)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "some: of " in done.stdout
-    assert "some: NOT TESTED: several processes" in done.stdout
+    assert "some: NOT TESTED:\n    several processes" in done.stdout
 
 
 @pytest.mark.slow
@@ -323,7 +323,7 @@ def test_the_summary_shows_what_another_gap_hides(folder: Path, gap: str, is_sho
     command = ("durable_conformance", "test_some.py:SomeHarness", "--gaps", "gaps.toml")
     for done in (pytest_run(folder, "-k", name), ran(folder, *command, "--only", name)):
         assert done.returncode == 0, done.stdout + done.stderr
-        untested = done.stdout.partition("NOT TESTED")[2]
+        untested = done.stdout.partition("NOT TESTED")[2].partition("\n\n")[0]
         assert "random programs in several processes" in untested
         assert (f"{name}, which FAILED" in untested) is is_shown
         assert ("the turn is lost" in untested) is is_shown

@@ -162,7 +162,7 @@ def test_what_is_not_covered_is_told_by_its_reason() -> None:
     ]
     told = replace(whole, results=[*some, *whole.results[3:]])
     one, *others = [result.case.name for result in some]
-    assert terminal(told).splitlines()[:6] == [
+    assert terminal(told).removeprefix(told.summary).strip().splitlines()[:6] == [
         "NOT COVERED, 2 tests: many",
         *(f"    {name}" for name in others),
         "",

@@ -1,0 +1,158 @@
+"""What a store can be trusted with, level by level. Every report begins with this.
+
+A clause is trusted only if all of its tests were selected, one has held, and none has failed, is a
+gap, is not covered, or has left a part out. A failure at any level leaves nothing trusted, because
+workers use every protocol that a store has. So does a test that was not selected, because the
+rules for every method are tested across protocols.
+"""
+
+from __future__ import annotations
+
+import textwrap
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final, Literal, TypeAlias
+
+from durable_conformance._runner.discovery import cases
+from durable_conformance._runner.engine import Result
+from durable_conformance._store_clauses import Clause, store_clauses
+from durable_core.contract import LEVELS
+
+Standing: TypeAlias = Literal["failed", "gap", "unselected", "unproven", "held", "skipped", "moot"]
+"""What a test says of a store. A moot test is of something that the store does not have."""
+
+_WORST_FIRST: Final[Sequence[Standing]] = (
+    "failed",
+    "gap",
+    "unselected",
+    "unproven",
+    "held",
+    "skipped",
+    "moot",
+)
+_PURPOSES: Final = {
+    1: "what core's engine needs",
+    2: "what flow's features need",
+    3: "what only makes it faster",
+}
+_INDENT: Final = "    "
+
+
+def standing_of(result: Result) -> Standing:
+    """Returns what a result says of the store. A closed gap counts as one until it is removed."""
+    if result.verdict in ("broken", "error"):
+        return "failed"
+    if result.is_moot and not result.left_out:
+        return "moot"
+    if result.verdict in ("gap", "closed"):
+        return "gap"
+    if result.verdict == "not covered" or result.left_out:
+        return "unproven"
+    return "held" if result.verdict == "held" else "skipped"
+
+
+class Trust:
+    """The standing of each clause after a run.
+
+    Args:
+        store: What reports call the store.
+        standings: The name of each test that was selected, with its standing.
+        risks: The faults that were not injected, and the parts of tests that were left out.
+    """
+
+    def __init__(
+        self, store: str, standings: Iterable[tuple[str, Standing]], risks: Sequence[str]
+    ) -> None:
+        self._store, self._risks = store, risks
+        by_test = defaultdict[str, set[Standing]](set)
+        for test, standing in standings:
+            by_test[test].add(standing)
+        by_clause = defaultdict[Clause, set[Standing]](set)
+        for case in cases():
+            by_clause[case.clause] |= by_test.get(case.name, {"unselected"})
+        self._unselected = sum(case.name not in by_test for case in cases())
+        self._clauses: Mapping[Clause, Standing] = {
+            clause: _worst(by_clause[clause]) for clause in store_clauses().values()
+        }
+
+    def lines(self) -> list[str]:
+        """Returns the verdict, then the risks, and last what the store does not have."""
+        risks = [_INDENT + risk for risk in self._risks]
+        return [
+            *self._verdict(),
+            *self._section("KNOWN GAPS", self._by_level("gap")),
+            *self._section("NOT TESTED", risks + self._by_level("unproven", "skipped")),
+            *self._section("not offered", self._by_level("moot")),
+        ]
+
+    def _section(self, title: str, lines: list[str]) -> list[str]:
+        return [f"{self._store}: {title}:", *lines] if lines else []
+
+    def _verdict(self) -> list[str]:
+        if failed := self._by_level("failed"):
+            return [f"{self._store} cannot be trusted yet. These have failed:", *failed]
+        if self._unselected:
+            missing = f"{self._unselected} of {len(cases())} tests have not run"
+            return [f"{self._store}: only a whole run says what to trust it with, and {missing}"]
+        lines = [f"{self._store} can be trusted with these, apart from the risks below:"]
+        for level, purpose in _PURPOSES.items():
+            trusted = self._trusted_in_core() if level == 1 else self._trusted_protocols(level)
+            lines += _wrapped(f"level {level}, {purpose}: {trusted or 'nothing'}")
+        return lines
+
+    def _trusted_in_core(self) -> str:
+        held, total = _count_held(self._standings_at(1).values())
+        if not held:
+            return ""
+        if held == total:
+            return f"all {total} clauses that apply"
+        return f"only {held} of the {total} clauses that apply"
+
+    def _trusted_protocols(self, level: int) -> str:
+        whole, partial = list[str](), list[str]()
+        for protocol, clauses in self._protocols_at(level).items():
+            held, total = _count_held(clauses.values())
+            if held and held == total:
+                whole.append(protocol)
+            elif held:
+                partial.append(f"only {held} of the {total} clauses of {protocol}")
+        return ", ".join(whole + partial)
+
+    def _by_level(self, *wanted: Standing) -> list[str]:
+        """Names the clauses that have one of some standings, or their protocol if all do."""
+        lines: list[str] = []
+        for level in LEVELS:
+            names: list[str] = []
+            for protocol, clauses in self._protocols_at(level).items():
+                found = [clause.id for clause, standing in clauses.items() if standing in wanted]
+                names += [protocol] if protocol and len(found) == len(clauses) else found
+            if names:
+                lines += _wrapped(f"level {level}: {', '.join(names)}")
+        return lines
+
+    def _standings_at(self, level: int) -> dict[Clause, Standing]:
+        return {one: standing for one, standing in self._clauses.items() if one.level == level}
+
+    def _protocols_at(self, level: int) -> dict[str, dict[Clause, Standing]]:
+        protocols = defaultdict[str, dict[Clause, Standing]](dict)
+        for clause, standing in self._standings_at(level).items():
+            protocols[clause.owner][clause] = standing
+        return protocols
+
+
+def _worst(standings: Collection[Standing]) -> Standing:
+    for standing in _WORST_FIRST:
+        if standing in standings:
+            return standing
+    return "unproven"  # the clause of a later core, for which this kit has no test
+
+
+def _count_held(standings: Collection[Standing]) -> tuple[int, int]:
+    """Returns how many are held, and how many apply."""
+    return sum(one == "held" for one in standings), sum(one != "moot" for one in standings)
+
+
+def _wrapped(text: str) -> list[str]:
+    return textwrap.wrap(
+        text, 100, initial_indent=_INDENT, subsequent_indent=_INDENT * 2, break_on_hyphens=False
+    )

@@ -1,0 +1,137 @@
+"""A report says first what a store can be trusted with, and never more than the run has shown."""
+
+from dataclasses import replace
+from datetime import timedelta
+from types import SimpleNamespace
+from xml.etree import ElementTree
+
+import pytest
+
+from durable_conformance import check, plugin
+from durable_conformance._runner.discovery import cases
+from durable_conformance._runner.engine import Result
+from durable_conformance._runner.report import Report, terminal, to_junit, to_markdown
+from durable_conformance._runner.trust import standing_of
+from durable_conformance._store_clauses import store_clauses
+from durable_core.contract import Description
+from mutants.harness import LabHarness
+from mutants.store import Checkpointer
+
+SAID = Description("mine", "1", "yes", "no", "no", True, True, True, True, True, True, timedelta(0))
+AT_LEVEL_1 = sum(clause.level == 1 for clause in store_clauses().values())
+
+
+def report_with(clause="", **changes):
+    """Returns a report in which every test holds, except the first of a clause."""
+    first = next((case for case in cases() if case.clause.id == clause), None)
+    results = [Result(case, "held") for case in cases()]
+    results = [replace(one, **changes) if one.case is first else one for one in results]
+    return Report("mine", SAID, results, "0", False, 1.0, risks=["a power cut"])
+
+
+def trusted(report):
+    """Returns the first section of the summary, on one line."""
+    return " ".join(report.summary.partition("\nmine: ")[0].split())
+
+
+def pytest_summary(report, failed=()):
+    tally, lines = plugin._Tally(), []
+    for result in report.results:
+        properties = {
+            "store": report.store,
+            "clause": result.case.clause.id,
+            "case": result.case.name,
+            "not tested": "; ".join(report.risks),
+            "verdict": result.verdict,
+            "standing": standing_of(result),
+            "seen": result.seen,
+        }
+        has_failed = result.verdict in ("broken", "closed") or result.case.name in failed
+        tally.pytest_runtest_logreport(
+            SimpleNamespace(when="call", failed=has_failed, user_properties=properties.items())
+        )
+    tally.pytest_terminal_summary(SimpleNamespace(section=len, line=lines.append))
+    return "\n".join(lines)
+
+
+def test_a_store_that_holds_everything_is_trusted_at_each_level():
+    said = trusted(report_with())
+    assert said.startswith("mine can be trusted with these")
+    assert f"level 1, what core's engine needs: all {AT_LEVEL_1} clauses that apply" in said
+    assert "level 2, what flow's features need: Starter, " in said
+    assert "level 3, what only makes it faster: Finisher, " in said
+
+
+@pytest.mark.parametrize("verdict", ["held", "broken", "closed", "not covered"])
+def test_every_form_of_the_report_begins_with_the_summary(verdict):
+    report = report_with("STR-READ", verdict=verdict)
+    assert terminal(report).startswith(report.summary)
+    assert pytest_summary(report).startswith(report.summary)
+    assert to_markdown([report]).startswith(f"```text\n{report.summary}\n```")
+    first = ElementTree.fromstring(to_junit([report])).find("testsuite/properties/property")
+    assert first.attrib == {"name": "summary", "value": report.summary}
+
+
+@pytest.mark.parametrize(("clause", "level"), [("CKP-LOAD-EMPTY", 1), ("DUR-WITH", 3)])
+@pytest.mark.parametrize("verdict", ["broken", "error"])
+def test_a_failure_at_any_level_leaves_nothing_trusted(clause, level, verdict):
+    """Workers use every protocol that a store has."""
+    said = trusted(report_with(clause, verdict=verdict))
+    assert said == f"mine cannot be trusted yet. These have failed: level {level}: {clause}"
+
+
+def test_a_test_that_pytest_fails_after_its_verdict_has_failed():
+    summary = pytest_summary(report_with(), failed=[cases()[0].name])
+    assert summary.startswith("mine cannot be trusted yet")
+
+
+@pytest.mark.parametrize(
+    ("changes", "section"),
+    [
+        ({"verdict": "gap"}, "KNOWN GAPS"),
+        ({"verdict": "closed"}, "KNOWN GAPS"),
+        ({"verdict": "not covered"}, "NOT TESTED"),
+        ({"left_out": "46 programs"}, "NOT TESTED"),
+        ({"verdict": "not applicable", "is_moot": True, "left_out": "the guard"}, "NOT TESTED"),
+    ],
+)
+def test_one_test_that_has_not_held_in_full_takes_its_clause_out(changes, section):
+    report = report_with("CKP-LOAD-EMPTY", **changes)
+    assert f"only {AT_LEVEL_1 - 1} of the {AT_LEVEL_1} clauses" in trusted(report)
+    assert "level 1: CKP-LOAD-EMPTY" in report.summary.partition(section)[2]
+
+    report = report_with("STR-READ", **changes)
+    assert trusted(report).count("Streams") == 1
+    assert "only 4 of the 5 clauses of Streams" in trusted(report)
+    assert "level 2: STR-READ" in report.summary.partition(section)[2]
+
+
+def test_nothing_is_trusted_if_every_test_was_skipped():
+    whole = report_with()
+    skipped = [replace(one, verdict="not applicable") for one in whole.results]
+    assert trusted(replace(whole, results=skipped)).count(": nothing") == 3
+
+
+def test_nothing_is_trusted_if_a_test_was_not_selected():
+    whole = report_with()
+    report = replace(whole, results=whole.results[1:])
+    assert trusted(report).endswith(f"and 1 of {len(cases())} tests have not run")
+    assert "can be trusted" not in report.summary + pytest_summary(report)
+
+
+class WithoutStreams(LabHarness):
+    offers = LabHarness.offers - {"streams"}
+    lacks = {"streams": "it has none"}  # noqa: RUF012
+
+
+def test_a_protocol_that_the_store_lacks_is_no_risk(monkeypatch):
+    monkeypatch.setattr(Checkpointer, "publish", None)
+    risks, _, absent = check(WithoutStreams, only="STR-").summary.partition("not offered")
+    assert "stream" not in risks.lower()
+    assert "level 2: Streams" in absent
+
+
+def test_a_protocol_that_the_store_has_is_a_risk_whatever_the_harness_says():
+    risks = check(WithoutStreams, only="STR-").summary.partition("not offered")[0]
+    assert "streams (streams)" in risks
+    assert "level 2: Streams" in risks
