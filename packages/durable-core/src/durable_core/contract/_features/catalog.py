@@ -259,8 +259,8 @@ class RecordSearch(Protocol):
     """A checkpointer that looks for a record in many workflows at once. Optional.
 
     A worker asks twice a second which of the running workflows are cancelled, or have news. Without
-    this protocol the worker calls `load` for each workflow in turn. Only a method of the
-    checkpointer's class counts.
+    this protocol the worker calls `load` for each workflow in turn, and the CLI and the console do
+    not name the undos that a saga has left out. Only a method of the checkpointer's class counts.
     """
 
     async def having(self, key: str, workflows: Sequence[str], /) -> Sequence[str]:
