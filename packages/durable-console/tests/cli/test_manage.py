@@ -276,7 +276,7 @@ def test_a_schedule_is_listed_paused_and_triggered(durable):
         r"^report +active +0 8 1 1 \* +Europe/Berlin +in ", durable("schedules").output, re.M
     )
     durable("schedule", "pause", "report")
-    run = durable("schedule", "trigger", "schedule:report").output.split()[-1]
+    run = durable("schedule", "trigger", "schedule:report").stdout.split()[-1]
     durable.run(busy_shop.BODIES, {})
     (after,) = durable.json("schedules")
     assert (after["status"], after["next_run"], after["last_run"]) == ("paused", None, run)

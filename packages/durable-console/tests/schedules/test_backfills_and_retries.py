@@ -52,7 +52,30 @@ async def test_the_command_counts_before_it_asks_and_stops_a_backfill(desk):
     desk.clock.advance(10 * MINUTE)
     await work(desk)
     assert (await schedules(desk.store))[0].queued == 0
-    assert "of which 1 will be left out" in await desk.cli("schedule", "backfill", "load", *MARCH)
+    question = await desk.cli("schedule", "backfill", "load", *MARCH)
+    assert "with 2 runs, due from" in question
+    assert "without 1 that exists already" in question
+    assert "nothing was stopped" in await desk.cli("schedule", "backfill", "load", "--stop")
+
+
+@pytest.mark.parametrize(
+    ("since", "until", "said"),
+    [
+        (" ", "", "From is empty"),
+        ("lately", "", "From: "),
+        ("7d", "soon", "To: "),
+        ("2020-03-04", "2020-03-01", "which is after To, 2020-03-01"),
+        ("2999-01-01", "", "From is 2999-01-01T00:00:00+00:00, in the future"),
+        ("1969-01-01", "", "From is 1969-01-01T00:00:00+00:00: a backfill cannot begin"),
+    ],
+)
+async def test_a_refused_period_names_the_field_or_the_option(desk, since, until, said):
+    await schedule(desk.store, "load", "@daily")
+    form = {"name": "load", "since": since, "until": until}
+    answer = await ask(desk.site, "/count-backfill-schedule", form, sec_fetch_site="same-origin")
+    assert (answer.status, said in text_of(answer.text)) == (400, True)
+    printed = await desk.cli("schedule", "backfill", "load", "--since", since, "--until", until)
+    assert said.replace("From", "--since").replace("To", "--until")[:16] in printed
 
 
 @pytest.mark.parametrize("words", [(), ("--stop", *MARCH), ("--stop", "--until", "1d")])
@@ -77,7 +100,7 @@ async def test_the_form_counts_before_it_starts_and_a_button_stops_the_backfill(
     assert 'action="backfill-schedule"' not in page
     question = await count_in_the_form(desk, "2020-03-01", "2020-03-04")
     assert "does not repeat" not in question
-    assert f"The backfill has {THREE_RUNS}." in text_of(question)
+    assert f"The backfill starts {THREE_RUNS}." in text_of(question)
     assert await work(desk) == []
 
     await desk.submit(question, "backfill-schedule")

@@ -227,13 +227,13 @@ def test_an_operator_starts_finds_and_deletes_and_pauses(browser: Browser) -> No
         browser.click("[action=pause-schedule] button")
         browser.wait_for(".entry h2", "paused")
         browser.click("[action=trigger-schedule] button")
-        browser.wait_for(".lead", "The run is requested")
+        browser.wait_for(".pending", "A run was triggered")
         browser.click(".entry summary")
         browser.type("[name=since]", "2020-01-01")
         browser.type("[name=until]", f"2020-06-01{ENTER}")
-        browser.wait_for("#question-report", "The backfill has 1 run")
+        browser.wait_for("#question-report", "The backfill starts 1 run")
         browser.click("#question-report button")
-        browser.wait_for(".lead", "The backfill is requested")
+        browser.wait_for(".pending", "The backfill has yet to start 1 run")
         shop.do(Worker(shop.store).settle(busy_shop.BODIES))
         assert len(shop.do(shop.store.workflows(prefix="report/"))) == 3
         assert browser.complaints() == []

@@ -116,10 +116,7 @@ async def test_a_trigger_that_would_be_skipped_is_refused(desk):
 async def test_twin_a_trigger_says_what_another_policy_does(desk, overlap, said):
     await trigger_once(desk, overlap)
     assert said in await desk.cli("schedule", "trigger", "sync")
-    answer = await ask(
-        desk.site, "/trigger-schedule", {"name": "sync"}, sec_fetch_site="same-origin"
-    )
-    assert said in await desk.page(answer.headers["location"].partition("#")[0])
+    assert f"Overlap{overlap} " in text_of(await desk.page("schedules"))
 
 
 async def test_a_worker_that_has_no_time_to_poll_is_seen(desk):

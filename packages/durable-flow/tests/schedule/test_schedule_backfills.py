@@ -76,6 +76,54 @@ def test_a_backfill_that_is_stopped_before_a_worker_reads_it_starts_nothing(benc
     assert past_runs(bench) == ["2020-03-01T01:00:00+00:00"]
 
 
+def test_a_backfill_counts_only_the_runs_that_it_will_start(bench):
+    """RUN-SCHEDULE-STOP"""
+    bench.schedule(load, "@hourly", overlap="queue")
+    bench.pause_schedule(load)
+    for hours in range(4, 12):
+        bench.start(f"load/{(PAST + hours * HOUR).isoformat()}")
+    for hours in 20, 37:  # the second period has the first in it
+        bench.backfill(load, PAST, PAST + hours * HOUR)
+    assert bench.schedules()[0].queued == 30
+    bench.settle(load)
+    (listed,) = bench.schedules()
+    assert (listed.queued, listed.backfill.to_start, listed.backfill.existing) == (29, 29, 9)
+    bench.stop_backfill(load)
+    assert bench.schedules()[0].queued == 0
+    bench.settle(load)
+    assert "dropped 29 runs" in bench.schedules()[0].notice
+
+
+def test_a_time_that_also_waits_as_a_regular_run_is_not_dropped(bench):
+    bench.schedule(load, every=MINUTE, overlap="queue")
+    for _ in range(3):
+        bench.settle(load, after=MINUTE)
+    next_run = bench.schedules()[0].next_run
+    bench.backfill(load, next_run - 5 * MINUTE, next_run)
+    bench.settle(load)
+    assert bench.schedules()[0].queued == 4
+    bench.stop_backfill(load)
+    bench.settle(load)
+    assert bench.schedules()[0].queued == 2
+    assert "dropped 2 runs" in bench.schedules()[0].notice
+
+
+def test_each_request_replaces_the_notice_of_the_one_before(bench):
+    """RUN-SCHEDULE-STOP"""
+    bench.schedule(load, "@yearly")
+    bench.backfill(load, PAST - 365 * 24 * HOUR, PAST)
+    bench.settle(load)
+    assert bench.schedules()[0].notice == "the backfill has started all its runs"
+    bench.stop_backfill(load)
+    bench.settle(load)
+    bench.schedule(load, "@yearly")  # as at each start of the application
+    assert bench.schedules()[0].notice.startswith("stopped nothing")
+    bench.trigger(load)
+    assert bench.schedules()[0].notice == ""
+    bench.settle(load)
+    assert bench.schedules()[0].notice == ""
+
+
 def test_a_regular_run_waits_for_a_backfilled_run_instead_of_cancelling_it(bench):
     """RUN-SCHEDULE-BY-HAND"""
     bench.schedule(load, every=3 * MINUTE, overlap="cancel")

@@ -119,12 +119,14 @@ async def test_missed_runs_leave_a_log_line_and_a_trace_that_outlives_the_round(
     await schedule(office.store, "report", "0 8 * * *", missed=missed)
     office.wait(days=2, hours=3)
     assert await office.work() == runs
+    kept = (await office.store.checkpointer.load(SCHEDULE))["input"]["notice"]
     office.wait(hours=23)
     assert await office.work() == ["04 08:00"]
     [published] = await office.notices()
     assert published.startswith(notice)
     assert caplog.messages == [f"{SCHEDULE}: {published}"]
-    assert (await office.store.checkpointer.load(SCHEDULE))["input"]["notice"] == published
+    assert kept == published
+    assert (await office.store.checkpointer.load(SCHEDULE))["input"]["notice"] == ""
 
 
 async def test_runs_during_a_pause_are_reported_when_it_ends(office):

@@ -54,10 +54,12 @@ async def test_the_overlap_policy_decides_while_a_run_is_running(overlap, expect
     """RUN-SCHEDULE-OVERLAP: each run takes two hours and a half."""
     shop = Hourly()
     await schedule(shop.store, "job", "0 * * * *", overlap=overlap)
-    assert await shop.pass_by(3.5) == expected
+    await shop.pass_by(2.5)
+    assert ("skipped 1 run" in (await schedules(shop.store))[0].notice) == (overlap == "skip")
+    assert await shop.pass_by(1) == expected
     (listed,) = await schedules(shop.store)
     assert listed.queued == {"queue": 2, "cancel": 1}.get(overlap, 0)
-    assert ("skipped 1 run" in listed.notice) == (overlap == "skip")
+    assert listed.notice == ""
 
 
 @pytest.mark.parametrize(

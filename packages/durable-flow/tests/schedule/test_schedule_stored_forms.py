@@ -61,6 +61,19 @@ async def test_a_sealed_input_and_a_message_with_a_newer_plan_are_read():
     assert stored["plan"]["every"] == 7200
 
 
+@pytest.mark.parametrize("is_paused", [False, True])
+async def test_a_valid_plan_ends_the_notice_of_one_that_cannot_be_read(is_paused):
+    shop = Shop()
+    await start(shop.store, "schedule:poll", {"due": DUE.isoformat(), "paused": is_paused})
+    await shop.settle({"poll": poll}, SECOND)
+    await pause(shop.store, "poll", paused=is_paused)
+    await shop.settle({"poll": poll}, SECOND)
+    assert "starts nothing until" in (await schedules(shop.store))[0].notice
+    await schedule(shop.store, "poll", "@yearly")
+    await shop.settle({"poll": poll}, SECOND)
+    assert (await schedules(shop.store))[0].notice == ""
+
+
 @pytest.mark.parametrize(
     ("module", "kind"),
     [

@@ -5,7 +5,7 @@ zone. The runs themselves tell which offsets there were. A list in the schedule'
 outlast a deletion, or a round in a worker that does not know the list.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from itertools import islice
@@ -13,13 +13,13 @@ from itertools import islice
 from durable_core import Catalog, Durable
 from durable_core.contract import E, offers
 from durable_flow._history.ids import run_id
-from durable_flow.schedule._overlap import exists, listed_runs
+from durable_flow.schedule._overlap import Span, exists, listed_runs
 from durable_flow.schedule._plan import MOST_COUNTED, Backlog
 
 
 @dataclass(frozen=True, slots=True)
 class BackfillCount:
-    """The size of a backfill, from `count_backfill`.
+    """The size of a backfill, from `count_backfill`, or of what is left of one.
 
     Attributes:
         runs: How many times of the schedule lie in the period, counted up to 10,000.
@@ -35,18 +35,60 @@ class BackfillCount:
     first: datetime | None = None
     last: datetime | None = None
 
+    @property
+    def to_start(self) -> int:
+        """How many runs the backfill starts. If the count is capped, it may start more."""
+        return self.runs - self.existing
 
-async def count_runs(durable: Durable[E], name: str, runs: Backlog) -> BackfillCount:
-    """Counts the runs of a period, and those that exist."""
-    counted = list(islice(runs, MOST_COUNTED))
-    if not counted:
+    @property
+    def starts_runs(self) -> bool:
+        """Whether the backfill may start any run."""
+        return self.is_capped or self.to_start > 0
+
+
+async def count_runs(
+    durable: Durable[E], name: str, periods: Sequence[Backlog], *, but: Sequence[Backlog] = ()
+) -> BackfillCount:
+    """Counts the times of some periods, each once, and those that have a run.
+
+    It leaves out the times of `but`.
+    """
+    periods = [one for one in periods if one]
+    counted: set[datetime] = set()
+    existing: set[datetime] = set()
+    is_capped = False
+    for period in periods:
+        room = MOST_COUNTED - len(counted)
+        found = list(islice(period, room + 1))
+        is_capped = is_capped or len(found) > room
+        new = {time for time in found[:room] if not any(time in one for one in but)} - counted
+        counted |= new
+        if new and offers(durable, Catalog):
+            listed = listed_runs(durable, name, min(new), max(new))
+            existing |= {due async for due, _ in listed if due in new}
+    if not counted and not is_capped:
         return BackfillCount()
-    found: set[datetime] = set()
-    if offers(durable, Catalog):
-        found = {due async for due, _ in listed_runs(durable, name, counted[0], counted[-1])}
-    last = runs.last()
-    existing = len(found.intersection(counted))
-    return BackfillCount(len(counted), last > counted[-1], existing, runs.first, last)
+    first = min(one.first for one in periods)
+    last = max(one.last() for one in periods)
+    return BackfillCount(len(counted), is_capped, len(existing), first, last)
+
+
+async def count_queued(durable: Durable[E], name: str, queued: Sequence[Span]) -> BackfillCount:
+    """Counts the runs that only the backfills among some spans would start."""
+    backfills = [one.runs for one in queued if one.is_backfill]
+    others = [one.runs for one in queued if not one.is_backfill]
+    return await count_runs(durable, name, backfills, but=others)
+
+
+def describe_stop(dropped: BackfillCount) -> str:
+    """Returns the notice that says what the stop of a backfill has done."""
+    if dropped.first is None or dropped.last is None or not dropped.starts_runs:
+        return "stopped nothing: no backfill had a run left to start"
+    number = f"at least {dropped.to_start}" if dropped.is_capped else str(dropped.to_start)
+    runs = "run" if dropped.to_start == 1 else "runs"
+    first, last = dropped.first.isoformat(), dropped.last.isoformat()
+    period = f"due at {first}" if first == last else f"due between {first} and {last}"
+    return f"stopped the backfill, and dropped {number} {runs}, {period}"
 
 
 async def find_offsets(durable: Durable[E], name: str, runs: Backlog) -> tuple[int, ...]:

@@ -1,9 +1,10 @@
 """Reads a schedule from outside its workflow."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
+from typing import Literal, TypeAlias
 
 from durable_core import Durable, NotParsed
 from durable_core.contract import E, Written
@@ -14,26 +15,50 @@ from durable_flow.schedule._overlap import Span, find_open_run, joined
 from durable_flow.schedule._plan import Backlog, problem_with, runs_to_start
 from durable_flow.schedule._state import Change, State, unsealed
 
+Request: TypeAlias = Literal["pause", "resume", "trigger", "backfill", "stop"]
+
 
 async def latest_state(store: Durable[E], workflow: str) -> State | None:
-    """Returns a schedule's state after the unread changes, or `None` if no state is readable."""
-    state, _ = await read_schedule(store, workflow)
-    return state
+    """Returns a schedule's state after the unread changes, or `None` if no state is readable.
 
-
-async def read_schedule(store: Durable[E], workflow: str) -> tuple[State | None, list[Change]]:
-    """Returns the `latest_state`, and the unread messages about runs, which that leaves out."""
+    It leaves out the runs that the unread messages ask for.
+    """
     try:
         history = await store.checkpointer.history(workflow)
         state = _stored_state(workflow, history)
     except NotParsed:
-        return None, []
-    unread: list[Change] = []
+        return None
     for change, sent in _messages(workflow, history):
         state = _after_change(workflow.removeprefix(SCHEDULE), state, change, sent)
-        if change.is_about_runs:
-            unread.append(change)
-    return state, unread
+    return state
+
+
+async def read_schedule(
+    store: Durable[E], workflow: str
+) -> tuple[State | None, tuple[tuple[Request, datetime], ...]]:
+    """Returns the `state_with_all_runs` if that is readable, and the unread requests."""
+    try:
+        history = await store.checkpointer.history(workflow)
+        stored = _stored_state(workflow, history)
+    except NotParsed:
+        return None, ()
+    if not (messages := list(_messages(workflow, history))):
+        return stored, ()
+    state = state_with_all_runs(workflow, history, await store.scheduler.now())
+    return state, tuple(_requests_in(messages, is_paused=stored.paused))
+
+
+def _requests_in(
+    messages: Iterable[tuple[Change, datetime]], *, is_paused: bool
+) -> Iterator[tuple[Request, datetime]]:
+    for change, sent in messages:
+        if change.stops_backfill:
+            yield "stop", sent
+        elif change.is_about_runs:
+            yield "backfill" if change.trigger is None else "trigger", sent
+        elif change.paused not in (None, is_paused):
+            is_paused = not is_paused
+            yield "pause" if is_paused else "resume", sent
 
 
 def state_with_all_runs(workflow: str, history: Mapping[str, Written], now: datetime) -> State:
@@ -97,6 +122,8 @@ def _after_change(name: str, state: State, change: Change, sent: datetime) -> St
     if change.retry is not None:
         return state.with_retry(change.retry)
     changed = state.changed_by(change)
-    if changed == state or problem_with(changed.plan, sent) is not None:
+    if problem_with(changed.plan, sent) is not None:
         return state
-    return changed.due_after(state.moment_of_change(name, sent))
+    if changed != state:
+        changed = changed.due_after(state.moment_of_change(name, sent))
+    return replace(changed, notice="") if state.is_notice_ended_by(change) else changed

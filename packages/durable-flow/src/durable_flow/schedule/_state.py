@@ -12,7 +12,7 @@ from durable_core.codec import plain
 from durable_core.engines.values import without_metadata
 from durable_flow._pickles import reads_older_pickles
 from durable_flow.schedule._overlap import LastRun, Retry, Span
-from durable_flow.schedule._plan import Plan, times
+from durable_flow.schedule._plan import Plan, problem_with, times
 
 _MOST_RETRIES = 100  # each round writes them all, and further runs ask again later
 
@@ -41,6 +41,17 @@ class State:
         """Returns the state with the plan and the pause that a message asks for."""
         paused = self.paused if change.paused is None else change.paused
         return replace(self, plan=change.plan or self.plan, paused=paused)
+
+    def is_notice_ended_by(self, change: Change) -> bool:
+        """Returns whether a message outdates the notice, as the next due run also does.
+
+        A new plan leaves the notice of a paused schedule, which may say why it is paused.
+        """
+        changed = self.changed_by(change)
+        if change.is_about_runs or changed.paused != self.paused:
+            return True
+        is_stuck = problem_with(self.plan, self.due) is not None
+        return changed.plan != self.plan and (is_stuck or not self.paused)
 
     def with_retry(self, retry: Retry) -> State:
         """Returns the state with a retried run in line, unless that is there or there is no room.

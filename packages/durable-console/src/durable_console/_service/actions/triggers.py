@@ -1,22 +1,24 @@
-"""Triggers a schedule for an operator, who must not be promised a run that will be dropped."""
+"""Triggers a schedule for an operator, who must get exactly the one run that was meant."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from durable_console._service.summaries import schedules
-from durable_core import Store, keys
+from durable_core import Store
 from durable_flow._timeline.status import ended_at
 from durable_flow.runtime import status
 
+if TYPE_CHECKING:
+    from durable_flow.schedule import Scheduled
+
 OUTLOOK: Mapping[str, str] = {
-    "allow": "It starts when a worker is free.",
     "skip": "It is skipped if another run begins first.",
     "queue": "It waits until earlier runs have ended.",
     "cancel": "It cancels an earlier run that has not ended.",
 }
-"""What becomes of a triggered run, by the overlap policy."""
+"""What becomes of a triggered run, by an overlap policy other than "allow"."""
 
 
 class Triggered(NamedTuple):
@@ -27,16 +29,35 @@ class Triggered(NamedTuple):
 
 
 async def trigger(store: Store, typed: str) -> Triggered:
-    """Requests one more run. Raises: `ValueError` if the overlap policy would skip it."""
+    """Requests one more run.
+
+    Raises: `ValueError` if an earlier trigger still waits, or the overlap policy would skip it.
+    """
     from durable_flow import schedule
 
-    name = typed.removeprefix(keys.SCHEDULE)
-    one = next((one for one in await schedule.schedules(store) if one.name == name), None)
-    if one is not None and one.overlap == "skip" and one.state not in ("finished", "failed"):
-        refusal = f'nothing was triggered, because {name} has overlap="skip", and'
-        last = await status(store, one.last_run) if one.last_run else None
-        if last is not None and ended_at(last) is None:
-            raise ValueError(f"{refusal} {last.workflow} has not ended: wait for it, or cancel it")
-        if one.queued:
-            raise ValueError(f"{refusal} earlier runs wait for their turn: wait for them")
-    return Triggered(await schedules.trigger(store, typed), one.overlap if one else "allow")
+    one = await schedules.read_changeable(store, typed)
+    if one.state != "failed":  # which refuses every request
+        await _check_none_waits(store, one)
+        await _check_not_skipped(store, one)
+    return Triggered(await schedule.trigger(store, one.name), one.overlap)
+
+
+async def _check_none_waits(store: Store, one: Scheduled) -> None:
+    if one.triggered:
+        pending = await schedules.reasons_to_wait(store, one)
+        refusal = (
+            f"nothing was triggered, because the run {one.triggered[0]} was triggered before, and "
+            "has not begun."
+        )
+        raise ValueError(" ".join([refusal, *(pending.reasons if pending else ())]))
+
+
+async def _check_not_skipped(store: Store, one: Scheduled) -> None:
+    if one.overlap != "skip":
+        return
+    refusal = f'nothing was triggered, because {one.name} has overlap="skip", and'
+    last = await status(store, one.last_run) if one.last_run else None
+    if last is not None and ended_at(last) is None:
+        raise ValueError(f"{refusal} {last.workflow} has not ended: wait for it, or cancel it")
+    if one.queued:
+        raise ValueError(f"{refusal} earlier runs wait for their turn: wait for them")

@@ -11,6 +11,7 @@ from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.encoded import check_codec
 from durable_console._service.status.obstacles import Conditions, Obstacle
+from durable_console._service.summaries.schedule_requests import Pending, has_pending, read_pending
 from durable_console._service.summaries.schedule_runs import last_runs
 from durable_console._service.text.formatting import count, grouped
 from durable_core import Store, keys
@@ -20,7 +21,7 @@ from durable_flow._timeline.status import ended_at
 from durable_flow.runtime import status
 
 if TYPE_CHECKING:
-    from durable_flow.schedule import BackfillCount, Scheduled
+    from durable_flow.schedule import Scheduled
 
 _RUNS = 5  # that are listed for a schedule
 _MOST_WITH_RUNS = 50  # schedules; the others show only the run that was started last
@@ -55,6 +56,7 @@ class ScheduleReport:
         obstacle: Why an overdue schedule does not run, if that is known.
         runs: Its last runs, the latest first.
         keeps_skipping: Whether it has skipped several runs in a row, and its last has not ended.
+        pending: The requests to it that wait, if any.
     """
 
     schedule: Scheduled
@@ -63,6 +65,7 @@ class ScheduleReport:
     obstacle: Obstacle | None = None
     runs: Sequence[RunReport] = ()
     keeps_skipping: bool = False
+    pending: Pending | None = None
 
     @property
     def trouble(self) -> str:
@@ -70,6 +73,11 @@ class ScheduleReport:
         if self.is_overdue:
             return "overdue"
         return "skipping" if self.keeps_skipping else ""
+
+    @property
+    def is_held_up(self) -> bool:
+        """Whether a request to it waits for more than its turn."""
+        return self.pending is not None and self.pending.is_held_up
 
     @property
     def skips(self) -> str:
@@ -144,13 +152,14 @@ async def reports(store: Store) -> list[ScheduleReport]:
 async def in_trouble(
     store: Store, conditions: Conditions, unended: Set[str] | None = None
 ) -> list[ScheduleReport]:
-    """Returns the schedules that are overdue or keep skipping, without their runs.
+    """Returns the schedules that are overdue, keep skipping or are held up, without their runs.
 
     `unended` are the names of all workflows that have not ended, if the caller knows them.
     """
     if unended is not None and not await _may_be_in_trouble(store, unended):
         return []
-    return [one for one in await _read_schedules(store, conditions) if one.trouble]
+    found = await _read_schedules(store, conditions)
+    return [one for one in found if one.trouble or one.is_held_up]
 
 
 async def oversleeping(store: Store, *, in_own_queue: bool) -> list[Scheduled]:
@@ -200,6 +209,9 @@ async def _read_schedules(store: Store, conditions: Conditions | None) -> list[S
             conditions = conditions or await Conditions.read(store)
             obstacle = conditions.find(own)
         report = ScheduleReport(schedule, own.other_queue, is_overdue, obstacle)
+        if has_pending(schedule):
+            conditions = conditions or await Conditions.read(store)
+            report = replace(report, pending=await read_pending(store, schedule, own, conditions))
         found.append(replace(report, keeps_skipping=await _keeps_skipping(store, schedule)))
     return sorted(found, key=lambda one: _rank(one, now))
 
@@ -229,69 +241,35 @@ async def _with_runs(
     return replace(report, runs=runs)
 
 
-async def set_paused(store: Store, name: str, *, paused: bool) -> None:
+async def set_paused(store: Store, typed: str, *, paused: bool) -> None:
     """Pauses or resumes a schedule."""
     from durable_flow.schedule import pause
 
-    await pause(store, await _checked(store, name), paused=paused)
+    await pause(store, (await read_changeable(store, typed)).name, paused=paused)
 
 
-async def trigger(store: Store, name: str) -> str:
-    """Has a schedule start one more run now, and returns the id of that run."""
-    from durable_flow import schedule
+async def read_changeable(store: Store, typed: str) -> Scheduled:
+    """Returns a schedule by its name or its id. Raises: `ValueError` if it takes no request."""
+    from durable_flow.schedule import schedules
 
-    return await schedule.trigger(store, await _checked(store, name))
-
-
-async def backfill(store: Store, name: str, since: datetime, until: datetime) -> None:
-    """Has a schedule start the runs of a past period."""
-    from durable_flow import schedule
-
-    await schedule.backfill(store, await _checked(store, name), since, until)
-
-
-async def count_backfill(
-    store: Store, name: str, since: datetime, until: datetime
-) -> BackfillCount:
-    """Counts the runs of a past period. Raises: `ValueError`."""
-    from durable_flow import schedule
-
-    try:
-        return await schedule.count_backfill(store, await _checked(store, name), since, until)
-    except LookupError as error:
-        raise ValueError(str(error)) from None
-
-
-def describe_backfill(size: BackfillCount) -> str:
-    """Says how many runs a period has, with the first and the last in the schedule's zone."""
-    if size.first is None or size.last is None:
-        return "no run that was due in that period"
-    number = f"{'more than ' if size.is_capped else ''}{count(size.runs, 'run')}"
-    first, last = size.first.isoformat(), size.last.isoformat()
-    said = f"{number}, due at {first}" if first == last else f"{number}, due from {first} to {last}"
-    if not size.existing:
-        return said
-    existing = f"{'at least ' if size.is_capped else ''}{grouped(size.existing)}"
-    return f"{said}, of which {existing} will be left out as already started"
-
-
-async def stop_backfill(store: Store, name: str) -> None:
-    """Has a schedule drop the runs of its backfills that it has not started."""
-    from durable_flow import schedule
-
-    await schedule.stop_backfill(store, await _checked(store, name))
-
-
-async def _checked(store: Store, typed: str) -> str:
-    """Returns the name of a schedule, of which the id may have been typed."""
     name = typed.removeprefix(keys.SCHEDULE)
     one = await status(store, keys.SCHEDULE + name)
-    if one is None:
-        raise ValueError(f"there is no schedule {name!r}")
-    if one.state == "finished":
+    if one is not None and one.state == "finished":
         raise ValueError(describe_cancelled(one.workflow))
-    await check_codec(store, keys.SCHEDULE + name)
-    return name
+    if one is not None:
+        await check_codec(store, one.workflow)
+        for schedule in await schedules(store, name):
+            return schedule
+    raise ValueError(f"there is no schedule {name!r}")
+
+
+async def reasons_to_wait(store: Store, schedule: Scheduled) -> Pending | None:
+    """Returns why the requests to one schedule wait, if any does."""
+    own = await status(store, keys.SCHEDULE + schedule.name)
+    if own is None or not has_pending(schedule):
+        return None
+    own = await other_queues.in_own_queue(store, own)
+    return await read_pending(store, schedule, own, await Conditions.read(store))
 
 
 def describe_cancelled(workflow: str) -> str:

@@ -7,11 +7,19 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from durable_console._service.status.remarks import Remarks
-from durable_console._service.summaries.schedules import ScheduleReport, describe_backfill
+from durable_console._service.summaries.schedule_requests import describe_backfill
+from durable_console._service.summaries.schedules import ScheduleReport
 from durable_console._service.text.formatting import count
 
 if TYPE_CHECKING:
     from durable_flow.schedule import BackfillCount
+
+_OVERLAPS = {
+    "allow": "runs may overlap",
+    "skip": "skips the new run",
+    "queue": "the new run waits",
+    "cancel": "cancels the earlier run",
+}
 
 
 class BackfillQuestion:
@@ -21,7 +29,7 @@ class BackfillQuestion:
         self.name = name
         self.period = {"since": since.isoformat(), "until": until.isoformat()}
         self.runs = describe_backfill(size)
-        self.starts_runs = size.is_capped or size.runs > size.existing
+        self.starts_runs = size.starts_runs
         self.leaves_out_runs = bool(size.existing)
 
 
@@ -32,6 +40,8 @@ class ScheduleEntry:
         self.report = report
         self.status = report.trouble or report.status
         self.is_in_trouble = bool(report.trouble) or report.status == "failed"
+        self.overlap = _OVERLAPS.get(report.schedule.overlap, "")
+        self.obstacle = report.obstacle or (report.pending and report.pending.obstacle)
         self.queue = report.other_queue or own_queue
         self.lacks_last_run = report.last_state in ("", "deleted")
         self.is_changeable = report.status in ("active", "paused")
@@ -40,19 +50,17 @@ class ScheduleEntry:
 
 
 class SchedulesPage:
-    """`requested` says what the form that led here has asked for."""
+    """All schedules, and perhaps a question about a backfill."""
 
     def __init__(
         self,
         reports: Sequence[ScheduleReport],
         remarks: Remarks,
-        requested: str | None,
         own_queue: str,
         question: BackfillQuestion | None = None,
     ) -> None:
         self.entries = [ScheduleEntry(report, own_queue) for report in reports]
         self.remarks = remarks
-        self.requested = requested
         self.question = question
 
     def asks_about(self, name: str) -> bool:
