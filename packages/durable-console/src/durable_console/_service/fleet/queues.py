@@ -27,15 +27,23 @@ class QueueReport:
     is_estimate: bool = False
     is_full: bool = False
     worker_seen: datetime | None = None
+    is_worker_late: bool = False
 
     @property
     def status(self) -> str:
-        """One of "paused", "no worker", "full" and "active"."""
+        """One of "paused", "no worker", "late heartbeat", "full" and "active"."""
         if self.paused:
             return "paused"
+        if self.is_worker_late:
+            return "late heartbeat"
         if self.is_full:
             return "full"
         return "active" if self.has_worker else "no worker"
+
+    @property
+    def is_in_trouble(self) -> bool:
+        """Whether its status needs attention."""
+        return self.is_stalled or self.status == "late heartbeat"
 
     @property
     def is_stalled(self) -> bool:
@@ -72,6 +80,7 @@ def describe(backlogs: estimates.Backlogs, fleet: Fleet) -> list[QueueReport]:
             is_estimate,
             fleet.is_full(one.queue),
             fleet.last_seen(one),
+            fleet.is_late(one.queue),
         )
         for one in seen
     ]
