@@ -300,7 +300,7 @@ def test_a_slow_step_its_slot_and_who_waits_for_it(durable):
     assert re.search(r"video/2 .* in step render; the limit renderer is taken", listed)
     assert re.search(r"^render +[\d.]+ s so far", shown, re.M)
     holder = r"  holds  video/1, in step render, for [\d.]+ m?s"
-    assert re.search(rf"1 taken, 1 waiting\n{holder}\n  waits  video/2, for", limits)
+    assert re.search(rf"1 of 1 taken, 1 waiting\n{holder}\n  waits  video/2, for", limits)
 
 
 def test_a_deleted_holder_names_the_child_that_keeps_its_slot(empty):

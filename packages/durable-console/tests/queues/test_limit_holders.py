@@ -1,7 +1,9 @@
 """Who holds the slots of a limit, and since when."""
 
+import json
 from datetime import timedelta
 
+import pytest
 from desk import text_of
 
 from durable_flow.limit import Limit
@@ -46,3 +48,22 @@ async def test_a_limit_that_was_raised_is_not_shown_as_exceeded(desk):
         await Worker(desk.store).settle([stocktake])
     assert "at once: 2 taken" in await desk.cli("limits")
     assert "2 slots taken" in await desk.page("limits")
+    assert "taken when it was 1 and 2" in await desk.page("limits")
+
+
+@pytest.mark.parametrize(("step", "size"), [("scan", 5), ("s" * 995, None)], ids=["short", "long"])
+async def test_a_step_tells_the_sizes_of_its_concurrency_and_its_rate(desk, step, size):
+    printed = []
+
+    async def look() -> None:
+        printed.extend(map(json.loads, (await desk.cli("limits", "--json")).splitlines()))
+
+    async def page(run: Run) -> None:
+        await run.step(step, look, limit=Limit("ocr", at_once=5, per_hour=100))
+
+    await start(desk.store, "page/1")
+    await Worker(desk.store).settle([page])
+    assert [(one["name"], one["size"], one["holders"][0]["step"]) for one in printed] == [
+        ("ocr, an hour", 100, ""),
+        ("ocr, at once", size, step),
+    ]

@@ -171,7 +171,7 @@ def test_the_management_views_fit_every_window(browser: Browser) -> None:
         "limited": ("workflow?id=video/2", "rate limit in step render"),
         "schedules": ("schedules", "Europe/Berlin"),
         "queues": ("queues", "1 queue has no worker"),
-        "limits": ("limits", "1 slot taken"),
+        "limits": ("limits", "1 of 1 slot taken"),
     }
     folder = os.environ.get("DURABLE_SCREENSHOTS")
     with served() as shop:

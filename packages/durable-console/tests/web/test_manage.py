@@ -143,7 +143,7 @@ async def test_a_slow_step_and_its_limit(store, site, clock):
             site, "/workflow?id=video/2"
         )
         assert re.search(
-            r"1 slot taken video/1step render, for \d+ s 1 waiting video/2",
+            r"1 of 1 slot taken video/1step render, for \d+ s 1 waiting video/2",
             await text_of(site, "/limits"),
         )
 
@@ -162,7 +162,7 @@ async def test_a_rate_limit_names_its_holders_and_no_step(store, site):
 
     await start(store, "ping/1")
     await Worker(store).settle({"ping": ping})
-    assert "1 slot taken ping/1 0 waiting" in await text_of(site, "/limits")
+    assert "1 of 1 slot taken ping/1 0 waiting" in await text_of(site, "/limits")
 
 
 async def test_a_crash_in_the_first_step_is_shown(store, site, clock):

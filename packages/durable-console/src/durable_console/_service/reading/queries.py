@@ -31,7 +31,7 @@ from durable_core.contract import (
 from durable_core.engines.records import shell_option, signal_of
 from durable_core.engines.values import without_metadata
 from durable_core.errors import Misconfigured
-from durable_flow._history.limits import period_of, without_suffix
+from durable_flow._history.limits import period_of, split_size, without_suffix
 from durable_flow._timeline.entities import is_idle_line
 from durable_flow.inputs import parse_time
 from durable_flow.inputs._answers import read_typed
@@ -112,12 +112,13 @@ class Limits(NamedTuple):
     """The first limits that are in use, and whether there are more.
 
     `kept_for` has the children for which a failed or deleted holder keeps its slot, by the name of
-    the limit, the workflow and the step.
+    the limit, the workflow and the step. `sizes` has those that the slots of attempts say, by name.
     """
 
     limits: Sequence[LimitSeen]
     has_more: bool
     kept_for: Mapping[tuple[str, str, str], Sequence[str]]
+    sizes: Mapping[str, set[int]]
 
 
 def unsupported(store: Store, ability: str, protocol: type) -> Misconfigured:
@@ -380,8 +381,9 @@ async def limits_in_use(store: Store, limit: int) -> Limits:
     if not offers(store, WaitList):
         raise unsupported(store, "list limits", WaitList)
     found = await store.limits(limit=limit + 1)
-    shown = [_without_counters(one) for one in found[:limit]]
-    return Limits(shown, has_more=len(found) > limit, kept_for=await _kept_for(store, shown))
+    shown = [with_plain_steps(one) for one in found[:limit]]
+    sizes = {one.name: _sizes_in(one) for one in found}
+    return Limits(shown, len(found) > limit, await _kept_for(store, shown), sizes)
 
 
 async def _kept_for(
@@ -409,8 +411,14 @@ def is_rate(seen: LimitSeen) -> bool:
     return bool(period_of(seen.name))
 
 
-def _without_counters(seen: LimitSeen) -> LimitSeen:
-    """Empties the steps of a rate limit's holders: a slot there has a counter, not a step."""
-    if not is_rate(seen):
-        return seen
-    return replace(seen, holders=tuple((workflow, "") for workflow, _ in seen.holders))
+def _sizes_in(seen: LimitSeen) -> set[int]:
+    named = (split_size(slot) for _, slot in seen.holders)
+    return {size for _, size in named if size}
+
+
+def with_plain_steps(seen: LimitSeen) -> LimitSeen:
+    """Leaves only the step in the name of each slot. That of a rate has a counter, and no step."""
+    holders = [
+        (workflow, "" if is_rate(seen) else split_size(slot)[0]) for workflow, slot in seen.holders
+    ]
+    return replace(seen, holders=tuple(holders))

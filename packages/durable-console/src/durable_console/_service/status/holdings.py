@@ -10,6 +10,7 @@ from typing import TypeAlias
 
 from durable_console._service.reading import queries
 from durable_console._service.reading.concurrency import together
+from durable_console._service.text.formatting import grouped
 from durable_core import NotParsed, Store
 from durable_core.contract import KeptSlots, LimitSeen, Listed, WaitList, Written, offers
 from durable_flow._history.limits import without_suffix
@@ -55,14 +56,26 @@ async def holdings_of(store: Store, one: Listed, history: Mapping[str, Written])
 
 
 async def _read_limits(store: Store) -> Sequence[LimitSeen]:
-    return await store.limits(limit=_MOST_LIMITS) if offers(store, WaitList) else ()
+    limits = await store.limits(limit=_MOST_LIMITS) if offers(store, WaitList) else ()
+    return [queries.with_plain_steps(one) for one in limits]
 
 
-def slots_of(limit: LimitSeen, holdings: Holdings) -> int | None:
+def sizes_of(limit: LimitSeen, found: queries.Limits, holdings: Holdings) -> list[int]:
+    """Returns the sizes under which the first slots of a limit were taken, the smallest first."""
+    held = (holdings.get((limit.name, *holder)) for holder in limit.holders)
+    return sorted({one.most for one in held if one and one.most} | found.sizes[limit.name])
+
+
+def slots_of(limit: LimitSeen, sizes: Sequence[int]) -> int | None:
     """Returns how many slots a limit has, unless its holders do not say, or a deploy changed it."""
-    found = (holdings.get((limit.name, *holder)) for holder in limit.holders)
-    sizes = {holding.most for holding in found if holding and holding.most}
-    return max(sizes) if len(sizes) == 1 and max(sizes) >= limit.taken else None
+    return sizes[0] if len(sizes) == 1 and sizes[0] >= limit.taken else None
+
+
+def describe_resizing(limit: LimitSeen, sizes: Sequence[int]) -> str:
+    """Says that a limit has no one size, or returns ""."""
+    if not sizes or slots_of(limit, sizes):
+        return ""
+    return f"its size has changed: slots were taken when it was {' and '.join(map(grouped, sizes))}"
 
 
 async def holdings_in(store: Store, limits: Sequence[LimitSeen]) -> Holdings:

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Literal, NamedTuple
 
 from durable_console._service.reading import queries
-from durable_console._service.status.holdings import Holdings, slots_of
+from durable_console._service.status.holdings import Holdings, describe_resizing, sizes_of, slots_of
 from durable_console._web.presenters.shortlist import Shortlist
 from durable_core.contract import LimitSeen
 from durable_flow._history.limits import period_of, without_suffix
@@ -40,7 +40,9 @@ class LimitEntry:
     def __init__(self, seen: LimitSeen, found: queries.Limits, holdings: Holdings) -> None:
         self.seen = seen
         self.name = without_suffix(seen.name)
-        self.slots = slots_of(seen, holdings)
+        sizes = sizes_of(seen, found, holdings)
+        self.slots = slots_of(seen, sizes)
+        self.resizing = describe_resizing(seen, sizes)
         holders = [_holder((seen.name, *holder), found, holdings) for holder in seen.holders]
         self.holders = Shortlist(holders, _MOST_RUNS, total=seen.taken)
         self.waiters = Shortlist(seen.waiters, _MOST_RUNS, total=seen.waiting)
