@@ -256,6 +256,7 @@ async def test_the_overview_says_that_full_workers_make_workflows_late(office):
     assert await office.stores["mail"].begin(NOW, HOUR, limit=1, worker="mail-1")
     assert "Nothing needs attention" in await text_of(office.store, "overview")
     office.clock.advance(2 * MINUTE)
+    await office.stores["mail"].announce("mail-1", 1, ["convert"], HOUR)
     text = await text_of(office.store, "overview")
     assert "The workers of 1 queue are full" in text
     assert "The workers of the queue mail are full, and 2 workflows are due" in text

@@ -9,7 +9,15 @@ from shop import HOUR, SECOND, Shop
 from durable_core import keys
 from durable_core._values.notes import with_metadata
 from durable_flow.runtime import send, start
-from durable_flow.schedule import Scheduled, backfill, pause, schedule, schedules, trigger
+from durable_flow.schedule import (
+    Scheduled,
+    backfill,
+    pause,
+    schedule,
+    schedules,
+    stop_backfill,
+    trigger,
+)
 from durable_flow.schedule._overlap import LastRun, Span
 from durable_flow.schedule._plan import Plan
 from durable_flow.schedule._state import Change, State
@@ -59,6 +67,29 @@ async def test_a_sealed_input_and_a_message_with_a_newer_plan_are_read():
     await shop.settle({"poll": poll}, SECOND)
     stored = (await shop.store.checkpointer.load("schedule:poll"))[keys.INPUT]
     assert stored["plan"]["every"] == 7200
+
+
+@pytest.mark.parametrize("is_backfilling", [True, False])
+async def test_a_stop_makes_only_the_calls_that_workers_of_each_release_know(
+    monkeypatch, is_backfilling
+):
+    shop, written = Shop(), set()
+    await schedule(shop.store, "poll", every=HOUR, overlap="queue")
+    if is_backfilling:
+        await backfill(shop.store, "poll", shop.clock.now() - 5 * HOUR, shop.clock.now())
+    await shop.settle({"poll": poll}, SECOND)
+    await stop_backfill(shop.store, "poll")
+    coding = shop.store.checkpointer.coding
+    encode = coding.encode
+
+    def spy(workflow, key, value):
+        written.add(key)
+        return encode(workflow, key, value)
+
+    monkeypatch.setattr(coding, "encode", spy)
+    await shop.settle({"poll": poll}, SECOND)
+    steps = {key for key in written - {keys.INPUT} if ":" not in key}
+    assert steps == ({"stop"} if is_backfilling else set())
 
 
 @pytest.mark.parametrize("is_paused", [False, True])

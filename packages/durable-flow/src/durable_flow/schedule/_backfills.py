@@ -16,6 +16,8 @@ from durable_flow._history.ids import run_id
 from durable_flow.schedule._overlap import Span, exists, listed_runs
 from durable_flow.schedule._plan import MOST_COUNTED, Backlog
 
+STOPPED_NOTHING = "stopped nothing: no backfill had a run left to start"
+
 
 @dataclass(frozen=True, slots=True)
 class BackfillCount:
@@ -83,7 +85,7 @@ async def count_queued(durable: Durable[E], name: str, queued: Sequence[Span]) -
 def describe_stop(dropped: BackfillCount) -> str:
     """Returns the notice that says what the stop of a backfill has done."""
     if dropped.first is None or dropped.last is None or not dropped.starts_runs:
-        return "stopped nothing: no backfill had a run left to start"
+        return STOPPED_NOTHING
     number = f"at least {dropped.to_start}" if dropped.is_capped else str(dropped.to_start)
     runs = "run" if dropped.to_start == 1 else "runs"
     first, last = dropped.first.isoformat(), dropped.last.isoformat()
