@@ -93,7 +93,7 @@ def test_every_scene_is_prepared_and_used():
         scene
         for row in ROWS
         for example in (*row.examples, *row.variants)
-        for scene in example.scenes
+        for scene in (*example.scenes, *row.contested)
     }
     assert used == set(SCENES) == set(get_args(Scene))
 

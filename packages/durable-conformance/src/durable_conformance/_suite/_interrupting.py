@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from durable_conformance._models.programs.examples import Own
@@ -20,6 +20,7 @@ T = TypeVar("T")
 
 _SIMPLEST = ("checkpointer.load", "scheduler.given_up")
 _SECONDS = 5  # of a case in a quick run
+_SLOWEST = 3  # times as long as a read that a request may take without a lock
 _MOST_WAITS = 8  # that a default run tries of one call: a large value may take hundreds
 
 
@@ -33,6 +34,7 @@ class Path:
             reply, or for the same replies as with a smaller value.
         is_known: Whether it waits as often as with a smaller value.
         is_simulated: Whether it waits for nothing, as a store in memory does.
+        is_short: Whether it waits no more often than the simplest call.
     """
 
     subject: Subject
@@ -40,6 +42,7 @@ class Path:
     is_plain: bool = False
     is_known: bool = False
     is_simulated: bool = False
+    is_short: bool = False
 
     def some(self, bench: Bench, items: Sequence[T]) -> Sequence[T]:
         """Returns all items, or one for a plain path. The seed chooses it."""
@@ -70,17 +73,18 @@ async def paths_of(stage: Stage, subject: Subject, *, every_size: bool = False) 
     """
     paths: list[Path] = []
     counts: list[int] = []
-    of_one_request = await _waits_of_one_request(stage)
+    of_one_request = min((one.count for one in await _simplest_calls(stage)), default=1)
     for one in (subject, *subject.larger()):
         waits = await _waits_of(stage, one)
         if waits is None:
             break
         is_known = waits.count in counts
-        is_plain = (is_known or waits.count <= of_one_request) and not waits.has_only_yielded
+        is_short = waits.count <= of_one_request
+        is_plain = (is_known or is_short) and not waits.has_only_yielded
         counts.append(waits.count)
         if one.size != HUGE or not is_known or every_size or stage.bench.long:
             chosen = some_waits(stage.bench, waits.count)
-            paths.append(Path(one, chosen, is_plain, is_known, waits.has_only_yielded))
+            paths.append(Path(one, chosen, is_plain, is_known, waits.has_only_yielded, is_short))
     return paths
 
 
@@ -92,11 +96,17 @@ async def largest(stage: Stage, subject: Subject) -> Subject:
     return found
 
 
-async def _waits_of_one_request(stage: Stage) -> int:
-    """Returns how often the simplest call waits. A driver may wait to send, and for the reply."""
+async def at_its_speed(stage: Stage) -> Stage:
+    """Returns a stage on which the slow requests of a distant store are not taken for locks."""
+    latency = min((one.longest for one in await _simplest_calls(stage)), default=0)
+    return replace(stage, slowness=_SLOWEST * latency)
+
+
+async def _simplest_calls(stage: Stage) -> list[Waits]:
+    """Returns the waits of single requests. A driver may wait to send, and for the reply."""
     subjects = subjects_of(stage.bench, lambda row: row.method in _SIMPLEST)
     found = [await _waits_of(stage, one) for one in subjects if one.scene != "long"]
-    return max(1, min((waits.count for waits in found if waits), default=1))
+    return [waits for waits in found if waits]
 
 
 async def _waits_of(stage: Stage, subject: Subject) -> Waits | None:
@@ -137,9 +147,11 @@ def some_waits(bench: Bench, count: int) -> Sequence[int]:
 
 
 @asynccontextmanager
-async def intruding(work: Callable[[], Awaitable[object]]) -> AsyncGenerator[Intruder]:
-    """Yields work that is done by the end of the block."""
-    intruder = Intruder(work)
+async def intruding(
+    work: Callable[[], Awaitable[object]], *, slowness: float = 0
+) -> AsyncGenerator[Intruder]:
+    """Yields work that is done by the end of the block. `slowness` is that of `Intruder`."""
+    intruder = Intruder(work, slowness=slowness)
     try:
         yield intruder
         await intruder.finish()

@@ -2,28 +2,31 @@
 
 from __future__ import annotations
 
-from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Awaitable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from itertools import pairwise
 from typing import TypeAlias
 
 from durable_conformance._models.programs.asking import REFUSALS
 from durable_conformance._models.programs.calls import Dynamic
 from durable_conformance._models.programs.examples import AT_ONCE, Own
-from durable_conformance._models.programs.table import FILINGS
+from durable_conformance._models.programs.table import BRIEF
 from durable_conformance._suite._scenes import SCENES, Target, inspection_for
 from durable_conformance._suite._subjects import OWN_VALUE, RIVAL_VALUE, Subject, plain, sized
 from durable_conformance._suite._trials import settling_time
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
 from durable_conformance._support.expect import holds
-from durable_core.contract import Delivery, Durable, Turn
-from durable_core.keys import INPUT, OUTCOME
+from durable_conformance._support.suspensions import rest
+from durable_core.contract import Delivery, Durable, Pass, Turn
+from durable_core.keys import INBOX, INPUT, OUTCOME
 
 Outcome: TypeAlias = dict[str, object]
 """The answers of a play and the state that it leaves, by part."""
 
-_MARK = 77  # an attempt that no call of the table sets
+_MARK, _RIVALS_MARK = 77, 78  # attempts that no call of the table sets
+_MARKED = {_MARK: "taken", _RIVALS_MARK: "taken by the rival"}
 _REPORTS = ("pause", "fail", "renew")
 
 
@@ -35,31 +38,44 @@ class Stage:
         store: The store object that makes the call.
         other: The store object of its rivals.
         is_patient: Whether it waits for late commits and coarse clocks.
+        slowness: The seconds after which a rival's request is taken to wait for a lock.
     """
 
     bench: Bench
     store: Durable[object]
     other: Durable[object]
     is_patient: bool = False
+    slowness: float = 0
+    _by_lease: dict[timedelta, Durable[object]] = field(
+        default_factory=dict[timedelta, Durable[object]]
+    )
 
     @asynccontextmanager
     async def play(self, subject: Subject) -> AsyncGenerator[Play]:
         """Prepares the scene of a call, and removes its workflows afterwards."""
-        turn = await self.begin()
+        turn = await self.begin(await self._dying() if subject.scene == "expired" else None)
         on = Target(self.bench, self.store, turn, sized(OWN_VALUE, subject.size))
         for action in SCENES[subject.scene]:
             await action(on)
         play = Play(self, subject, on, [turn.delivery])
+        if subject.earlier:
+            await play.make(on if subject.earlier == "itself" else play.rival)
         yield play
         for workflow in (on.workflow, *play.neighbours):
             await self.other.delete(workflow)
 
-    async def begin(self) -> Turn:
-        """Starts a workflow and takes it."""
+    async def _dying(self) -> Durable[object]:
+        """Returns a store object whose turns expire at once."""
+        if BRIEF not in self._by_lease:
+            self._by_lease[BRIEF] = await self.bench.open(lease=BRIEF)
+        return self._by_lease[BRIEF]
+
+    async def begin(self, taker: Durable[object] | None = None) -> Turn:
+        """Starts a workflow and takes it, by default through the store object of the call."""
         workflow = self.bench.workflow("play/")
         await self.store.arrive(workflow, INPUT, 1)
         while True:
-            turns = await self.store.begin(EVENTUALLY, LONG)
+            turns = await (taker or self.store).begin(EVENTUALLY, LONG)
             holds(len(turns) == 1, f"begin returns a turn, with {workflow!r} due", turns)
             if turns[0].holder.workflow == workflow:
                 return turns[0]
@@ -67,12 +83,16 @@ class Stage:
 
     async def settle(self) -> None:
         """Lets a wakeup become due whose time the store has rounded up."""
-        if self.bench.at.clock is not None:
-            self.bench.at.clock.advance(AT_ONCE)
-        elif not self.is_patient:
-            await sleep(AT_ONCE.total_seconds())
+        await self.elapse(AT_ONCE)
         if self.is_patient:
-            await sleep(settling_time().total_seconds())
+            await rest(settling_time().total_seconds())
+
+    async def elapse(self, duration: timedelta) -> None:
+        """Lets a short time pass on the store's clock. A call that is held stays held."""
+        if self.bench.at.clock is None:
+            await rest(duration.total_seconds())
+        else:
+            self.bench.at.clock.advance(duration)
 
 
 @dataclass
@@ -80,11 +100,15 @@ class Play:
     """One call and its rival.
 
     Attributes:
-        deliveries: All that were taken of the workflow.
+        deliveries: All that were taken of the workflow, but for that of a rival's own turn.
         answer: What the call has returned, or the name of its refusal.
         rival_answers: The same for each call that the rival has made.
         brought: The records that came with a turn of the call, if any did.
         has_priorities: Whether the rival gives the workflow another priority than the call.
+        rival_turn: The turn that the rival ends.
+        rival_holder: The pass that the rival has claimed, if it has.
+        message_ids: The ids with which the rival has sent.
+        cursor: The key of the last message that the rival has removed as read.
     """
 
     stage: Stage
@@ -95,6 +119,10 @@ class Play:
     rival_answers: list[object] = field(default_factory=list[object])
     brought: object = None
     has_priorities: bool = False
+    rival_turn: Turn | None = None
+    rival_holder: Pass | None = None
+    message_ids: list[str] = field(default_factory=list[str])
+    cursor: str = ""
 
     @property
     def rival(self) -> Target:
@@ -105,9 +133,7 @@ class Play:
     @property
     def neighbours(self) -> tuple[str, ...]:
         """The other workflows that the call writes or takes."""
-        subject = self.subject
-        is_batch = Own.BATCH in subject.example.args or subject.scene == "due amid others"
-        return self.on.filed if is_batch or subject.method in FILINGS else ()
+        return self.on.filed if self.subject.has_neighbours else ()
 
     async def call(self) -> None:
         """Makes the call, and notes its answer."""
@@ -150,11 +176,38 @@ class Play:
             return found | {"the next answer": await self.make(self.on)}
         records = await self.on.records.load(self.on.workflow)
         found["records"] = plain(records, self.subject.size)
+        keys = [self.cursor, *(key for key in records if key.startswith(INBOX))]
+        found["message keys rise"] = all(one < later for one, later in pairwise(keys))
         found["rest"] = await self._rest()
         if OUTCOME not in records:  # a finished workflow may keep a wakeup or not
             found |= await self._wakeup()
-        holder = await self.on.records.claim(self.on.workflow, LONG, LONG)
-        return found | {"claim": "held" if holder is None else "free"}
+        found["claim"] = await self._claim()
+        return found | {"known message ids": await self._known_ids(len(records))}
+
+    async def _claim(self) -> str:
+        """Says who has the claim. A write of what was read earlier may bring back an old token."""
+        records = self.on.records
+        holders = {"the first pass": self.on.holder}
+        if self.rival_holder:
+            holders["the rival"] = self.rival_holder
+        if latest := await records.claim(self.on.workflow, LONG, LONG):
+            is_rising = all(one.token < latest.token for one in holders.values())
+            return "free" if is_rising else "free, with a token that does not rise"
+        names = [name for name, one in holders.items() if await records.extend(one, LONG, LONG)]
+        return f"held by {' and '.join(names) or 'another pass'}"
+
+    async def _known_ids(self, count: int) -> list[str]:
+        """Returns the ids with which a repeat adds nothing to so many records."""
+        on, options = self.on, self.subject.example.options
+        own = [str(options["once"])] if "once" in options else []
+        known: list[str] = []
+        for once in (*own, *self.message_ids):
+            await on.records.append(on.workflow, "a repeat", once=once)
+            if await on.records.load(on.workflow, skip=count):
+                count += 1
+            else:
+                known.append(once)
+        return known
 
     async def _rest(self) -> object:
         """Returns what the call changes besides records, claim and wakeup."""
@@ -171,8 +224,12 @@ class Play:
     async def _wakeup(self) -> Outcome:
         scheduler, workflow = self.on.durable.scheduler, self.on.workflow
         # Only a delivery that is still unacknowledged comes back with the mark.
-        for delivery in {one.receipt: one for one in self.deliveries}.values():
-            await scheduler.wake_at(delivery, self.on.holder.at + LONG, attempt=_MARK)
+        marks = {one.receipt: (one, _MARK) for one in self.deliveries}
+        if self.rival_turn:
+            delivery = self.rival_turn.delivery
+            marks.setdefault(delivery.receipt, (delivery, _RIVALS_MARK))
+        for delivery, mark in marks.values():
+            await scheduler.wake_at(delivery, self.on.holder.at + LONG, attempt=mark)
         taken = await self._take()
         is_due = taken is not None
         if taken is None:
@@ -180,8 +237,7 @@ class Play:
                 return {"is due": False, "wakeup": f"failed: {reason}"}
             await scheduler.make_due(workflow)
             taken = await self._take()
-        attempt = taken and taken.attempt
-        wakeup = "taken" if attempt == _MARK else f"attempt {attempt}"
+        wakeup = taken and _MARKED.get(taken.attempt, f"attempt {taken.attempt}")
         found: Outcome = {"is due": is_due, "wakeup": wakeup}
         if self.has_priorities and taken is not None:
             found["is urgent"] = await self._overtakes(taken)

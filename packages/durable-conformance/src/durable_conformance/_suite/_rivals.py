@@ -1,28 +1,26 @@
 """What other clients and workers do to a workflow while a call of it is in flight.
 
-A rival yields the answer to each of its calls, and ends with `NOTHING` if a take finds nothing.
+A rival yields the answer to each of its calls, and ends with `NOTHING` if a take or a purge finds
+nothing. Whole turns are in `_rival_turns`.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Mapping
-from typing import TypeAlias
-
-from durable_conformance._models.programs.model import has_method
+from durable_conformance._models.programs.table import BRIEF
 from durable_conformance._suite._plays import Play
-from durable_conformance._suite._subjects import Subject
-from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._suite._rival_turns import (
+    NOTHING,
+    Moves,
+    RivalTurn,
+    finishes,
+    send_message,
+    the_next_pass,
+    the_same_pass,
+)
+from durable_conformance._support.context import LONG
 from durable_core import contract
-from durable_core.contract import Slot, Start, Wait
-from durable_core.keys import INBOX, INPUT
-
-Moves: TypeAlias = AsyncGenerator[object]
-Rival: TypeAlias = Callable[[Play], Moves]
-
-NOTHING = "nothing to take"
-
-_TO_BE_TAKEN = ("due", "due amid others", "waiting", "asking", "failed")
-_WITHOUT_A_PASS = (*_TO_BE_TAKEN, "finished", "deleted")
+from durable_core.contract import Slot, Start
+from durable_core.keys import CANCEL, INPUT
 
 
 async def nobody(_play: Play) -> Moves:
@@ -45,7 +43,7 @@ async def a_signal(play: Play) -> Moves:
 async def a_message(play: Play) -> Moves:
     """Sends a message, and reads as one who keeps a cursor."""
     on = play.rival
-    yield await play.plainly(on.durable.deliver(on.workflow, on.value, once="rival"))
+    yield await send_message(play)
     yield await play.plainly(on.records.load(on.workflow))
 
 
@@ -68,6 +66,7 @@ async def a_takeover(play: Play) -> Moves:
     on = play.rival
     yield await play.plainly(on.records.release(on.holder))  # in place of an expiry
     if holder := await on.records.claim(on.workflow, LONG, LONG):
+        play.rival_holder = holder
         yield "claimed"
         yield await play.plainly(on.records.load(on.workflow))
         yield await play.plainly(on.records.record(holder, "k", on.value))
@@ -75,78 +74,78 @@ async def a_takeover(play: Play) -> Moves:
         yield NOTHING
 
 
-async def the_next_turn(play: Play) -> Moves:
-    """Takes the workflow as soon as it can, and keeps it."""
+async def a_heartbeat(play: Play) -> Moves:
+    """Renews the claim and the delivery, also if they have expired."""
     on = play.rival
-    yield await play.plainly(on.durable.hand_back(on.turn, NOW))  # in place of an expiry
-    yield "begun" if await _begin(play) else NOTHING
+    yield await play.plainly(on.records.renew(on.holder, LONG))
+    play.deliveries.append(await on.durable.scheduler.renew(on.delivery))
+    if play.subject.scene == "expired":  # a store may have renewed the brief lease of the take
+        await play.stage.elapse(2 * BRIEF)
+    yield "renewed"
 
 
-async def the_next_pass(play: Play) -> Moves:
-    """Takes the workflow as soon as it can, and waits for news."""
+async def a_release(play: Play) -> Moves:
+    """Frees the claim, and keeps the delivery."""
     on = play.rival
-    yield await play.plainly(on.durable.hand_back(on.turn, NOW))  # in place of an expiry
-    async for answer in a_whole_pass(play):
-        yield answer
+    yield await play.plainly(on.records.release(on.holder))
 
 
-async def a_whole_pass(play: Play) -> Moves:
-    """Takes the workflow if it is due, reads it, and waits for news."""
+async def a_revival(play: Play) -> Moves:
+    """Makes the workflow due, also if it has failed, and writes no record."""
     on = play.rival
-    if turn := await _begin(play):
-        yield "begun"
-        yield await play.plainly(on.records.load(on.workflow))
-        waiting = [Wait("value", "other", None)]
-        yield await play.plainly(on.durable.pause(turn, None, waiting=waiting))
-    else:
-        yield NOTHING
+    yield await play.plainly(on.durable.scheduler.make_due(on.workflow, revive=True))
 
 
-async def the_end(play: Play) -> Moves:
-    """Finishes the workflow, after a wakeup if it waits."""
+async def a_cancellation(play: Play) -> Moves:
+    """Writes a record that a restart must keep."""
     on = play.rival
-    turn: contract.Turn | None = on.turn
-    if play.subject.scene in _TO_BE_TAKEN:
-        yield await play.plainly(on.durable.scheduler.make_due(on.workflow, revive=True))
-        turn = await _begin(play)
-        yield "begun" if turn else NOTHING
-    if turn:
-        yield await play.plainly(on.durable.finish(turn, on.value))
+    yield await play.plainly(on.durable.arrive(on.workflow, CANCEL, on.value))
 
 
-async def a_failure(play: Play) -> Moves:
-    """Fails the workflow permanently."""
-    on = play.rival
-    yield await play.plainly(on.durable.fail(on.turn, "the rival's reason", None))
-
-
-async def a_restart(play: Play) -> Moves:
-    """Replaces the history."""
-    on = play.rival
-    yield await play.plainly(on.durable.restart(on.turn, on.value))
-
-
-async def a_restart_that_has_read_all(play: Play) -> Moves:
-    """Handles the messages, and removes them with the history."""
-    on = play.rival
-    turn: contract.Turn | None = on.turn
-    if play.subject.scene in _WITHOUT_A_PASS:
-        turn = await _begin(play)
-        yield "begun" if turn else NOTHING
-    if turn:
-        records = await on.records.load(on.workflow)
-        messages = [key for key in records if key.startswith(INBOX)]
-        yield len(messages)
-        last = max(messages, default=None)
-        yield await play.plainly(on.durable.restart(turn, on.value, after=last))
-
-
-async def a_new_run(play: Play) -> Moves:
-    """Deletes the workflow, and starts it again."""
+async def a_deletion(play: Play) -> Moves:
+    """Removes the records and the wakeup."""
     on = play.rival
     await on.durable.delete(on.workflow)
     yield "deleted"
-    yield await play.plainly(on.durable.arrive(on.workflow, INPUT, on.value))
+
+
+async def a_discard(play: Play) -> Moves:
+    """Removes only the records."""
+    on = play.rival
+    await on.records.discard(on.workflow)
+    yield "discarded"
+
+
+async def a_removal_of_the_wakeup(play: Play) -> Moves:
+    """Removes only the wakeup."""
+    on = play.rival
+    yield await play.plainly(on.durable.scheduler.cancel(on.workflow))
+
+
+async def an_end_and_a_purge(play: Play) -> Moves:
+    """Finishes the workflow, and sweeps. A sweep may pass over a locked workflow."""
+    async for answer in _end(play):
+        yield answer
+    if NOTHING not in play.rival_answers:
+        on = play.rival
+        purged = await on.as_a(contract.Catalog).sweep(on.holder.at + LONG)
+        yield "purged" if purged else NOTHING
+
+
+async def an_end_and_a_message_that_starts(play: Play) -> Moves:
+    """Finishes the workflow, and replaces it by its next run."""
+    async for answer in _end(play):
+        yield answer
+    if NOTHING not in play.rival_answers:
+        async for answer in a_message_that_starts(play):
+            yield answer
+
+
+async def _end(play: Play) -> Moves:
+    if not play.subject.has_finished:
+        beginning = the_same_pass if play.subject.has_a_pass else the_next_pass
+        async for answer in RivalTurn(beginning, finishes)(play):
+            yield answer
 
 
 async def a_message_that_starts(play: Play) -> Moves:
@@ -190,6 +189,12 @@ async def a_step_that_enters(play: Play) -> Moves:
     yield await play.plainly(on.as_a(contract.Places).enter(on.holder, on.workflow, "l", most=1))
 
 
+async def a_step_that_leaves(play: Play) -> Moves:
+    """Frees the slot that the call is refused."""
+    on = play.rival
+    yield await play.plainly(on.as_a(contract.Places).leave(on.holder, on.workflow, "other"))
+
+
 async def a_step_that_acquires(play: Play) -> Moves:
     """Asks for the only slot, or waits for it."""
     on = play.rival
@@ -202,43 +207,3 @@ async def a_step_that_vacates(play: Play) -> Moves:
     on = play.rival
     slots = [Slot(on.workflow, "other", 1)]
     yield await play.plainly(on.as_a(contract.WaitList).vacate(on.holder, slots, LONG))
-
-
-async def _begin(play: Play) -> contract.Turn | None:
-    await play.stage.settle()
-    for turn in await play.stage.other.begin(NOW, LONG, limit=1 + len(play.neighbours)):
-        if turn.holder.workflow == play.on.workflow:
-            play.deliveries.append(turn.delivery)
-            return turn
-    return None
-
-
-_OF_A_FAMILY: Mapping[str, tuple[Rival, ...]] = {
-    "FIL-": (a_taken_id,),
-    "TAG-": (another_tag,),
-    "STR-": (a_publisher,),
-    "PLC-": (a_step_that_enters,),
-    "LIM-": (a_step_that_acquires, a_step_that_vacates),
-}
-_OF_A_PASS = (a_takeover, the_next_turn, the_next_pass, a_parallel_branch, a_restart, a_failure)
-
-
-def rivals_of(bench: Bench, subject: Subject) -> list[Rival]:
-    """Returns the rivals that can change what a call does."""
-    family = _OF_A_FAMILY.get(subject.row.clause[:4], ())
-    if subject.scene == "long":
-        return [a_message if subject.is_write else a_restart]
-    rivals: list[Rival] = [*family, a_new_run, the_end]
-    if subject.is_write:
-        rivals += [the_same_call, a_message, a_signal]
-        rivals += [a_whole_pass] if subject.scene in _WITHOUT_A_PASS else _OF_A_PASS
-    else:
-        rivals += [a_restart, much_news] if subject.is_of_a_half else [a_restart, a_failure]
-    if subject.scene in ("finished", "deleted") or subject.method == "finish":
-        rivals += [a_message_that_starts] if has_method(bench, "deliver_or_start") else []
-    if subject.scene == "deleted" and has_method(bench, "start_many"):
-        rivals += [a_start_with_other_options]
-    if subject.is_write and not subject.is_of_a_half and not bench.description.co_commits:
-        # A pass never ends its turn in two ways, which the halves could not keep apart.
-        rivals = [one for one in rivals if one not in (a_restart, the_end)]
-    return rivals

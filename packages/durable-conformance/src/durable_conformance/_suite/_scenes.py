@@ -9,6 +9,7 @@ from functools import partial
 from typing import TypeAlias, TypeVar, cast
 
 from durable_conformance._models.programs.examples import AT_ONCE, Own, Scene
+from durable_conformance._models.programs.table import BRIEF
 from durable_conformance._suite._common import together
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.progress import note_milestone
@@ -62,35 +63,43 @@ class Target:
 
     def resolve(self, argument: object) -> object:
         """Returns an argument of an example as it is for this workflow."""
-        if not isinstance(argument, Own):
-            return argument
-        if argument is Own.EFFECT:
-            return self.bench.effects.add(self.workflow, self.value)
-        start = Start(self.workflow, self.value, tags={"a": "1"}, note="note")
-        before, after = (Start(one, 1, delay=LONG) for one in self.filed)
-        scarce = Slot(self.workflow, "step", 1)
-        values: dict[Own, object] = {
-            Own.ID: self.workflow,
-            Own.TURN: self.turn,
-            Own.HOLDER: self.holder,
-            Own.DELIVERY: self.delivery,
-            Own.DUE: self.delivery.due,
-            Own.CLAIMED_AT: self.holder.at,
-            Own.START: start,
-            Own.STARTS: [start],
-            Own.SLOTS: [scarce],
-            Own.SEVERAL_SLOTS: [Slot(f"{self.workflow}/ample", "step", 9), scarce],
-            Own.KEPT_SLOT: KeptSlot(self.workflow, "step", self.holder.token),
-            Own.FINISHED: {one: {"input": 1, "outcome:": self.value} for one in self.filed},
-            Own.IDS: [self.workflow],
-            Own.LATER: self.holder.at + LONG,
-            Own.VALUE: self.value,
-            Own.VALUES: [1, self.value, 3],
-            Own.RECORDS: {"a": 1, "b": self.value},
-            Own.BATCH: [before, start, after],
-        }
-        return values[argument]
+        return _ARGUMENTS[argument](self) if isinstance(argument, Own) else argument
 
+
+def _start(on: Target) -> Start:
+    return Start(on.workflow, on.value, tags={"a": "1"}, note="note")
+
+
+def _batch(on: Target) -> list[Start]:
+    before, after = (Start(one, 1, delay=LONG) for one in on.filed)
+    return [before, _start(on), after]
+
+
+def _scarce_slot(on: Target) -> Slot:
+    return Slot(on.workflow, "step", 1)
+
+
+_ARGUMENTS: Mapping[Own, Callable[[Target], object]] = {
+    Own.ID: lambda on: on.workflow,
+    Own.TURN: lambda on: on.turn,
+    Own.HOLDER: lambda on: on.holder,
+    Own.DELIVERY: lambda on: on.delivery,
+    Own.DUE: lambda on: on.delivery.due,
+    Own.CLAIMED_AT: lambda on: on.holder.at,
+    Own.START: _start,
+    Own.STARTS: lambda on: [_start(on)],
+    Own.SLOTS: lambda on: [_scarce_slot(on)],
+    Own.SEVERAL_SLOTS: lambda on: [Slot(f"{on.workflow}/ample", "step", 9), _scarce_slot(on)],
+    Own.KEPT_SLOT: lambda on: KeptSlot(on.workflow, "step", on.holder.token),
+    Own.EFFECT: lambda on: on.bench.effects.add(on.workflow, on.value),
+    Own.FINISHED: lambda on: {one: {"input": 1, "outcome:": on.value} for one in on.filed},
+    Own.IDS: lambda on: [on.workflow],
+    Own.LATER: lambda on: on.holder.at + LONG,
+    Own.VALUE: lambda on: on.value,
+    Own.VALUES: lambda on: [1, on.value, 3],
+    Own.RECORDS: lambda on: {"a": 1, "b": on.value},
+    Own.BATCH: _batch,
+}
 
 Action: TypeAlias = Callable[[Target], Awaitable[object]]
 
@@ -159,6 +168,17 @@ SCENES: Mapping[Scene, Sequence[Action]] = {
     "in a wait list": [_acquire, partial(_acquire, step="other")],
     "behind another step": [partial(_acquire, step="other")],
     "due amid others": [_queue_amid_others],
+    "due while held": [
+        lambda on: on.durable.scheduler.wake_at(on.delivery, on.delivery.due),
+        lambda on: on.bench.elapse(AT_ONCE),
+    ],
+    "due after its end": [
+        lambda on: on.durable.finish(on.turn, on.value),
+        lambda on: on.durable.scheduler.make_due(on.workflow),
+        lambda on: on.bench.elapse(AT_ONCE),
+    ],
+    "backing off": [lambda on: on.durable.fail(on.turn, "reason", LONG)],
+    "expired": [lambda on: on.bench.elapse(2 * BRIEF)],  # `Stage` gives its turn such a lease
     "asking": [lambda on: on.durable.pause(on.turn, None, waiting=[Wait("value", "k", None)])],
     "furnished": [_furnish],
     "long": [_lengthen],

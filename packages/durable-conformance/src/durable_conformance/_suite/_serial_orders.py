@@ -15,19 +15,25 @@ from typing import NamedTuple
 
 from durable_conformance._models.programs.model import has_method
 from durable_conformance._suite._plays import Outcome, Play, Stage
-from durable_conformance._suite._rivals import NOTHING, Rival
+from durable_conformance._suite._rival_turns import NOTHING, Rival
 from durable_conformance._suite._subjects import Subject
+from durable_conformance._suite._trials import settling_time
 from durable_conformance._suite._writes import TAKES
 from durable_conformance._support.context import LONG, Bench
 from durable_conformance._support.expect import Broken, answers, sequence
+from durable_conformance._support.progress import note_late
+from durable_conformance._support.suspensions import note_step
 from durable_conformance.clock import ManualClock
 from durable_conformance.harness import Effects, Harness, Opening
 from durable_conformance.memory import Memory, MemoryDurable, MemoryEffect
 from durable_core.errors import Fenced, shortened
 
 _CONFIRMATIONS = 2
+_MOST_REPEATS = 6  # of a wrong play, among which those must be
+_PATIENT_HOLD = 5  # settling times
 _SLOT_TAKERS = ("checkpointer.enter", "acquire")
-_IN_ONE_STORE = ("answer", "the next answer", "records")  # the parts that a split call cannot tear
+# The parts that a split call cannot tear.
+_IN_ONE_STORE = ("answer", "the next answer", "records", "message keys rise")
 
 
 class Order(NamedTuple):
@@ -53,6 +59,7 @@ class Seen:
         may_repeat: Whether the call may have been executed twice, with either answer.
         may_be_absent: Whether it may not have been executed at all.
         brought: The records that came with a turn, if any did.
+        was_alone: Whether the rival has made all its calls while the call was held.
     """
 
     outcome: Outcome
@@ -60,6 +67,7 @@ class Seen:
     may_repeat: bool = False
     may_be_absent: bool = False
     brought: object = None
+    was_alone: bool = False
 
 
 class _Counters(Effects[MemoryEffect]):
@@ -102,25 +110,49 @@ class Judge:
     async def check(
         self, subject: Subject, rival: Rival, how: str, run: Callable[[Stage], Awaitable[Seen]]
     ) -> None:
-        """Runs an interrupted play. A wrong outcome counts if it also comes with more patience."""
+        """Runs an interrupted play. A wrong outcome counts if it also comes with more patience.
+
+        If the rival was alone, only a repeat in which it is alone again can acquit the store.
+        """
         what = f"{subject}, {how}"
-        stage = self._stage
-        orders: list[Outcome] = []
-        seen = Seen({})
-        is_in_reference = has_method(self._reference.bench, subject.method)
-        for _ in range(1 + _CONFIRMATIONS):
+        first = await answers(run(self._stage), what, times=12)
+        fault = await self._fault(self._stage, subject, rival, first, what)
+        if fault is None:
+            return
+        stage = replace(self._stage, is_patient=True)
+        if first.was_alone:
+            hold = _PATIENT_HOLD * settling_time().total_seconds()
+            stage = replace(stage, slowness=max(stage.slowness, hold))
+        confirmations = 0
+        for _ in range(_MOST_REPEATS):
             seen = await answers(run(stage), what, times=12)
-            orders = []
-            for control in (None, stage) if is_in_reference else (stage,):
-                for order in _orders(seen):
-                    outcome, brought = await self._serial(control, subject, rival, order)
-                    if _has_brought_enough(seen.brought, brought):
-                        orders.append(outcome)
-                    if _is_explained(subject, seen, orders):
-                        return
-            stage = replace(stage, is_patient=True)
+            if again := await self._fault(stage, subject, rival, seen, what):
+                confirmations += 1
+                if confirmations == _CONFIRMATIONS:
+                    raise again
+            elif seen.was_alone or not first.was_alone:
+                return
+        note_late()  # a busy machine may be the cause, so the case gets a second run
+        fault.add_note(
+            "    when the suite repeated this, the call went on before its rival had ended"
+        )
+        raise fault
+
+    async def _fault(
+        self, stage: Stage, subject: Subject, rival: Rival, seen: Seen, what: str
+    ) -> Broken | None:
+        """Returns what is wrong with an outcome, unless a serial order explains it."""
+        orders: list[Outcome] = []
+        is_in_reference = has_method(self._reference.bench, subject.method)
+        for control in (None, stage) if is_in_reference else (stage,):
+            for order in _orders(seen):
+                outcome, brought = await self._serial(control, subject, rival, order)
+                if _has_brought_enough(seen.brought, brought):
+                    orders.append(outcome)
+                if _is_explained(subject, seen, orders):
+                    return None
         allowed = "\n    or ".join(dict.fromkeys(map(_shown, orders)))
-        raise Broken(
+        return Broken(
             f"{what}, ends as if one call ran at a time:\n    {allowed}",
             f"{_shown(seen.outcome)}\n    {_difference(seen.outcome, orders)}",
         )
@@ -152,6 +184,7 @@ async def make_moves(play: Play, rival: Rival) -> None:
     """Makes all calls of a rival."""
     async for answer in rival(play):
         play.rival_answers.append(answer)
+        note_step()
 
 
 def _orders(seen: Seen) -> Iterator[Order]:

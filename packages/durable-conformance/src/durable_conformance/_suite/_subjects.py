@@ -7,13 +7,20 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import cache
 from random import Random
+from typing import Literal
 
 from durable_conformance._models.programs.calls import Dynamic, Row, format_arguments
-from durable_conformance._models.programs.examples import WITH_A_VALUE, Example, Scene
+from durable_conformance._models.programs.examples import WITH_A_VALUE, Example, Own, Scene
 from durable_conformance._models.programs.model import find, has_method
-from durable_conformance._models.programs.table import EVERYTHING, READ_ROWS, WRITE_ROWS, WRITES
+from durable_conformance._models.programs.table import (
+    EVERYTHING,
+    FILINGS,
+    READ_ROWS,
+    WRITE_ROWS,
+    WRITES,
+)
 from durable_conformance._suite._scenes import FILLER, Target
-from durable_conformance._suite._writes import ANSWER_VARIES, TAKES, is_repeatable
+from durable_conformance._suite._writes import ANSWER_VARIES, is_repeatable
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import mapping, sequence
 from durable_core import contract
@@ -24,21 +31,31 @@ HUGE = 1_100_000  # which a store may refuse
 OWN_VALUE, RIVAL_VALUE = 2, 5
 _CONDITIONS = frozenset({"asked", "seen"})  # which a split store checks in a step of its own
 _OF_A_HALF = ("checkpointer.", "scheduler.")
+_AT_REST: tuple[Scene, ...] = ("waiting", "asking", "backing off", "failed")
+_FINISHED: tuple[Scene, ...] = ("finished", "due after its end")
+_WITHOUT_A_PASS: tuple[Scene, ...] = (*_AT_REST, *_FINISHED, "due", "due amid others", "deleted")
 
 
 @dataclass(frozen=True)
 class Subject:
-    """One call in one scene. With a `size`, its values have so many characters."""
+    """One call in one scene.
+
+    Attributes:
+        size: How many characters its values have, unless they are small.
+        earlier: Who has made the same call before, so that this one is a repeat or loses.
+    """
 
     row: Row
     example: Example
     scene: Scene
     size: int = 0
+    earlier: Literal["", "itself", "a winner"] = ""
 
     def __str__(self) -> str:
         arguments = format_arguments(self.example.args, self.example.options)
         size = f", with values of {self.size:,} characters" if self.size else ""
-        return f"{self.method}({arguments}) [{self.scene}{size}]"
+        earlier = f", after {self.earlier}" if self.earlier else ""
+        return f"{self.method}({arguments}) [{self.scene}{earlier}{size}]"
 
     @property
     def method(self) -> str:
@@ -60,11 +77,43 @@ class Subject:
         """Whether a second call changes nothing more."""
         return is_repeatable(self.row, self.example)
 
+    @property
+    def is_contested(self) -> bool:
+        """Whether its scene is one of `Row.contest`."""
+        return self.scene in self.row.contested and self.scene not in self.example.scenes
+
+    @property
+    def has_a_value(self) -> bool:
+        """Whether it writes a value, which differs from that of a rival."""
+        return any(one in WITH_A_VALUE for one in self.example.args)
+
+    @property
+    def has_neighbours(self) -> bool:
+        """Whether it also writes or takes other workflows."""
+        is_batch = Own.BATCH in self.example.args or self.scene == "due amid others"
+        return is_batch or self.method in FILINGS
+
+    @property
+    def has_a_pass(self) -> bool:
+        """Whether the scene leaves its turn without an ending."""
+        return self.scene not in _WITHOUT_A_PASS
+
+    @property
+    def is_at_rest(self) -> bool:
+        """Whether the scene leaves a workflow that only a wakeup makes due."""
+        return self.scene in _AT_REST
+
+    @property
+    def has_finished(self) -> bool:
+        """Whether the scene leaves an outcome."""
+        return self.scene in _FINISHED
+
     def larger(self) -> Iterator[Subject]:
         """Yields the call with larger values, if it writes or reads any."""
-        has_value = any(one in WITH_A_VALUE for one in self.example.args)
+        if self.is_contested or self.earlier == "itself":  # a first write and a loser will do
+            return
         reads_value = self.row not in EVERYTHING.lists and self.scene in ("furnished", "finished")
-        if has_value if self.is_write else reads_value:
+        if self.has_a_value if self.is_write else reads_value:
             yield replace(self, size=LARGE)
             if self.scene not in self.example.scenes[1:]:  # it costs most, so once will do
                 yield replace(self, size=HUGE)
@@ -78,7 +127,11 @@ class Subject:
         """Returns the part of an answer that is the same for each workflow and each right store."""
         if self.method in (*ANSWER_VARIES, "sweep"):
             return None
-        if self.method in (*TAKES, "checkpointer.last_number"):
+        if self.method == "begin":
+            return [turn.delivery.attempt for turn in answer]
+        if self.method == "scheduler.next_delivery":
+            return answer and answer.attempt
+        if self.method == "checkpointer.last_number":
             return bool(answer)
         if self.method == "start_many":  # the other starts may be other commits
             return plain(answer[len(answer) // 2], self.size)

@@ -5,35 +5,43 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from itertools import product
 
 from durable_conformance._models.programs.calls import Row
 from durable_conformance._models.programs.table import WRITES
+from durable_conformance._suite._contests import (
+    A_WHOLE_PASS,
+    THE_NEXT_TURN,
+    other_states_of,
+)
 from durable_conformance._suite._interrupting import (
     Connection,
     Path,
+    at_its_speed,
     connection_of,
-    hold_at,
     in_time,
     intruding,
     path_of,
     paths_of,
 )
+from durable_conformance._suite._meetings import Meetings, likely_rivals_on
 from durable_conformance._suite._plays import Stage
-from durable_conformance._suite._rivals import (
+from durable_conformance._suite._rival_turns import (
     Rival,
-    a_message,
+    RivalTurn,
     a_new_run,
-    a_restart_that_has_read_all,
+    a_pass,
+    name_of,
+    reads_all_and_restarts,
+    the_same_pass,
+)
+from durable_conformance._suite._rivals import (
+    a_message,
     a_takeover,
-    a_whole_pass,
     nobody,
-    rivals_of,
-    the_next_turn,
     the_same_call,
 )
 from durable_conformance._suite._serial_orders import Judge, Seen, judging, make_moves
-from durable_conformance._suite._subjects import HUGE, Subject, subjects_of
+from durable_conformance._suite._subjects import Subject, subjects_of
 from durable_conformance._suite._writes import MESSAGES, RENEWALS, TAKES
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
@@ -41,47 +49,17 @@ from durable_core.contract import Excerpts
 
 _MOST_WITHOUT_A_WIRE = 2  # rivals of a repeat
 _OF_A_RENEWAL = ("answer", "the rival's answers", "rest")  # the parts that need no receipt
-_OF_A_VALUE = (the_same_call, a_takeover, a_new_run, a_message)
-_BEFORE_A_REPEAT = (the_same_call, a_takeover, the_next_turn, a_new_run, a_whole_pass)
-
-
-def _named(rival: Rival) -> str:
-    return rival.__name__.replace("_", " ")
-
-
-def _rivals_on(bench: Bench, path: Path) -> list[Rival]:
-    """A value that seems to take the way of a smaller one meets fewer rivals."""
-    if path.subject.scene == "long" and len(path.waits) == 1:  # it has no pages
-        return []
-    rivals = rivals_of(bench, path.subject)
-    if path.subject.size == HUGE and not path.is_simulated and not bench.long:  # it costs most
-        return [one for one in rivals if one is the_same_call]
-    if path.is_known and not bench.long:
-        return [one for one in rivals if one in _OF_A_VALUE]
-    return rivals
+_BEFORE_A_REPEAT = (the_same_call, a_takeover, THE_NEXT_TURN, a_new_run, A_WHOLE_PASS)
 
 
 async def _meet_rivals(bench: Bench, is_wanted: Callable[[Row], bool]) -> None:
-    stage = Stage(bench, bench.durable, await bench.open())
+    stage = await at_its_speed(Stage(bench, bench.durable, await bench.open()))
+    examples = subjects_of(bench, is_wanted)
+    others = [one for subject in examples for one in other_states_of(bench, subject)]
     async with judging(stage) as judge:
-        for subject in in_time(bench, subjects_of(bench, is_wanted)):
+        for subject in in_time(bench, [*examples, *others]):
             for path in await paths_of(stage, subject):
-                rivals = _rivals_on(bench, path)
-                for rival, wait in path.some(bench, list(product(rivals, path.waits))):
-                    how = f"with {_named(rival)} after wait {wait}"
-                    run = partial(_meet, path.subject, rival, wait)
-                    await judge.check(path.subject, rival, how, run)
-
-
-async def _meet(subject: Subject, rival: Rival, wait: int, stage: Stage) -> Seen:
-    async with stage.play(subject) as play:
-        async with intruding(partial(make_moves, play, rival)) as intruder:
-            await hold_at(wait, play.call(), intruder)
-        is_one_step = subject.is_of_a_half and intruder.was_alone
-        is_atomic = stage.bench.description.co_commits or is_one_step
-        has_passed_over = subject.method in TAKES and not play.answer  # a locked workflow
-        outcome = await play.outcome()
-        return Seen(outcome, is_atomic, may_be_absent=has_passed_over, brought=play.brought)
+                await Meetings(bench, path, judge).hold()
 
 
 @shows("ANY-RACE")
@@ -119,7 +97,7 @@ async def _drop_on(path: Path, connection: Connection, judge: Judge) -> None:
 
     async def drop_before(rival: Rival) -> None:
         for wait in connection.waits(path):
-            how = f"dropped at wait {wait}, with {_named(rival)} before the repeat"
+            how = f"dropped at wait {wait}, with {name_of(rival)} before the repeat"
             run = partial(_drop, connection, path.subject, rival, wait)
             await judge.check(path.subject, rival, how, run)
 
@@ -133,7 +111,8 @@ async def _drop_on(path: Path, connection: Connection, judge: Judge) -> None:
             break  # each drop costs a new connection
     # Never left to a sample: the id of a message must outlive the message itself.
     if path.subject.method in MESSAGES and (not path.is_known or bench.long):
-        await drop_before(a_restart_that_has_read_all)
+        beginning = the_same_pass if path.subject.has_a_pass else a_pass
+        await drop_before(RivalTurn(beginning, reads_all_and_restarts))
 
 
 def _rivals_of_a_repeat(bench: Bench, path: Path) -> list[Rival]:
@@ -142,14 +121,15 @@ def _rivals_of_a_repeat(bench: Bench, path: Path) -> list[Rival]:
         return [nobody]
     if not subject.is_repeatable:
         return [nobody, a_message]
-    return [nobody, *(one for one in _rivals_on(bench, path) if one in _BEFORE_A_REPEAT)]
+    return [nobody, *(one for one in likely_rivals_on(bench, path) if one in _BEFORE_A_REPEAT)]
 
 
 async def _drop(
     connection: Connection, subject: Subject, rival: Rival, wait: int, stage: Stage
 ) -> Seen:
     async with stage.play(subject) as play:
-        async with intruding(partial(make_moves, play, rival)) as intruder:
+        moves = partial(make_moves, play, rival)
+        async with intruding(moves, slowness=stage.slowness) as intruder:
             has_returned = await connection.drop(wait, play.call(), intruder)
         if not has_returned and subject.is_repeatable:
             await stage.settle()
@@ -160,6 +140,7 @@ async def _drop(
             is_atomic=stage.bench.description.co_commits or (rival is nobody and is_complete),
             may_repeat=subject.is_repeatable,
             may_be_absent=not is_complete,
+            was_alone=intruder.has_interrupted,
         )
 
 

@@ -36,13 +36,11 @@ def _sampled(bench: Bench, subjects: list[Subject]) -> Iterator[Subject]:
     return in_time(bench, subjects if bench.long else list(firsts.values()))
 
 
-async def _in_turn(stage: Stage, subject: Subject, *, is_first_large: bool) -> Outcome:
-    """Makes the call and then the rival's, of which only one has the subject's size."""
+async def _in_turn(stage: Stage, subject: Subject, large: str) -> Outcome:
+    """Makes the call and then the rival's. Those that `large` names have the subject's size."""
     async with stage.play(subject) as play:
-        if is_first_large:
-            first, second = play.on, replace(play.rival, value=RIVAL_VALUE)
-        else:
-            first, second = replace(play.on, value=OWN_VALUE), play.rival
+        first = replace(play.on, value=OWN_VALUE) if large == "the second" else play.on
+        second = replace(play.rival, value=RIVAL_VALUE) if large == "the first" else play.rival
         play.answer = await play.make(first)
         play.rival_answers.append(await play.make(second))
         return await play.outcome()
@@ -50,15 +48,15 @@ async def _in_turn(stage: Stage, subject: Subject, *, is_first_large: bool) -> O
 
 @shows("ANY-RANGE")
 async def a_large_value_wins_and_loses_as_a_small_one(bench: Bench) -> None:
-    """Each write is made twice, with a large value first or second, for starts as for records."""
+    """Each write is made twice, with one or two large values, for starts as for records."""
     stage = Stage(bench, bench.durable, await bench.open())
 
     async def check(subject: Subject) -> None:
-        promised = await _in_turn(stage, subject, is_first_large=True)
+        promised = await _in_turn(stage, subject, "each")
         large = await largest(stage, subject)
-        for is_first, order in ((True, "before"), (False, "after")):
-            seen = await _in_turn(stage, large, is_first_large=is_first)
-            same(seen, promised, f"{large}, {order} the same call with a small value")
+        for which in ("the first", "the second", "each"):
+            seen = await _in_turn(stage, large, which)
+            same(seen, promised, f"{large}, made twice with such a value in {which} call")
 
     for subject in _sampled(bench, [one for one in _writes_of_a_value(bench) if one.is_repeatable]):
         await answers(check(subject), f"{subject}, made twice", times=30)

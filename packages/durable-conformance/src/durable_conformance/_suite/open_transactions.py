@@ -18,7 +18,7 @@ from durable_conformance._models.programs.table import AFTER_A_LOSS, BEGIN, FILI
 from durable_conformance._suite._common import SECOND, joins, require
 from durable_conformance._suite._interrupting import in_time, intruding
 from durable_conformance._suite._plays import Play, Stage
-from durable_conformance._suite._rivals import Moves
+from durable_conformance._suite._rival_turns import Moves
 from durable_conformance._suite._serial_orders import Seen, judging
 from durable_conformance._suite._subjects import RIVAL_VALUE, Subject, subjects_of
 from durable_conformance._suite._writes import MESSAGES, TAKES

@@ -6,9 +6,11 @@ from functools import partial
 
 from durable_conformance._models.programs.model import has_method
 from durable_conformance._models.programs.table import BEGIN, EVERYTHING, WRITES
+from durable_conformance._suite._contests import rivals_of
 from durable_conformance._suite._interrupting import in_time, intruding
 from durable_conformance._suite._plays import Play, Stage
-from durable_conformance._suite._rivals import Rival, a_message_that_starts, a_new_run, rivals_of
+from durable_conformance._suite._rival_turns import Rival, a_new_run
+from durable_conformance._suite._rivals import a_message_that_starts
 from durable_conformance._suite._serial_orders import make_moves
 from durable_conformance._suite._subjects import Subject, subjects_of
 from durable_conformance._support.case import shows

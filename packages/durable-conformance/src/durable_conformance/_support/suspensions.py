@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import time
 import types
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextvars import ContextVar, copy_context
 from typing import Generic, TypeAlias, TypeVar, cast
@@ -13,9 +15,11 @@ _Factory: TypeAlias = "Callable[..., asyncio.Future[object]]"
 
 MOST_WAITS = 48  # of one call: a call that polls has any number
 _HOLD = 0.02  # seconds after which a held call resumes, since the other may need its lock
-_MOST_HOLDS = 5  # while the other makes progress, which may also be a poll for that lock
+_LONGEST_HOLD = 0.5  # seconds, however slow the store is: its wait for a lock may time out
+_MOST_HOLDS = 5  # in one call of the other that makes progress, which may be a poll for that lock
 
 _follower: ContextVar[Waits | None] = ContextVar("follower", default=None)
+_intruder: ContextVar[Intruder | None] = ContextVar("intruder", default=None)
 
 
 def _new_task(loop: object, work: object, **options: object) -> asyncio.Future[object]:
@@ -66,11 +70,13 @@ class Waits:
     Attributes:
         count: How many of its waits are over.
         has_only_yielded: Whether the last of them was for nothing, as in `asyncio.sleep(0)`.
+        longest: The seconds that the longest of them took.
     """
 
     def __init__(self) -> None:
         self.count = 0
         self.has_only_yielded = False
+        self.longest = 0.0
 
     @types.coroutine
     def follow(
@@ -87,7 +93,9 @@ class Waits:
                 return result
             thrown = None
             try:
+                began = time.perf_counter()
                 yield awaited
+                self.longest = max(self.longest, time.perf_counter() - began)
                 self.count += 1
                 self.has_only_yielded = awaited is None
                 if after_each:
@@ -130,11 +138,19 @@ class Intruder:
 
     Attributes:
         was_alone: Whether the work has ended before the call went on.
+        has_interrupted: Whether it has also begun while the call was held.
+        is_resting: Whether the work sleeps by its own choice.
+        steps: How often it has shown that it does not wait for a lock of the call.
     """
 
-    def __init__(self, work: Callable[[], Awaitable[object]]) -> None:
+    def __init__(self, work: Callable[[], Awaitable[object]], *, slowness: float = 0) -> None:
+        """Takes the seconds for which one request of the work may last without any lock."""
         self.was_alone = True
+        self.has_interrupted = False
+        self.is_resting = False
+        self.steps = 0
         self._work = work
+        self._hold = min(max(_HOLD, slowness), _LONGEST_HOLD)
         self._waits = Waits()
         self._context = copy_context()  # and not that of the call, which belongs to the store
         self._task: asyncio.Task[None] | None = None
@@ -147,12 +163,17 @@ class Intruder:
     async def let_in(self) -> None:
         """Begins the work, and returns when it ends or seems to wait for a lock of the call."""
         task = self._begin()
-        for _ in range(_MOST_HOLDS):
-            before = self._waits.count
-            await asyncio.wait([task], timeout=_HOLD)
-            if task.done() or self._waits.count == before:
+        holds_left = _MOST_HOLDS
+        while holds_left and not task.done():
+            waits, steps = self._waits.count, self.steps
+            await asyncio.wait([task], timeout=self._hold)
+            if self.is_resting or self.steps > steps:
+                holds_left = _MOST_HOLDS
+            elif self._waits.count > waits:
+                holds_left -= 1
+            else:
                 break
-        self.was_alone = task.done()
+        self.was_alone = self.has_interrupted = task.done()
 
     async def finish(self) -> None:
         """Awaits the end of the work, and begins it if the call has not."""
@@ -168,11 +189,32 @@ class Intruder:
 
     def _begin(self) -> asyncio.Task[None]:
         async def run() -> None:
+            _intruder.set(self)
             await self._waits.follow(self._work())
 
         if self._task is None:
             self._task = asyncio.create_task(run(), context=self._context)
         return self._task
+
+
+def note_step() -> None:
+    """Says that a call of an intruder has returned, so that its next call gets a whole hold."""
+    if (intruder := _intruder.get()) is not None:
+        intruder.steps += 1
+
+
+async def rest(seconds: float) -> None:
+    """Sleeps. If an intruder does so, the call that is held for it stays held."""
+    intruder = _intruder.get()
+    if intruder is None:
+        await sleep(seconds)
+        return
+    intruder.is_resting = True
+    try:
+        await sleep(seconds)
+    finally:
+        intruder.is_resting = False
+        intruder.steps += 1
 
 
 async def act_at(wait: int, call: Awaitable[T], act: Callable[[], object]) -> T:

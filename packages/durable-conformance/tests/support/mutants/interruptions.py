@@ -137,10 +137,14 @@ async def lists_and_expires(old, self, *arguments, **options):
     return await old(self, *arguments, **options)
 
 
+def shortens_the_delay(state, start, now):
+    return woken(state, due=min(state.wakeup.due, now + start.delay)) if state.wakeup else state
+
+
 LOSERS_OPTIONS = {
     "tags": lambda state, start, _: ledger(state, tags=tuple(start.tags.items())),
     "priority": lambda state, start, _: ledger(state, ahead=start.ahead),
-    "delay": lambda state, start, now: woken(state, due=min(state.wakeup.due, now + start.delay)),
+    "delay": shortens_the_delay,
 }
 for name, change in LOSERS_OPTIONS.items():
     text = f"a start that loses in a batch writes its {name}"

@@ -115,6 +115,7 @@ class Row:
         self.sources: tuple[str, ...] = ()
         self.examples: list[Example] = []
         self.variants: list[Example] = []
+        self.contested: tuple[Scene, ...] = ()
 
     def always(self, **required: Pool) -> Row:
         """Adds keyword arguments that every call has."""
@@ -138,6 +139,11 @@ class Row:
     ) -> Row:
         """Adds a fixed call only for the tests that interrupt it at each wait. Reads have these."""
         self.variants.append(Example(args, options, on))
+        return self
+
+    def contest(self, *scenes: Scene) -> Row:
+        """Names more scenes for its examples, only for the test in which they meet rivals."""
+        self.contested = scenes
         return self
 
     def call(self, client: str, draw: Draw) -> Call:

@@ -2,7 +2,8 @@
 
 Random programs draw a row's arguments from its pools, which are small and shared so that they
 collide. The tests of lost replies, races, cancellations and outages make its examples. Those
-that interrupt a call at each of its waits also make its variants.
+that interrupt a call at each of its waits also make its variants, and rivals meet it in the
+scenes of `contest` too: those in which a store may take another branch.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from durable_conformance._models.programs.calls import DRAWN_IDS, Draw, FromNow, Pool, Ref, Row
-from durable_conformance._models.programs.examples import AT_ONCE, Own
+from durable_conformance._models.programs.examples import AT_ONCE, Own, Scene
 from durable_conformance._reference import STATES
 from durable_conformance._support.marking import REFUSED, UNREADABLE, UNUSUAL
 from durable_core.contract import Slot, Start, Wait
@@ -53,6 +54,7 @@ PREFIX = ("a/", "a/1", "a/A.", "a/a", "b")
 FEW = (1, 2, 3)
 YES = (True,)
 _MOSTLY_LATEST = (0, 0, 0, 1)
+_WITH_A_WAKEUP: tuple[Scene, ...] = ("running", "due", "backing off", "failed")
 
 
 def _id(draw: Draw) -> str:
@@ -133,10 +135,15 @@ BEGIN = (
     .always(worker=("", "k", *NAME))
     .example(ZERO, LATE, on=("due",))
     .variant(ZERO, LATE, limit=3, on=("due amid others",))
+    .contest("expired", "due while held", "due after its end")
 )
 START = Row(2, "DUR-ARRIVE", "arrive", _id, ("input",), _value, ahead=AHEAD)
 SLEEP = Row(1, "DUR-PAUSE", "pause", _turn, (FromNow(300),))
-DELETE = Row(2, "DUR-DELETE", "delete", _id).example(Own.ID, on=("filled",))
+DELETE = (
+    Row(2, "DUR-DELETE", "delete", _id)
+    .example(Own.ID, on=("filled",))
+    .contest("due", "finished", "deleted")
+)
 ENTER = (
     Row(5, "PLC-MOST", "checkpointer.enter", _holder, NAME, NAME)
     .always(most=FEW)
@@ -160,6 +167,7 @@ _MAKE_DUE = (
     Row(2, "SCH-READY-EVENTUALLY", "scheduler.make_due", _id, revive=YES, ahead=AHEAD)
     .example(Own.ID, on=("waiting",))
     .example(Own.ID, revive=True, on=("failed",))
+    .contest("waiting", "woken", "expired", *_WITH_A_WAKEUP)
 )
 
 _RECORDS = (
@@ -167,19 +175,20 @@ _RECORDS = (
         3, "CKP-RECORD-ONCE", "checkpointer.record", _holder, NAME, _value, took=(ZERO, SOON)
     ).example(Own.HOLDER, "k", Own.VALUE, on=("running", "filled", "taken over")),
     Row(1, "CKP-RECORD-ONCE", "checkpointer.record", _holder, ("cancelled:",), YES),
-    Row(1, "CKP-SUPPLY-ONCE", "checkpointer.supply", _id, KEPT_KEY, _value).example(
-        Own.ID, "k", Own.VALUE
-    ),
+    Row(1, "CKP-SUPPLY-ONCE", "checkpointer.supply", _id, KEPT_KEY, _value)
+    .example(Own.ID, "k", Own.VALUE)
+    .contest("deleted"),
     Row(1, "CKP-APPEND-ONCE", "checkpointer.append", _id, _value, once=NAME)
     .example(Own.ID, Own.VALUE)
-    .example(Own.ID, Own.VALUE, once="once"),
+    .example(Own.ID, Own.VALUE, once="once")
+    .contest("filled", "deleted"),
     ADVANCE,
     LOSE,
 )
 _CLAIMS = (
-    Row(4, "CKP-CLAIM-ONE", "checkpointer.claim", _id, WINDOW, WINDOW, worker=NAME).example(
-        Own.ID, LATE, LATE, on=("released",)
-    ),
+    Row(4, "CKP-CLAIM-ONE", "checkpointer.claim", _id, WINDOW, WINDOW, worker=NAME)
+    .example(Own.ID, LATE, LATE, on=("released",))
+    .contest("running", "expired", "deleted"),
     Row(2, "CKP-RENEW-LIVE", "checkpointer.renew", _holder, WINDOW).example(
         Own.HOLDER, LATE, on=("running", "released")
     ),
@@ -193,17 +202,23 @@ _CLAIMS = (
     Row(1, "CKP-DISCARD-ALL", "checkpointer.discard", _id).example(Own.ID, on=("filled",)),
 )
 _WAKEUPS = (
-    Row(4, "SCH-NEXT-ONE", "scheduler.next_delivery", (ZERO,)).example(ZERO, on=("due",)),
+    Row(4, "SCH-NEXT-ONE", "scheduler.next_delivery", (ZERO,))
+    .example(ZERO, on=("due",))
+    .contest("expired"),
     _MAKE_DUE,
-    Row(2, "SCH-RENEW-NAME", "scheduler.renew", _delivery).example(Own.DELIVERY),
-    Row(
-        2, "SCH-WAKE-COUNT", "scheduler.wake_at", _delivery, DUE, attempt=(3, 4), lapses=(1, 2)
-    ).example(Own.DELIVERY, Own.DUE, attempt=5),
+    Row(2, "SCH-RENEW-NAME", "scheduler.renew", _delivery).example(Own.DELIVERY).contest("woken"),
+    Row(2, "SCH-WAKE-COUNT", "scheduler.wake_at", _delivery, DUE, attempt=(3, 4), lapses=(1, 2))
+    .example(Own.DELIVERY, Own.DUE, attempt=5)
+    .variant(Own.DELIVERY, Own.LATER, attempt=5, on=("running", "woken")),
     Row(1, "SCH-DONE-ANSWERS", "scheduler.done", _delivery).example(
         Own.DELIVERY, on=("running", "woken")
     ),
-    Row(1, "SCH-BURY-KEEPS", "scheduler.give_up", _delivery, NAME).example(Own.DELIVERY, "reason"),
-    Row(1, "SCH-CANCEL-ALL", "scheduler.cancel", _id).example(Own.ID),
+    Row(1, "SCH-BURY-KEEPS", "scheduler.give_up", _delivery, NAME)
+    .example(Own.DELIVERY, "reason")
+    .contest("woken"),
+    Row(1, "SCH-CANCEL-ALL", "scheduler.cancel", _id)
+    .example(Own.ID)
+    .contest("waiting", *_WITH_A_WAKEUP),
     ADVANCE,
 )
 _TURNS = (
@@ -212,11 +227,13 @@ _TURNS = (
     Row(3, "DUR-ARRIVE", "arrive", _id, KEY, _value, asked=YES, ahead=AHEAD)
     .example(Own.ID, "k", Own.VALUE, on=("waiting",))
     .variant(Own.ID, "k", Own.VALUE, asked=True, on=("asking",))
-    .variant(Own.ID, "input", Own.VALUE, on=("deleted",)),
+    .variant(Own.ID, "input", Own.VALUE, on=("deleted",))
+    .contest(*_WITH_A_WAKEUP),
     Row(3, "DUR-DELIVER", "deliver", _id, _value, once=NAME, asked=YES)
     .example(Own.ID, Own.VALUE, once="once", on=("waiting",))
     .example(Own.ID, Own.VALUE, on=("waiting",))
-    .variant(Own.ID, Own.VALUE, asked=True, on=("running",)),
+    .variant(Own.ID, Own.VALUE, asked=True, on=("running",))
+    .contest(*_WITH_A_WAKEUP),
     DELETE,
     Row(3, "DUR-KEEP", "renew", _turn, waiting=_some(WAIT))
     .example(Own.TURN)
@@ -224,18 +241,24 @@ _TURNS = (
     Row(1, "CKP-EXTEND-GRANT", "checkpointer.extend", _holder, BUDGET, (LEASE,)),
     Row(4, "DUR-FINISH", "finish", _turn, _value, seen=_message)
     .example(Own.TURN, Own.VALUE)
-    .variant(Own.TURN, Own.VALUE, seen="", on=("running",)),
+    .variant(Own.TURN, Own.VALUE, seen="", on=("running",))
+    .contest("woken"),
     Row(3, "DUR-RESTART", "restart", _turn, _value, after=_message)
     .example(Own.TURN, Own.VALUE, on=("filled",))
-    .variant(Own.TURN, 2, on=("long",)),
+    .variant(Own.TURN, 2, on=("long",))
+    .contest("woken"),
     Row(3, "DUR-PAUSE", "pause", _turn, (None, None, *DUE), waiting=_some(WAIT))
     .example(Own.TURN, Own.CLAIMED_AT)
-    .variant(Own.TURN, None, waiting=WAIT[:1], on=("running",)),
+    .variant(Own.TURN, None, waiting=WAIT[:1], on=("running", "woken"))
+    .variant(Own.TURN, Own.LATER, on=("running",)),
     Row(1, "DUR-PAUSE-SAID", "pause", _turn, DUE, waiting=_some(WAIT), reason=NAME, trace=NAME),
     Row(3, "DUR-FAIL", "fail", _turn, NAME, (None, None, BRIEF, SOON), trace=NAME, attempt=(1, 5))
     .example(Own.TURN, "reason", AT_ONCE)
-    .example(Own.TURN, "reason", None),
-    Row(1, "DUR-HAND-BACK", "hand_back", _turn, (ZERO, SOON)).example(Own.TURN, ZERO),
+    .example(Own.TURN, "reason", None)
+    .variant(Own.TURN, "reason", LATE, on=("running", "woken")),
+    Row(1, "DUR-HAND-BACK", "hand_back", _turn, (ZERO, SOON))
+    .example(Own.TURN, ZERO)
+    .variant(Own.TURN, LATE, on=("running",)),
     SLEEP,
     _MAKE_DUE,
     *_RECORDS,

@@ -1,0 +1,118 @@
+"""Holds a call at its waits for one rival after another, and leaves out what shows nothing new."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import product
+
+from durable_conformance._suite._contests import all_rivals_of, removals_of, rivals_of
+from durable_conformance._suite._interrupting import Path, hold_at, intruding
+from durable_conformance._suite._plays import Stage
+from durable_conformance._suite._rival_turns import Rival, a_new_run, name_of
+from durable_conformance._suite._rivals import a_deletion, a_message, a_takeover, the_same_call
+from durable_conformance._suite._serial_orders import Judge, Seen, make_moves
+from durable_conformance._suite._subjects import HUGE, Subject
+from durable_conformance._suite._writes import TAKES
+from durable_conformance._support.context import Bench
+
+_OF_A_VALUE = (the_same_call, a_takeover, a_new_run, a_message)
+_MOST_OPEN_WAITS = 4  # at which each further rival is let in
+_OF_A_SHORT_CALL, _ON_A_SERVER = 2, 8  # further plays in a sample, which the seed chooses
+_OPTIONAL = ("STR-", "PLC-")  # the clauses of a half that the engine does not need
+
+
+def likely_rivals_on(bench: Bench, path: Path) -> list[Rival]:
+    """A value that seems to take the way of a smaller one meets fewer rivals."""
+    if path.subject.scene == "long" and len(path.waits) == 1:  # it has no pages
+        return []
+    rivals = rivals_of(bench, path.subject)
+    if path.subject.size == HUGE and not path.is_simulated and not bench.long:  # it costs most
+        return [one for one in rivals if one is the_same_call]
+    if path.is_known and not bench.long:
+        return [one for one in rivals if one in _OF_A_VALUE]
+    return rivals
+
+
+@dataclass
+class Meetings:
+    """The plays of one path. The further rivals come only where a first one has got through."""
+
+    bench: Bench
+    path: Path
+    judge: Judge
+    _open_waits: set[int] = field(default_factory=set[int])  # at which the call has no lock
+
+    async def hold(self) -> None:
+        """Runs and judges them."""
+        bench, path = self.bench, self.path
+        first = self._first_rivals()
+        for rival, wait in path.some(bench, list(product(first, path.waits))):
+            await self._check(rival, wait)
+        for rival, wait in self._further_plays(first):
+            await self._check(rival, wait)
+
+    def _first_rivals(self) -> list[Rival]:
+        subject = self.path.subject
+        if self.bench.long or not (subject.earlier or subject.is_contested):
+            return likely_rivals_on(self.bench, self.path)
+        return [] if self.path.is_plain else [a_new_run]
+
+    def _further_plays(self, first: Sequence[Rival]) -> Sequence[tuple[Rival, int]]:
+        """Returns all for a required call of a half that makes several requests, or a sample."""
+        path, subject = self.path, self.path.subject
+        rivals = [one for one in self._further_rivals() if one not in first]
+        if self.bench.long:
+            return list(product(rivals, path.waits))
+        waits = sorted(self._open_waits)
+        plays = [(one, wait) for one in rivals for wait in self._sample(waits, _MOST_OPEN_WAITS)]
+        is_required = subject.is_of_a_half and not subject.row.clause.startswith(_OPTIONAL)
+        if not path.is_simulated and not is_required:
+            return self._sample(plays, _ON_A_SERVER)
+        # A simulated call with one wait may still have read before it, so some get all rivals.
+        if path.is_short and (subject.earlier or not is_required):
+            return self._sample(plays, _OF_A_SHORT_CALL)
+        return plays
+
+    def _further_rivals(self) -> Sequence[Rival]:
+        bench, path, subject = self.bench, self.path, self.path.subject
+        if bench.long:
+            return all_rivals_of(bench, subject)
+        if path.is_plain:
+            return []
+        if not subject.size:
+            return all_rivals_of(bench, subject)
+        if not subject.earlier:
+            return []
+        # A large winner may be kept apart, and be read in a later request.
+        return [a_deletion] if path.is_known else list(removals_of(bench, subject))
+
+    def _sample[T](self, items: Sequence[T], most: int) -> Sequence[T]:
+        return items if len(items) <= most else self.bench.random.sample(items, most)
+
+    async def _check(self, rival: Rival, wait: int) -> None:
+        async def run(stage: Stage) -> Seen:
+            seen = await meet(self.path.subject, rival, wait, stage)
+            if seen.was_alone:
+                self._open_waits.add(wait)
+            return seen
+
+        how = f"with {name_of(rival)} after wait {wait}"
+        await self.judge.check(self.path.subject, rival, how, run)
+
+
+async def meet(subject: Subject, rival: Rival, wait: int, stage: Stage) -> Seen:
+    """Holds a call after so many of its waits, while a rival makes its calls."""
+    async with stage.play(subject) as play:
+        moves = partial(make_moves, play, rival)
+        async with intruding(moves, slowness=stage.slowness) as intruder:
+            await hold_at(wait, play.call(), intruder)
+        is_one_step = subject.is_of_a_half and intruder.was_alone
+        return Seen(
+            await play.outcome(),
+            is_atomic=stage.bench.description.co_commits or is_one_step,
+            may_be_absent=subject.method in TAKES and not play.answer,  # a locked workflow
+            brought=play.brought,
+            was_alone=intruder.has_interrupted,
+        )

@@ -1,0 +1,182 @@
+"""What another worker does to a workflow while a call of it is in flight: a turn, with any ending.
+
+A beginning gives the rival its turn. It ends with `NOTHING` if its take finds nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from durable_conformance._models.programs.examples import AT_ONCE
+from durable_conformance._suite._plays import Play
+from durable_conformance._support.context import LONG, NOW
+from durable_core.contract import Turn, Wait
+from durable_core.keys import INBOX, INPUT
+
+Moves: TypeAlias = AsyncGenerator[object]
+"""The answer to each call of a rival."""
+Rival: TypeAlias = Callable[[Play], Moves]
+Ending: TypeAlias = Callable[[Play, Turn], Moves]
+
+NOTHING = "nothing to take"
+_ATTEMPT = 9  # which no call of the table sets
+
+
+@dataclass(frozen=True)
+class RivalTurn:
+    """A rival that gets a turn in one way, and ends it in another. Without an ending it goes on."""
+
+    beginning: Rival
+    ending: Ending | None = None
+
+    async def __call__(self, play: Play) -> Moves:
+        async for answer in self.beginning(play):
+            yield answer
+        if self.ending and play.rival_turn:
+            async for answer in self.ending(play, play.rival_turn):
+                yield answer
+
+
+def name_of(rival: Rival) -> str:
+    """Returns a rival as a report shows it."""
+    if isinstance(rival, RivalTurn):
+        ending = rival.ending.__name__ if rival.ending else "goes on"
+        return f"{rival.beginning.__name__} that {ending}".replace("_", " ")
+    return rival.__name__.replace("_", " ")
+
+
+# --------------------------------------------------------------------------------------- beginnings
+
+
+async def the_same_pass(play: Play) -> Moves:
+    """Has the turn of the scene."""
+    play.rival_turn = play.on.turn
+    for answer in list[object]():
+        yield answer
+
+
+async def a_pass(play: Play) -> Moves:
+    """Takes the workflow if it is due, and reads it."""
+    on = play.rival
+    await play.stage.settle()
+    turns = await on.durable.begin(NOW, LONG, limit=1 + len(play.neighbours))
+    turn = next((one for one in turns if one.holder.workflow == on.workflow), None)
+    if turn is None:
+        yield NOTHING
+        return
+    play.rival_turn = turn
+    play.rival_holder = turn.holder
+    yield f"begun with attempt {turn.delivery.attempt}"
+    yield await play.plainly(on.records.load(on.workflow))
+
+
+async def the_next_pass(play: Play) -> Moves:
+    """Makes the workflow due in whichever way it needs, and takes it."""
+    on, subject = play.rival, play.subject
+    if subject.has_a_pass and subject.scene != "expired":
+        yield await play.plainly(on.durable.hand_back(on.turn, NOW))  # in place of an expiry
+    if subject.scene == "deleted":
+        yield await play.plainly(on.durable.arrive(on.workflow, INPUT, on.value))
+    elif subject.is_at_rest or subject.earlier:
+        yield await play.plainly(on.durable.scheduler.make_due(on.workflow, revive=True))
+    async for answer in a_pass(play):
+        yield answer
+
+
+async def the_pass_after_a_message(play: Play) -> Moves:
+    """Sends a message, and takes the workflow."""
+    yield await send_message(play)
+    async for answer in the_next_pass(play):
+        yield answer
+
+
+async def the_pass_of_a_new_run(play: Play) -> Moves:
+    """Deletes the workflow, starts it again, and takes it."""
+    async for answer in a_new_run(play):
+        yield answer
+    async for answer in a_pass(play):
+        yield answer
+
+
+async def a_new_run(play: Play) -> Moves:
+    """Deletes the workflow, and starts it again."""
+    on = play.rival
+    await on.durable.delete(on.workflow)
+    yield "deleted"
+    yield await play.plainly(on.durable.arrive(on.workflow, INPUT, on.value))
+
+
+async def send_message(play: Play) -> object:
+    """Sends a message with an id, and returns the answer."""
+    on = play.rival
+    play.message_ids.append("rival")
+    return await play.plainly(on.durable.deliver(on.workflow, on.value, once="rival"))
+
+
+# ------------------------------------------------------------------------------------------ endings
+
+
+async def waits(play: Play, turn: Turn) -> Moves:
+    """Leaves no wakeup."""
+    waiting = [Wait("value", "other", None)]
+    yield await play.plainly(play.rival.durable.pause(turn, None, waiting=waiting))
+
+
+async def sleeps(play: Play, turn: Turn) -> Moves:
+    """Leaves a timer."""
+    yield await play.plainly(play.rival.durable.pause(turn, turn.holder.at + LONG))
+
+
+async def backs_off(play: Play, turn: Turn) -> Moves:
+    """Leaves a timer that its attempt tells from any other wakeup."""
+    yield await play.plainly(play.rival.durable.fail(turn, "a blip", LONG, attempt=_ATTEMPT))
+
+
+async def retries_at_once(play: Play, turn: Turn) -> Moves:
+    """Leaves a due wakeup with another attempt."""
+    answer = await play.plainly(play.rival.durable.fail(turn, "a blip", AT_ONCE, attempt=_ATTEMPT))
+    await play.stage.settle()
+    yield answer
+
+
+async def hands_back(play: Play, turn: Turn) -> Moves:
+    """Leaves a due wakeup with the same attempt."""
+    yield await play.plainly(play.rival.durable.hand_back(turn, NOW))
+
+
+async def fails(play: Play, turn: Turn) -> Moves:
+    """Fails the workflow permanently."""
+    yield await play.plainly(play.rival.durable.fail(turn, "the rival's reason", None))
+
+
+async def finishes(play: Play, turn: Turn) -> Moves:
+    """Records the outcome."""
+    on = play.rival
+    yield await play.plainly(on.durable.finish(turn, on.value))
+
+
+async def restarts(play: Play, turn: Turn) -> Moves:
+    """Replaces the history, and keeps the messages."""
+    on = play.rival
+    yield await play.plainly(on.durable.restart(turn, on.value))
+
+
+async def reads_all_and_restarts(play: Play, turn: Turn) -> Moves:
+    """Handles the messages, and removes them with the history."""
+    on = play.rival
+    messages = [key for key in await on.records.load(on.workflow) if key.startswith(INBOX)]
+    yield len(messages)
+    last = max(messages, default=None)
+    refusal = await play.plainly(on.durable.restart(turn, on.value, after=last))
+    if last and not refusal:
+        play.cursor = last
+    yield refusal
+
+
+FOR_RECORDS: tuple[Ending, ...] = (waits, finishes, restarts, reads_all_and_restarts)
+"""The endings that a checkpointer can tell apart."""
+FOR_WAKEUPS: tuple[Ending, ...] = (waits, sleeps, backs_off, retries_at_once, hands_back, fails)
+"""Those that a scheduler can."""
+ENDINGS = tuple(dict.fromkeys((*FOR_RECORDS, *FOR_WAKEUPS)))
