@@ -55,9 +55,9 @@ class Meetings:
 
     def _first_rivals(self) -> list[Rival]:
         subject = self.path.subject
-        if self.bench.long or not (subject.earlier or subject.is_contested):
+        if not (subject.earlier or subject.is_contested):
             return likely_rivals_on(self.bench, self.path)
-        return [] if self.path.is_plain else [a_new_run]
+        return [] if self.path.is_plain and not self.bench.long else [a_new_run]
 
     def _further_plays(self, first: Sequence[Rival]) -> Sequence[tuple[Rival, int]]:
         """Returns all for a required call of a half that makes several requests, or a sample."""
@@ -77,16 +77,15 @@ class Meetings:
 
     def _further_rivals(self) -> Sequence[Rival]:
         bench, path, subject = self.bench, self.path, self.path.subject
-        if bench.long:
-            return all_rivals_of(bench, subject)
-        if path.is_plain:
+        if path.is_plain and not bench.long:
             return []
         if not subject.size:
             return all_rivals_of(bench, subject)
         if not subject.earlier:
             return []
         # A large winner may be kept apart, and be read in a later request.
-        return [a_deletion] if path.is_known else list(removals_of(bench, subject))
+        is_apart = bench.long or not path.is_known
+        return list(removals_of(bench, subject)) if is_apart else [a_deletion]
 
     def _sample[T](self, items: Sequence[T], most: int) -> Sequence[T]:
         return items if len(items) <= most else self.bench.random.sample(items, most)

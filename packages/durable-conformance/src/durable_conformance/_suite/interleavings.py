@@ -190,6 +190,45 @@ async def a_takeover_stops_the_old_worker(bench: Bench) -> None:
 
 
 @shows("ANY-RACE")
+async def no_write_undoes_a_heartbeat(bench: Bench) -> None:
+    """A write that keeps the times which it has read must not shorten a lease or a budget."""
+    store, other, window = bench.checkpointer, await bench.open(), bench.window
+    writes: Mapping[str, Callable[[Pass], Awaitable[object]]] = {
+        "record": lambda holder: store.record(holder, "k", 1),
+        "renew": lambda holder: store.renew(holder, LONG),
+        "extend": lambda holder: store.extend(holder, window * 1.2, LONG),
+        "supply": lambda holder: store.supply(holder.workflow, "k", 1),
+        "append": lambda holder: store.append(holder.workflow, 1),
+    }
+    extended: dict[str, str] = {}  # the write beside it, by workflow
+
+    async def extend(name: str, race: Race) -> None:
+        holder = await bench.claim(bench.workflow(), window, window)
+        extension = partial(other.checkpointer.extend, holder, LONG, LONG)
+        await race(partial(writes[name], holder), extension)
+        extended[holder.workflow] = name
+
+    async def renew(race: Race) -> None:
+        await bench.scheduler.make_due(workflow := bench.workflow())
+        delivery = await bench.take(workflow)
+        await bench.elapse(bench.scheduler.lease * 0.6)
+        wakeup = partial(other.scheduler.make_due, workflow)
+        await race(wakeup, partial(bench.scheduler.renew, delivery))
+        await bench.elapse(bench.scheduler.lease * 0.6)
+        await bench.nothing_due("its delivery was renewed during a wakeup")
+        await bench.scheduler.cancel(workflow)
+
+    for name in writes:
+        await _in_every_order(partial(extend, name))
+    await bench.elapse(window * 1.3)
+    for workflow, name in extended.items():
+        what = f"a claim of a workflow whose pass was extended during {name}"
+        same(await store.claim(workflow, LONG, LONG), None, what)
+    if bench.manual:  # or each interleaving would take a lease
+        await _in_every_order(renew)
+
+
+@shows("ANY-RACE")
 async def only_one_of_two_wins(bench: Bench) -> None:
     """Two clients do not both get a claim, a delivery, a key, a message id or the last slot."""
     clients = (bench.durable, await bench.open())

@@ -96,6 +96,24 @@ async def writes_its_token_back(old, self, holder, alive):
     return is_held
 
 
+async def writes_its_budget_back(old, self, holder, alive):
+    await request()
+    found = self.memory.see(holder.workflow).ledger.claim
+    is_held = await old(self, holder, alive)
+    if is_held:
+        edit(self, holder.workflow, lambda state, _: claimed(state, until=found.until))
+    return is_held
+
+
+async def writes_the_expiry_back(old, self, workflow, **options):
+    await request()
+    found = self.memory.see(workflow, self.queue).wakeup
+    await old(self, workflow, **options)
+    current = self.memory.see(workflow, self.queue).wakeup
+    if found and found.receipt and found.receipt == current.receipt:
+        edit(self, workflow, lambda state, _: woken(state, due=found.due))
+
+
 async def acknowledges_what_had_finished(old, self, *arguments, **options):
     await request()
     finished = [one for one in due_ones(self.scheduler) if OUTCOME in one.ledger.records]
@@ -110,6 +128,8 @@ races_in_a_half("a take skips a new timer", Scheduler, next_delivery=takes_what_
 races_in_a_half("a second revival resets a turn", Scheduler, make_due=revives_what_had_failed)
 races_in_a_half("a claim misses a late heartbeat", Checkpointer, claim=claims_what_had_expired)
 races_in_a_half("renew brings back an old token", Checkpointer, renew=writes_its_token_back)
+races_in_a_half("renew undoes an extension", Checkpointer, renew=writes_its_budget_back)
+races_in_a_half("a wakeup undoes a renewal", Scheduler, make_due=writes_the_expiry_back)
 races("begin acknowledges a new run as finished", Durable, begin=acknowledges_what_had_finished)
 
 # ---------------------------------------------------------------------------------------- a removal
