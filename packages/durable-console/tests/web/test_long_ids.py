@@ -5,7 +5,6 @@ With DURABLE_SCREENSHOTS set to a folder, it leaves a picture of each page there
 
 import os
 import re
-from datetime import timedelta
 from pathlib import Path
 from urllib.parse import quote
 
@@ -16,6 +15,7 @@ from outage import Outage
 from served import served
 
 from browser import MISSING
+from durable_conformance.clock import ManualClock
 from durable_core import GiveUp
 from durable_flow.limit import Limit
 from durable_flow.runtime import Worker, start
@@ -66,7 +66,7 @@ async def fill(store, key):
     await schedule(store, key, "0 8 1 1 *")
     await trigger(store, key)
     await Worker(store, name=key, log_messages=False).settle({key: named_at_length})
-    await start(store, f"train/{key}", queue=key[:100], delay=timedelta(0))
+    await start(store, f"train/{key}", queue=key[:100])
     return ids
 
 
@@ -84,13 +84,13 @@ class Phone:
 
     def press(self, action):
         """Sends a form, and again if the next page asks for a confirmation."""
-        form = f"form[action={action}]"
-        for press in "first", "second":
-            self._browser.load_by(lambda: self._browser.run(_PRESS, form))
-            self._measure(f"{action} {press}")
-            is_asked = self._browser.run("return location.pathname") == f"/{action}"
-            if not is_asked or not self._browser.text(form):
-                return
+        self._send(f"form[action={action}]", action)
+        if self._browser.text("#confirmation"):
+            self._send("#confirmation form", f"{action} confirmed")
+
+    def _send(self, form, label):
+        self._browser.load_by(lambda: self._browser.run(_PRESS, form))
+        self._measure(label)
 
     def _measure(self, label):
         label = label.replace(self._key, "KEY")
@@ -104,7 +104,7 @@ class Phone:
 @pytest.mark.parametrize("length", [64, 200])
 def test_no_page_is_wider_than_a_phone(browser, length):
     key = ("0123456789abcdef" * 13)[:length]
-    with served() as site:
+    with served(clock=ManualClock()) as site:  # or the held order is due for the next worker
         ids = site.do(fill(site.store, key))
         pages = {kind: f"workflow?id={quote(workflow)}" for kind, workflow in ids.items()}
         phone = Phone(browser, site.url, key)
@@ -132,7 +132,7 @@ def test_no_page_is_wider_than_a_phone(browser, length):
         ):
             phone.open(page)
             phone.press(action)
-        assert phone.too_wide == {}
+        assert not phone.too_wide, str(phone.too_wide)
 
         browser.run("document.querySelector('h1').style.width = '30rem'")
         assert browser.run(_TOO_WIDE, WIDTH), "the check finds a page that is too wide"
