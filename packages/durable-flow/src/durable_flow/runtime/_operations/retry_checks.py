@@ -16,23 +16,29 @@ from durable_core import keys
 from durable_core.contract import Catalog, Durable, Failed, offers
 from durable_core.engines.stores import can_read, listed_in, load_at_least
 from durable_core.errors import NotParsed, RetryRefused
+from durable_core.history.sealing import Sealer
 from durable_flow.runtime import history
 from durable_flow.runtime._operations.family import has_parent_ended
 from durable_flow.runtime._operations.store_calls import send_to_engine
 from durable_flow.runtime.history._child_ids import is_group
 from durable_flow.runtime.history._held import held_at
-from durable_flow.runtime.history._refusals import force_request, standing_refusal
+from durable_flow.runtime.history._refusals import (
+    force_request,
+    standing_refusal,
+    unrecorded_refusal,
+)
 
 _FORCE = "`durable retry --force`, or `force=True`"
 
 
 async def check_retry(store: Durable, workflow: str) -> None:
     """Raises `RetryRefused` if a failed workflow is only retried with `force`."""
-    if not can_read(store) or not isinstance(await store.result(workflow), Failed):
+    if not can_read(store) or not isinstance(failed := await store.result(workflow), Failed):
         return
     with suppress(NotParsed):  # a client with another codec cannot tell
         records = await store.checkpointer.load(workflow)
-        refusal = standing_refusal(records)
+        reason = Sealer.of(store).reveal(failed).reason
+        refusal = standing_refusal(records) or unrecorded_refusal(records, reason)
         if refusal is not None and refusal.is_futile:
             raise RetryRefused(workflow, refusal.reason, refusal.remedy)
         if (parent := deciding_parent(records)) is not None:

@@ -12,12 +12,15 @@ that of a plain retry. `durable_flow.runtime._engine.failures.followers` has the
 
 import os
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 from typing import cast
 
 from durable_core import keys
-from durable_core.engines.records import FORCED, History, count_numbered
+from durable_core.engines.records import FORCED, History, count_numbered, exhausted_key
+from durable_flow.runtime.history._children import child_end_key
+from durable_flow.runtime.history._revivals import ends_with_reset, noted_steps
 from durable_flow.runtime.history._sagas import BLOCKED
+from durable_flow.runtime.history.reasons import split_reason
 
 REFUSED = "life:followed:"
 FIRST_REFUSAL = f"{REFUSED}1"
@@ -120,6 +123,31 @@ def standing_refusal(records: History) -> Refusal | None:
             return Refusal(calls, follower, may_force, is_futile, failure, is_in_cleanup)
         case _:
             return None
+
+
+def unrecorded_refusal(records: History, reason: str) -> Refusal | None:
+    """Returns the refusal for a stored failure that has reopened a call beside a followed one.
+
+        try:
+            await asyncio.gather(send("a"), send("b"))  # "b" fails while the refund for "a" runs
+        finally:
+            await run.step("refund", refund)
+
+    The replay would run "b" before it finds that "refund" has followed "a".
+    Test: `test_a_stored_failure_that_has_reopened_a_parallel_call_is_refused_too`.
+    """
+    raised, _ = split_reason(reason)
+    if not raised or FIRST_REFUSAL in records or keys.CANCEL in records:
+        return None
+    if raised in noted_steps(records) or ends_with_reset(records, raised):
+        return None
+    tried = {keys.call_of(key) for key in records if key.startswith(keys.AGAIN)}
+    if not any(call not in records and ends_with_reset(records, call) for call in tried):
+        return None
+    failure = exhausted_key(records, raised) or child_end_key(records, raised)
+    later = dropwhile(lambda key: key != failure, records)
+    results = [key for key in later if not keys.is_reserved(key)]
+    return Refusal((raised,), results[-1]) if results else None
 
 
 def refusal_to_run(records: History) -> Refusal | None:

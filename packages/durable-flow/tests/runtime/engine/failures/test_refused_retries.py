@@ -258,6 +258,26 @@ async def test_a_failure_of_an_earlier_release_is_refused_too(shop):
     assert earlier.done == []
 
 
+@pytest.mark.parametrize("is_followed", [True, False])
+async def test_a_stored_failure_that_has_reopened_a_parallel_call_is_refused_too(shop, is_followed):
+    """RUN-RETRY-FOLLOWED: without a follower, such a release has reopened both calls."""
+    failure = {"kind": "ConnectionError", "message": "", "attempt": 1, "due": None}
+    stored = {"again:1:a": failure, "again:1:b": failure, "refund": None, "again:2:b": None}
+    if not is_followed:
+        stored["again:2:a"] = None
+    await start(shop.store, ORDER)
+    [turn] = await shop.store.begin(0 * HOUR, HOUR)
+    for key, value in stored.items():
+        await shop.store.checkpointer.record(turn.holder, key, value)
+    await shop.store.fail(
+        turn, f"StepFailed: {StepFailed(ORDER, 'a', 'ConnectionError', '')}", None
+    )
+    if is_followed:
+        with pytest.raises(RetryRefused, match="'refund' has run since the failure of 'a'"):
+            await revive(shop.store, ORDER)
+    assert await revive(shop.store, ORDER, force=is_followed)
+
+
 @pytest.mark.parametrize("failure", [without_policy, exhausted, given_up])
 async def test_force_does_not_reopen_an_undone_saga(shop, failure):
     """RUN-RETRY-FORCE"""
