@@ -8,11 +8,13 @@ from datetime import timedelta
 
 import pytest
 from bank import Bank
-from desk import Desk
+from desk import Desk, text_of
 from outage import Outage
 
 import durable_core
+from asking import ask
 from durable_flow.runtime import start, status
+from durable_flow.schedule import schedule
 
 
 def in_terminal(url, line, answer):
@@ -39,6 +41,23 @@ async def test_a_script_needs_yes_for_a_retry_that_a_deadline_turns_into_a_cance
     assert "This drops work." in await desk.cli("retry", "shipment/1")
     assert "retried 1" in await desk.cli("retry", "shipment/2")
     assert [await outage.state(f"shipment/{number}") for number in (1, 2)] == ["failed", "due"]
+
+
+async def test_a_trigger_names_the_run_that_it_would_cancel(monkeypatch):
+    desk = Desk(monkeypatch)
+    outage = Outage(desk.store)
+    await schedule(desk.store, "waits", "0 3 * * *", missed="last", overlap="cancel")
+    assert "requested the run" in await desk.cli("schedule", "trigger", "waits")
+    await outage.work()
+    [run] = await desk.store.workflows(prefix="waits/")
+    question = f"Trigger waits, and cancel {run.workflow}?"
+    assert question in await desk.cli("schedule", "trigger", "waits")
+    assert question in text_of((await ask(desk.site, "/trigger-schedule", {"name": "waits"})).text)
+    await outage.work()
+    assert await outage.state(run.workflow) == "waiting"
+    await desk.cli("schedule", "trigger", "waits", "--yes")
+    await outage.work()
+    assert await outage.state(run.workflow) == "finished"
 
 
 async def test_a_skip_shows_the_message_that_it_drops(monkeypatch):

@@ -14,13 +14,12 @@ from served import EVERY_PAGE, fill_every_page
 from asking import ask, hidden_fields
 from durable_console._web import Site
 from durable_flow.runtime import cancel, start, workflows
-from durable_flow.schedule import backfill
+from durable_flow.schedule import backfill, schedule
 from little_shop import fill
 
 ONE_PRESS = {
     *("start", "answer", "fork", "revive", "revive-group", "count-backfill-schedule"),
     *("pause-queue", "resume-queue", "pause-schedule", "resume-schedule", "trigger-schedule"),
-    "stop-backfill-schedule",
 }
 """What a button may do at once, unless it forces."""
 
@@ -70,6 +69,7 @@ async def desk(monkeypatch):
     await outage.work()
     await Deploys(desk.store).rename("order/held")
     desk.clock.advance(timedelta(seconds=2))
+    await schedule(desk.store, "export", "0 3 * * *", missed="last", overlap="cancel")
     now = await desk.store.scheduler.now()
     await backfill(desk.store, "report", now - timedelta(days=3_000), now)
     return desk
@@ -103,6 +103,7 @@ async def test_no_button_forces_or_ends_work_without_asking(desk):
         *("Cancel …", "Delete …", "Delete with its descendants …", "Skip the request …"),
         *("Retry by force …", "Retry past the deadline …", "Force it to go on …"),
         *("Give up deliver …", "Record the result …", "Retry anyway …"),
+        *("Trigger now …", "Stop the backfill …"),
     }
 
 

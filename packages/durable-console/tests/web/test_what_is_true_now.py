@@ -80,6 +80,7 @@ def test_a_backfill_counts_what_it_starts_and_a_stop_what_it_drops(browser, site
     browser.wait_for(".pending", "has yet to start 29 runs")
     check_on_a_phone(browser, "backfill")
     press(browser, "[action=stop-backfill-schedule] button")
+    assert "They have yet to start 29 runs" in browser.confirm()
     work(site)
     browser.wait_for(".note", "dropped 29 runs")
     assert browser.run("return location.search") == ""

@@ -15,6 +15,7 @@ from starlette.datastructures import FormData, QueryParams
 
 from durable_console._service.actions import backfills, triggers
 from durable_console._service.actions.backfills import Field, Period
+from durable_console._service.confirmations.schedules import of_stopping_backfill, of_trigger
 from durable_console._service.reading import other_queues
 from durable_console._service.status.remarks import read_remarks
 from durable_console._service.summaries import schedules
@@ -22,6 +23,7 @@ from durable_console._service.summaries.schedule_requests import describe_backfi
 from durable_console._web.addresses import page_of_schedule
 from durable_console._web.forms import Act, required
 from durable_console._web.presenters.schedules import BackfillQuestion, SchedulesPage
+from durable_console._web.second_press import require_confirmation
 from durable_core import Store
 
 
@@ -64,9 +66,12 @@ class Schedules:
         return page_of_schedule(required(form, "name"))
 
     async def _trigger(self, form: FormData) -> str:
+        name = required(form, "name")
+        one = await triggers.check(self._store, name)
+        require_confirmation(form, await of_trigger(self._store, one))
         async with self._triggering:
-            await triggers.trigger(self._store, required(form, "name"))
-        return page_of_schedule(required(form, "name"))
+            await triggers.trigger(self._store, name)
+        return page_of_schedule(name)
 
     async def _count_backfill(self, form: FormData) -> str:
         name = required(form, "name")
@@ -86,6 +91,8 @@ class Schedules:
 
     async def _stop_backfill(self, form: FormData) -> str:
         name = required(form, "name")
+        one = await schedules.read_changeable(self._store, name)
+        require_confirmation(form, of_stopping_backfill(one))
         if await backfills.stop(self._store, name) is None:
             raise ValueError(backfills.describe_late_stop(name))
         return page_of_schedule(name)

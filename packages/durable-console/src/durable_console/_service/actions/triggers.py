@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from durable_console._service.summaries import schedules
 from durable_core import Store
+from durable_core.contract import Listed
 from durable_flow._timeline.status import ended_at
 from durable_flow.runtime import status
 
@@ -16,30 +17,34 @@ if TYPE_CHECKING:
 OUTLOOK: Mapping[str, str] = {
     "skip": "It is skipped if another run begins first.",
     "queue": "It waits until earlier runs have ended.",
-    "cancel": "It cancels an earlier run that has not ended.",
+    "cancel": "It cancels an earlier run that has not ended, unless that is backfilled or retried.",
 }
 """What becomes of a triggered run, by an overlap policy other than "allow"."""
 
 
-class Triggered(NamedTuple):
-    """The id of the run that was requested, and the schedule's overlap policy."""
-
-    run: str
-    overlap: str
-
-
-async def trigger(store: Store, typed: str) -> Triggered:
-    """Requests one more run.
+async def check(store: Store, typed: str) -> Scheduled:
+    """Returns the schedule to trigger.
 
     Raises: `ValueError` if an earlier trigger still waits, or the overlap policy would skip it.
     """
-    from durable_flow import schedule
-
     one = await schedules.read_changeable(store, typed)
     if one.state != "failed":  # which refuses every request
         await _check_none_waits(store, one)
         await _check_not_skipped(store, one)
-    return Triggered(await schedule.trigger(store, one.name), one.overlap)
+    return one
+
+
+async def trigger(store: Store, typed: str) -> str:
+    """Requests one more run, and returns its id. It refuses what `check` does."""
+    from durable_flow import schedule
+
+    return await schedule.trigger(store, (await check(store, typed)).name)
+
+
+async def unended_run(store: Store, one: Scheduled) -> Listed | None:
+    """Returns the last run of a schedule, unless that has ended."""
+    last = await status(store, one.last_run) if one.last_run else None
+    return last if last is not None and ended_at(last) is None else None
 
 
 async def _check_none_waits(store: Store, one: Scheduled) -> None:
@@ -56,8 +61,7 @@ async def _check_not_skipped(store: Store, one: Scheduled) -> None:
     if one.overlap != "skip":
         return
     refusal = f'nothing was triggered, because {one.name} has overlap="skip", and'
-    last = await status(store, one.last_run) if one.last_run else None
-    if last is not None and ended_at(last) is None:
+    if last := await unended_run(store, one):
         raise ValueError(f"{refusal} {last.workflow} has not ended: wait for it, or cancel it")
     if one.queued:
         raise ValueError(f"{refusal} earlier runs wait for their turn: wait for them")
