@@ -75,6 +75,13 @@ class ScheduleReport:
         return "skipping" if self.keeps_skipping else ""
 
     @property
+    def any_obstacle(self) -> Obstacle | None:
+        """What holds up its overdue run, or else a request."""
+        if self.obstacle is None and self.pending is not None:
+            return self.pending.obstacle
+        return self.obstacle
+
+    @property
     def is_held_up(self) -> bool:
         """Whether a request to it waits for more than its turn."""
         return self.pending is not None and self.pending.is_held_up

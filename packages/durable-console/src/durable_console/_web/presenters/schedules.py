@@ -41,7 +41,6 @@ class ScheduleEntry:
         self.status = report.trouble or report.status
         self.is_in_trouble = bool(report.trouble) or report.status == "failed"
         self.overlap = _OVERLAPS.get(report.schedule.overlap, "")
-        self.obstacle = report.obstacle or (report.pending and report.pending.obstacle)
         self.queue = report.other_queue or own_queue
         self.lacks_last_run = report.last_state in ("", "deleted")
         self.is_changeable = report.status in ("active", "paused")
