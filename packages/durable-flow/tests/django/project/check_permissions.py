@@ -1,6 +1,7 @@
 """The console behind permissions."""
 
 import pytest
+from console_forms import delete_book
 from django.contrib.auth.models import Permission
 from django.test import Client
 from django.urls import include, path
@@ -41,11 +42,7 @@ def test_staff_need_the_permissions(django_user_model):
 
     def read_and_delete():
         listed = browser.get("/durable/list")
-        form = "id=book%2F1&workflow=book%2F1&confirm=book%2F1"
-        kind = "application/x-www-form-urlencoded"
-        deleted = browser.post(
-            "/durable/delete", form, kind, headers={"sec-fetch-site": "same-origin"}
-        )
+        deleted = delete_book(browser, "durable")
         return listed.status_code, deleted.status_code
 
     def grant(*codenames):

@@ -4,6 +4,7 @@ import logging
 
 import pytest
 from asgiref.sync import async_to_sync
+from console_forms import delete_book
 from django.core.management import call_command
 from django.db import IntegrityError, connection, connections, transaction
 from django.test import Client
@@ -260,15 +261,10 @@ def test_staff_manage_workflows_under_their_name(admin_user, caplog):
     assert browser.get("/durable/console.css")["Content-Type"].startswith("text/css")
     assert b"book/1" in browser.get("/durable/list").content
 
-    def delete(prefix, site):
-        form = "id=book%2F1&workflow=book%2F1&confirm=book%2F1"
-        kind = "application/x-www-form-urlencoded"
-        return browser.post(f"/{prefix}/delete", form, kind, headers={"sec-fetch-site": site})
-
-    assert delete("durable", "cross-site").status_code == 403
-    assert delete("read-only", "same-origin").status_code == 403
+    assert delete_book(browser, "durable", "cross-site").status_code == 403
+    assert delete_book(browser, "read-only", "same-origin").status_code == 403
     assert ids() == ["book/1"]
-    assert delete("durable", "same-origin").status_code == 303
+    assert delete_book(browser, "durable", "same-origin").status_code == 303
     assert ids() == []
     assert "admin" in caplog.text
 
