@@ -114,7 +114,7 @@ async def _leave_supplied_child(store: Store, shop: Shop) -> None:
     parent = await status(store, PARENT)
     assert parent is not None
     target = await find_target(store, parent, "archive", is_safe=True)
-    await supply(store, target, "by hand", is_safe=True, in_shell=True)
+    await supply(store, target, "by hand", is_safe=True)
 
 
 async def _leave_kept_wakeups(store: Store, shop: Shop) -> None:

@@ -6,7 +6,7 @@ from conformance.compatibility import sagas
 from conformance.compatibility.cases import cases_of
 from conformance.compatibility.sagas import Shop
 from conformance.compatibility.test_stored_in_flight import ends_of, restored
-from durable_console._service.recovery.supplying import find_target, supply
+from durable_console._service.recovery.supplying import check_result, find_target, supply
 from durable_core import Failed, Finished
 from durable_flow.runtime import Worker, cancel, result, revive, signal, status
 
@@ -53,8 +53,8 @@ async def check_cut_off_steps(store, shop):
     for one in sagas.UNKNOWN, sagas.LOST:
         target = await find_target(store, await status(store, one), "send", is_safe=True)
         with pytest.raises(ValueError, match="str"):  # the type in the attempt's marker
-            await supply(store, target, 7, is_safe=True, in_shell=True)
-        await supply(store, target, "by hand", is_safe=True, in_shell=True)
+            check_result(target, 7, is_safe=True, in_shell=True)
+        await supply(store, target, "by hand", is_safe=True)
     for one in sagas.SUPPLIED:
         assert await revive(store, one)
     await Worker(store).settle(shop.bodies)
