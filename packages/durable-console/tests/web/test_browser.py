@@ -25,6 +25,7 @@ from durable_flow.runtime import Worker, start, start_many
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 
 ENTER = "\ue007"
+DOWN = "\ue015"
 END = "\ue010"
 FITS = "return document.documentElement.scrollWidth <= document.body.clientWidth"
 FINISHED = ".tiles a[href$=finished] b"
@@ -347,7 +348,9 @@ def test_a_refused_start_stays_in_its_form(browser, site):
     browser.type("[name=value]", "[1,\n2")
     browser.click("[action=start] button")
     browser.wait_for("h1", "The request failed")
-    browser.type("[name=value]", "]")
+    has_focus = "return document.activeElement.name == 'value'"
+    browser.wait(lambda: browser.run(has_focus), lambda: "the focus in the wrong field")
+    browser.type("[name=value]", f"{DOWN}{END}]")
     browser.click("[action=start] button")
     browser.wait_for("h1", "report/7")
     assert site.do(site.store.checkpointer.load("report/7"))["input"] == [1, 2]
