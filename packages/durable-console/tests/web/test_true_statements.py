@@ -97,7 +97,7 @@ async def trigger_once(desk, overlap):
 async def test_a_trigger_that_would_be_skipped_is_refused(desk):
     first = await trigger_once(desk, "skip")
     said = f'sync has overlap="skip", and {first} has not ended'
-    assert said in await desk.cli("schedule", "trigger", "sync")
+    assert said in await desk.cli("schedule", "trigger", "sync", "--yes")
     status, page = await post(desk, "trigger-schedule", name="sync")
     assert (status, said in page) == (400, True)
 
@@ -110,12 +110,12 @@ async def test_a_trigger_that_would_be_skipped_is_refused(desk):
     ("overlap", "said"),
     [
         ("queue", "It waits until earlier runs have ended."),
-        ("cancel", "It cancels an earlier run that has not ended."),
+        ("cancel", "It cancels an earlier run that has not ended"),
     ],
 )
 async def test_twin_a_trigger_says_what_another_policy_does(desk, overlap, said):
     await trigger_once(desk, overlap)
-    assert said in await desk.cli("schedule", "trigger", "sync")
+    assert said in await desk.cli("schedule", "trigger", "sync", "--yes")
     assert f"Overlap{overlap} " in text_of(await desk.page("schedules"))
 
 
