@@ -120,15 +120,16 @@ def test_the_page_gives_it_up(shop):
 
 @pytest.mark.parametrize(
     ("step", "shown", "done"),
-    [("<ship>", "Done: requested", ["refund"]), ("x" * 5_000, "the limit is", [])],
+    [("<ship>", "Done: requested", ["refund"]), ("x" * 5_000, "does not wait for", [])],
     ids=["name", "long"],
 )
 def test_the_bulk_form_gives_it_up_or_says_why_not(shop, step, shown, done):
     async def post(store):
         site = console(store, may_write=True)
-        await confirm(site, "/bulk", {"action": "cancel", "count": "1", "step": step})
+        answer = await confirm(site, "/bulk", {"action": "cancel", "count": "1", "step": step})
         async with asyncio.timeout(60):
-            while shown not in (await ask(site, "/jobs")).text:  # noqa: ASYNC110
+            while shown not in answer.text:
+                answer = await ask(site, "/jobs")
                 await asyncio.sleep(0)
 
     shop.with_store(post)

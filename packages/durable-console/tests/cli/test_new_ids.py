@@ -7,7 +7,7 @@ import pytest
 from desk import text_of
 from polling import until
 
-from asking import ask
+from asking import ask, confirm
 from durable_flow.runtime import Worker, start
 
 
@@ -41,7 +41,7 @@ class Entry:
         return sorted(await self._ids() - before), said
 
     async def _post(self, **form):
-        return text_of((await ask(self._desk.site, self._way, form)).text)
+        return text_of((await confirm(self._desk.site, self._way, form)).text)
 
     async def _ids(self):
         return {one.workflow for one in await self._desk.store.workflows()}

@@ -76,9 +76,8 @@ async def test_deleting_a_key_says_what_it_erases(desk, bank):
     said = await desk.cli("delete", "account/7", "--dry-run")
     assert erased in said
     assert "would delete the entity account/7" in said
-    page = await desk.page("workflow?id=account/7")
-    assert erased in text_of(page)
-    await desk.submit(page, "delete")
+    assert erased in text_of((await ask(desk.site, "/delete", {"workflow": "account/7"})).text)
+    await desk.submit(await desk.page("workflow?id=account/7"), "delete")
     assert await ids(desk) == []
 
 

@@ -4,6 +4,7 @@ import pytest
 from click.testing import CliRunner
 from desk import text_of
 
+from asking import ask
 from durable_console._cli import main
 from durable_flow.schedule import schedule
 
@@ -11,8 +12,9 @@ from durable_flow.schedule import schedule
 async def assert_named(outage, action, workflow, words):
     for selection in workflow, f"--prefix {workflow}":
         assert words in (await outage.cli(f"{action} {selection}", 1)).partition("[y/N]")[0]
-    for path in f"workflow?id={workflow}", f"bulk?action={action}&prefix={workflow}":
-        assert words in text_of(await outage.page(path))
+    assert words in text_of(await outage.page(f"bulk?action={action}&prefix={workflow}"))
+    form = {"workflow": workflow, "children": "keep"}
+    assert words in text_of((await ask(outage.site, f"/{action}", form)).text)
 
 
 @pytest.mark.parametrize("action", ["cancel", "delete"])

@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 from desk import text_of
 
+from asking import ask
 from durable_core import Finished, GiveUp, Retry, SizeLimits, StepFailed, set_limits
 from durable_flow import Saga, Undone
 from durable_flow.runtime import Worker, signal, start
@@ -25,7 +26,7 @@ async def fail_once(run):
 
 
 async def views(desk):
-    page = text_of(await desk.page("workflow?id=order/1"))
+    page = text_of((await ask(desk.site, "/delete", {"workflow": "order/1"})).text)
     return await desk.cli("show", "order/1"), page, await desk.cli("delete", "order/1", "--dry-run")
 
 

@@ -317,6 +317,7 @@ def test_the_fork_of_a_declined_step_is_among_the_other_options(browser, site):
     assert "Fork" not in browser.text("#recovery")
     browser.click("#alternatives summary")
     browser.click("#recovery [action=fork] button")
+    browser.confirm()
     browser.wait_for("h1", "declared/1-2")
     site.do(outage.work())
     assert outage.done == ["ship"]

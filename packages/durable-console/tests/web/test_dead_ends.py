@@ -73,6 +73,7 @@ def test_a_fork_is_refused_until_its_id_can_run(browser, site):
     assert browser.text(".lead").startswith("New id: no worker could run 1b")
     keep_picture(browser, "fork-refused")
     send(browser, "[name=new]", " invoice/1b ")
+    assert "It repeats 'sent'." in browser.confirm()
     assert browser.text("h1") == "invoice/1b"
     site.settle()
     assert site.do(status(site.store, "invoice/1b")).state == "finished"

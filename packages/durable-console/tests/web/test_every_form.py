@@ -18,13 +18,15 @@ from durable_flow.schedule import backfill, schedule
 from little_shop import fill
 
 ONE_PRESS = {
-    *("start", "answer", "fork", "revive", "revive-group", "count-backfill-schedule"),
+    *("start", "answer", "revive", "revive-group", "count-backfill-schedule"),
     *("pause-queue", "resume-queue", "pause-schedule", "resume-schedule", "trigger-schedule"),
 }
 """What a button may do at once, unless it forces."""
 
 AFTER_A_PREVIEW = {"bulk", "backfill-schedule"}
 """These forms are only on a page that has counted what they act on."""
+
+TYPED = {"supply": {"value": '"by hand"'}, "fork": {"new": "invoice/forked"}}
 
 PAGES = (
     *EVERY_PAGE,
@@ -49,7 +51,7 @@ def presses_in(page):
     for action, form in forms:
         for tag, label in re.findall(r"<button([^>]*)>(.*?)</button>", form, re.DOTALL):
             own = re.findall(r'name="([^"]*)" value="([^"]*)"', tag)
-            typed = {"value": '"by hand"'} if action == "supply" else {}
+            typed = TYPED.get(action, {})
             fields = hidden_fields(form) | {name: html.unescape(text) for name, text in own} | typed
             if "disabled" not in tag:
                 yield Press(action, text_of(label), fields)
@@ -95,6 +97,8 @@ async def test_no_button_forces_or_ends_work_without_asking(desk):
             assert "force" not in press.fields, press
             continue
         answer = await ask(desk.site, f"/{press.action}", press.fields)
+        if press.action == "fork" and answer.status == 400:  # it would keep work that is undone
+            continue
         assert answer.status == 200, (press, text_of(answer.text))
         assert re.search('class="alarm-text hazards"', answer.text), press
         assert re.search('id="subjects">\\s*<li>', answer.text), press
@@ -103,7 +107,7 @@ async def test_no_button_forces_or_ends_work_without_asking(desk):
         *("Cancel …", "Delete …", "Delete with its descendants …", "Skip the request …"),
         *("Retry by force …", "Retry past the deadline …", "Force it to go on …"),
         *("Give up deliver …", "Record the result …", "Retry anyway …"),
-        *("Trigger now …", "Stop the backfill …"),
+        *("Fork …", "Trigger now …", "Stop the backfill …"),
     }
 
 

@@ -15,7 +15,7 @@ def test_a_deletion_is_reported_on_the_next_page_and_on_no_other(browser, site):
     browser.open(f"{site.url}/list?name=shipment")
     browser.load_by(lambda: browser.click(".workflows a[href^=workflow]"))
     browser.click("[action=delete] button")
-    assert "This drops work, and cannot be undone." in browser.confirm()
+    assert "This drops work. This cannot be undone." in browser.confirm()
     assert browser.text("#done").startswith(f"Deleted {workflow}: ")
     browser.open(f"{site.url}/failed")
     assert browser.text("#done") == ""

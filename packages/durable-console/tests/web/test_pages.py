@@ -507,7 +507,7 @@ async def test_the_list_can_begin_at_a_time(store: MemoryDurable, site: ASGIApp)
 
 async def test_a_fork_goes_on_from_before_a_step(site: ASGIApp, store: MemoryDurable) -> None:
     form = {"workflow": "invoice/1", "new": "invoice/1-2", "step": "sent"}
-    assert (await ask(site, "/fork", form)).headers["location"] == "workflow?id=invoice%2F1-2"
+    assert (await confirm(site, "/fork", form)).headers["location"] == "workflow?id=invoice%2F1-2"
     assert list(await store.checkpointer.load("invoice/1-2")) == ["input", "written", "life:fork"]
 
 

@@ -7,7 +7,7 @@ import pytest
 from desk import text_of
 from outage import Outage
 
-from asking import ask, console
+from asking import ask, confirm, console
 from durable_flow.runtime import cancel, start
 from durable_flow.schedule import schedule
 
@@ -29,7 +29,7 @@ async def shop(desk):
 
 async def refused(desk, path, form=None):
     """Returns the sentence of a refusal, and whether it repeats the form."""
-    page = await ask(desk.site, path, form)
+    page = await (ask(desk.site, path) if form is None else confirm(desk.site, path, form))
     assert page.status >= 400
     assert 'aria-label="Views"' in page.text
     main = page.text.partition("<main")[2]

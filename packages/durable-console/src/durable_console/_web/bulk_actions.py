@@ -80,7 +80,8 @@ class BulkActions:
         job.is_safe = is_safe(form)
         job.give_up = str(form.get("step") or "").strip()
         await job.check(self._store)
-        if not (job.is_safe and form.get("shown")):  # which the preview has asked about
+        is_confirmed_by_preview = job.action != "retry" and bool(form.get("shown"))
+        if not is_confirmed_by_preview:
             await self._confirm(form, job)
         entry = JobEntry(job, await self._store.scheduler.now())
         self._begin(entry, _BATCH, str(form.get("why") or CANCEL_REASON))
@@ -108,9 +109,6 @@ class BulkActions:
 
     async def _retry_cause(self, form: FormData) -> Done:
         cause = required(form, "body"), required(form, "reason")
-        for entry in self.entries:
-            if entry.cause == cause and entry.job.is_running:
-                return Done(page_of_failed(form, retry=entry.id))
         since = await queries.moment(self._store, str(form.get("since", "")), UTC)
         selection = await read_filter(self._store, fields_of_failed(form))
         shown = replace(selection, since=since, reason=str(form.get("text", "")))
@@ -129,10 +127,15 @@ class BulkActions:
         await self._confirm(form, job)
         later = {one.workflow for one in failed} - {one.workflow for one in counted}
         entry = JobEntry(job, await self._store.scheduler.now(), cause, later)
+        for other in self.entries:  # nothing is awaited from here on, so two presses make one job
+            if other.cause == cause and other.job.is_running:
+                return Done(page_of_failed(form, retry=other.id))
         self._begin(entry, batch_size=1)  # so that workers are not flooded
         return Done(page_of_failed(form, retry=entry.id))
 
     async def _confirm(self, form: FormData, job: BulkJob) -> None:
+        if job.action == "retry" and job.is_safe:  # it leaves out whatever would need a question
+            return
         notes = await job.examine(self._store)
         require_confirmation(form, await many.of_job(self._store, job, notes))
 

@@ -32,7 +32,7 @@ _OF_BOTH_SEARCHES = {
 _LAYOUTS = {
     "supply": _Layout("Record the result", {"value": "Result, as JSON"}),
     "answer": _Layout("Send", {"value": "Answer", "why": "Reason"}),
-    "fork": _Layout("Fork", {"new": "New id"}),
+    "fork": _Layout("Fork …", {"new": "New id"}),
     "cancel": _Layout("Cancel the run", {"why": "Reason"}),
     "count-backfill-schedule": _Layout(
         "Count these runs", {"since": "From (UTC)", "until": "To (UTC)"}

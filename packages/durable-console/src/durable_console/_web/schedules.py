@@ -67,8 +67,7 @@ class Schedules:
 
     async def _trigger(self, form: FormData) -> str:
         name = required(form, "name")
-        one = await triggers.check(self._store, name)
-        require_confirmation(form, await of_trigger(self._store, one))
+        require_confirmation(form, await of_trigger(self._store, name))
         async with self._triggering:
             await triggers.trigger(self._store, name)
         return page_of_schedule(name)
@@ -91,8 +90,7 @@ class Schedules:
 
     async def _stop_backfill(self, form: FormData) -> str:
         name = required(form, "name")
-        one = await schedules.read_changeable(self._store, name)
-        require_confirmation(form, of_stopping_backfill(one))
+        require_confirmation(form, await of_stopping_backfill(self._store, name))
         if await backfills.stop(self._store, name) is None:
             raise ValueError(backfills.describe_late_stop(name))
         return page_of_schedule(name)

@@ -8,7 +8,7 @@ from starlette.datastructures import FormData
 from durable_console._service.confirmations.confirmation import Confirmation
 
 CONFIRMED = "confirmed"
-"""The hidden field of a confirmation's page, with the digest of what that page showed."""
+"""The hidden field of a confirmation's page, with the token of what that page showed."""
 
 
 class Unconfirmed(Exception):
@@ -21,5 +21,5 @@ class Unconfirmed(Exception):
 
 def require_confirmation(form: FormData, change: Confirmation) -> None:
     """Raises `Unconfirmed`, unless the change is harmless or the form confirms this very one."""
-    if change.hazards and form.get(CONFIRMED) != change.digest:
+    if change.hazards and not change.is_covered_by(str(form.get(CONFIRMED, ""))):
         raise Unconfirmed(change)

@@ -6,10 +6,8 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from durable_console._service.summaries import schedules
+from durable_console._service.summaries.schedule_requests import unended_run
 from durable_core import Store
-from durable_core.contract import Listed
-from durable_flow._timeline.status import ended_at
-from durable_flow.runtime import status
 
 if TYPE_CHECKING:
     from durable_flow.schedule import Scheduled
@@ -39,12 +37,6 @@ async def trigger(store: Store, typed: str) -> str:
     from durable_flow import schedule
 
     return await schedule.trigger(store, (await check(store, typed)).name)
-
-
-async def unended_run(store: Store, one: Scheduled) -> Listed | None:
-    """Returns the last run of a schedule, unless that has ended."""
-    last = await status(store, one.last_run) if one.last_run else None
-    return last if last is not None and ended_at(last) is None else None
 
 
 async def _check_none_waits(store: Store, one: Scheduled) -> None:

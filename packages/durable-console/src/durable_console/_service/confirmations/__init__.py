@@ -8,7 +8,7 @@ application does by itself.
 | --- | --- |
 | `confirmation` | what a person is shown before such a change |
 | `endings` | cancellations, withdrawals and deletions |
-| `overrides` | retries, forced ones, and supplied results |
+| `overrides` | retries, forced ones, forks and supplied results |
 | `many` | the actions on all runs that match a filter |
 | `schedules` | triggers and the stop of a backfill |
 """

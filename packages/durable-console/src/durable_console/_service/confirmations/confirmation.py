@@ -39,8 +39,11 @@ class Confirmation:
         subjects: What it is for.
         others: The ids of further runs that it reaches now, such as descendants.
         notes: What is easily missed about these very runs.
+        decisive: What else has to stay as it is until the second press, beside the hazards.
+            It leaves out what changes while a run works, or nobody could cancel a busy one.
+        size: How much it drops, which may only shrink until then.
         is_spelled_out: Whether its command line names all that it does, so that a script is not
-            asked. That is not so if it runs a cleanup, repeats work or reaches other runs.
+            asked. That is not so if it runs a cleanup, or reaches other runs.
     """
 
     verb: str
@@ -51,6 +54,8 @@ class Confirmation:
     subjects: Sequence[Subject] = ()
     others: Sequence[str] = ()
     notes: Sequence[str] = ()
+    decisive: object
+    size: int = 0
     is_spelled_out: bool = False
 
     @property
@@ -60,14 +65,20 @@ class Confirmation:
 
     @property
     def warning(self) -> str:
-        """A sentence that names the hazards, or ""."""
-        return f"This {', and '.join(self.hazards)}." if self.hazards else ""
+        """A sentence for each hazard, or ""."""
+        return " ".join(f"This {hazard}." for hazard in self.hazards)
 
     @property
-    def digest(self) -> str:
-        """Identifies what is confirmed.
+    def token(self) -> str:
+        """Stands for what a person was shown."""
+        return f"{self._digest}.{self.size}"
 
-        It leaves out what changes while a run works, or nobody could cancel a busy one.
-        """
-        confirmed = self.label, self.hazards, self.subjects
+    def is_covered_by(self, token: str) -> bool:
+        """Returns whether it does no more than the change whose token this is."""
+        digest, _, size = token.partition(".")
+        return digest == self._digest and size.isdecimal() and self.size <= float(size)
+
+    @property
+    def _digest(self) -> str:
+        confirmed = self.verb, self.hazards, self.decisive
         return hashlib.blake2b(ascii(confirmed).encode(), digest_size=12).hexdigest()

@@ -10,7 +10,7 @@ from durable_console._service.confirmations.confirmation import Confirmation, Ha
 from durable_console._service.reading import other_queues
 from durable_console._service.reading.entities import read_role
 from durable_console._service.reading.former_children import FormerChildren
-from durable_console._service.recovery.consequences import consequences_of
+from durable_console._service.recovery.consequences import DAMAGED, consequences_of
 from durable_console._service.status.nouns import noun_for
 from durable_console._service.text.formatting import as_text, count, shortened
 from durable_core import Store
@@ -32,7 +32,8 @@ _FOR_CHILDREN: Mapping[Children | None, tuple[str, str]] = {  # a label, and a s
     "keep": ("Delete, and keep its descendants", "Its children keep their inputs and results."),
     "delete": (
         "Delete with its descendants",
-        "Its children do not clean up either, and run a second time if you start it again.",
+        "This includes any children that begin before you confirm. They do not clean up, and "
+        "run a second time if you start it again.",
     ),
 }
 
@@ -63,13 +64,15 @@ async def of_cancellation(
         effect=effect,
         subjects=[await _subject(families, one)],
         notes=[*giving_up.warn_of_near_miss([one], give_up), *consequences],
+        decisive=(one.workflow, give_up, dismiss),
     )
 
 
 async def _name_cancellation(store: Store, one: Listed, give_up: str) -> tuple[str, str]:
     """Returns the label of its button, and its effect."""
     if await read_role(store, one.workflow) == "request":
-        return "Skip the request", ""  # the notes have the effect, which depends on its progress
+        # the notes have the effect, which depends on its progress
+        return ("Skip the request" if give_up else "Cancel the request"), ""
     if give_up:
         return f"Give up the step {give_up!r}", _GIVES_UP
     if await noun_for(store, [one]) == "job":
@@ -86,6 +89,7 @@ def of_withdrawal(job: str) -> Confirmation:
         hazards=[Hazard.DROPS_WORK],
         effect="Unless the job has begun, it never runs, and ends as cancelled.",
         subjects=[Subject(job)],
+        decisive=job,
         is_spelled_out=True,
     )
 
@@ -128,6 +132,7 @@ async def of_deletion(
         subjects=[await _subject(families, one)],
         others=[child.workflow for child in below],
         notes=[*notes, *former.notes],
+        decisive=(one.workflow, children),
     )
     return Deletion(confirmation, parents if children is None else {})
 
@@ -151,13 +156,19 @@ def of_deleting_counter(counter: str) -> Confirmation:
         hazards=[Hazard.IS_FINAL],
         effect="",
         notes=["Without the counter, new runs reuse the idempotency keys of deleted runs."],
+        decisive=counter,
     )
 
 
 def of_purge(scope: str) -> Confirmation:
     """Describes the deletion of the finished runs that `scope` counts."""
     return Confirmation(
-        verb="delete", what=scope, label="Delete them", hazards=[Hazard.IS_FINAL], effect=""
+        verb="delete",
+        what=scope,
+        label="Delete them",
+        hazards=[Hazard.IS_FINAL],
+        effect="",
+        decisive=scope,
     )
 
 
@@ -169,7 +180,7 @@ def _may_be_in_saga(one: Listed) -> bool:
 
 async def _subject(families: Families, one: Listed) -> Subject:
     """The id of an entity's request does not say which message it handles."""
-    with suppress(Unreadable):  # a note says so
+    with suppress(Unreadable, *DAMAGED):  # a note says so
         member = await families.read(one.workflow, one)
         if member is not None and member.request is not None:
             message = member.request.message

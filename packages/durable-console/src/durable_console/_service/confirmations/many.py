@@ -27,6 +27,7 @@ async def of_job(
         effect=_effect_of_ending(job),
         subjects=[Subject(one.workflow) for one in job.workflows],
         notes=notes,
+        decisive=(job.digest, job.give_up, job.children),
     )
 
 

@@ -7,6 +7,8 @@ from dataclasses import replace
 
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.confirmations.confirmation import Confirmation, Hazard, Subject
+from durable_console._service.confirmations.endings import ENDS_WORK
+from durable_console._service.reading import other_queues
 from durable_console._service.reading.held import HeldRun
 from durable_console._service.recovery.forcing import describe_repeats
 from durable_console._service.recovery.held import effect_of_force, refusal_of_force
@@ -16,9 +18,12 @@ from durable_console._service.recovery.reuniting import MAY_RUN_AGAIN
 from durable_console._service.recovery.supplying import Target
 from durable_console._service.recovery.surveys import Survey
 from durable_console._service.text.formatting import as_text, count, headline, shortened
-from durable_core import Store
+from durable_core import Store, keys
+from durable_core.contract import Listed
 from durable_flow._recovery.families import Families, Unreadable
+from durable_flow.fork._fork import plan_fork
 
+_MOST_NAMED = 10  # calls
 _FORCES = (
     "A forced retry does not undo what has followed the failure, such as a refund, and may repeat "
     "work that has taken effect."
@@ -37,14 +42,17 @@ async def of_retry(
     what, counted = job.scope, count(len(job.workflows), job.noun)
     if job.is_named and job.workflows:
         what = counted = job.workflows[0].workflow
+    overdue = sorted(one.workflow for one in job.workflows if one.workflow in survey.overdue)
+    named = what if job.is_named else ""  # a filter's runs are compared with their count
     plain = Confirmation(
         verb="retry",
         what=what,
         label=f"Retry {counted}",
-        hazards=[Hazard.DROPS_WORK] if deadlines else [],
+        hazards=ENDS_WORK if deadlines else [],
         effect="" if deadlines else _effect_of_retry(job),
         subjects=[Subject(one.workflow) for one in job.workflows],
         notes=deadlines if job.is_named else notes,
+        decisive=(named, overdue),
     )
     if job.is_safe:
         return plain
@@ -55,6 +63,7 @@ async def of_retry(
         hazards=[Hazard.OVERRIDES, *plain.hazards],
         effect=_FORCES,
         subjects=[*forced, *(one for one in plain.subjects if one.workflow not in survey.cautions)],
+        decisive=(plain.decisive, sorted((one.workflow, one.caution) for one in forced)),
         is_spelled_out=job.is_named and not (forced or deadlines),
     )
 
@@ -92,6 +101,7 @@ def of_forcing_held(run: HeldRun) -> Confirmation:
         effect="",
         subjects=[Subject(run.workflow)],
         notes=[headline(run.listed.reason or ""), effect_of_force(run.at)],
+        decisive=what,
     )
 
 
@@ -104,6 +114,28 @@ def of_rerun(job: str) -> Confirmation:
         hazards=[Hazard.OVERRIDES],
         effect="It runs again under the same id, from its last checkpoint.",
         subjects=[Subject(job)],
+        decisive=job,
+        is_spelled_out=True,
+    )
+
+
+async def of_fork(store: Store, one: Listed, new: str, before: str) -> Confirmation:
+    """Describes a fork, with the completed calls that it repeats. Raises: `ValueError`."""
+    other_queues.check_can_change(store, one)
+    records, copied = await plan_fork(store, one.workflow, new, before)
+    repeated = [repr(key) for key in records if key not in copied and not keys.is_reserved(key)]
+    detail = "It repeats no completed call."
+    if repeated:
+        more = f" and {len(repeated) - _MOST_NAMED} more" if repeated[_MOST_NAMED:] else ""
+        detail = f"It repeats {', '.join(repeated[:_MOST_NAMED])}{more}."
+    return Confirmation(
+        verb="fork",
+        what=f"{one.workflow} before {before!r}, as {new}",
+        label="Fork it",
+        hazards=[Hazard.IS_FINAL],
+        effect="That call and all later ones run again with new idempotency keys, also a payment.",
+        subjects=[Subject(one.workflow, detail=detail)],
+        decisive=(one.workflow, new, before),
         is_spelled_out=True,
     )
 
@@ -117,6 +149,7 @@ def of_starting_unknown(parent: str, children: Sequence[str]) -> Confirmation:
         hazards=[Hazard.OVERRIDES],
         effect=MAY_RUN_AGAIN,
         subjects=[Subject(child) for child in children],
+        decisive=children,
         is_spelled_out=True,
     )
 
@@ -135,9 +168,10 @@ async def of_supply(store: Store, target: Target, value: object) -> Confirmation
         verb="record",
         what=f"{shortened(result, 80)} as the result of {target.call!r} of {caller.workflow}",
         label="Record the result",
-        hazards=[Hazard.DROPS_WORK, Hazard.IS_FINAL] if overdue else [Hazard.IS_FINAL],
+        hazards=ENDS_WORK if overdue else [Hazard.IS_FINAL],
         effect="The call does not run again, and the workflow takes this for its result.",
         subjects=[Subject(caller.workflow, detail=f"The result of {target.call!r}: {result}")],
         notes=[of_deadlines(overdue)] if overdue else [],
+        decisive=(caller.workflow, target.call, text),
         is_spelled_out=not overdue,
     )

@@ -93,13 +93,17 @@ def has_pending(schedule: Scheduled) -> bool:
     return any(_statements(schedule))
 
 
+async def unended_run(store: Store, schedule: Scheduled) -> Listed | None:
+    """Returns the last run of a schedule, unless that has ended."""
+    last = await status(store, schedule.last_run) if schedule.last_run else None
+    return last if last is not None and ended_at(last) is None else None
+
+
 async def read_pending(
     store: Store, schedule: Scheduled, own: Listed, conditions: Conditions
 ) -> Pending:
     """Finds out why the requests to a schedule wait. `own` is the schedule's workflow."""
-    last = await status(store, schedule.last_run) if schedule.last_run else None
-    if last is not None and ended_at(last) is not None:
-        last = None
+    last = await unended_run(store, schedule)
     is_last_triggered = last is not None and last.workflow in schedule.triggered
     has_runs_in_line = schedule.is_backfilling or len(schedule.triggered) > is_last_triggered
     earlier = last if has_runs_in_line and schedule.overlap != "allow" else None

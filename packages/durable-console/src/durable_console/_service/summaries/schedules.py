@@ -11,7 +11,12 @@ from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.encoded import check_codec
 from durable_console._service.status.obstacles import Conditions, Obstacle
-from durable_console._service.summaries.schedule_requests import Pending, has_pending, read_pending
+from durable_console._service.summaries.schedule_requests import (
+    Pending,
+    has_pending,
+    read_pending,
+    unended_run,
+)
 from durable_console._service.summaries.schedule_runs import last_runs
 from durable_console._service.text.formatting import count, grouped
 from durable_core import Store, keys
@@ -224,10 +229,9 @@ async def _read_schedules(store: Store, conditions: Conditions | None) -> list[S
 
 
 async def _keeps_skipping(store: Store, schedule: Scheduled) -> bool:
-    if schedule.skipped < _MANY_SKIPS or schedule.next_run is None or schedule.last_run is None:
+    if schedule.skipped < _MANY_SKIPS or schedule.next_run is None:
         return False
-    last = await status(store, schedule.last_run)
-    return last is not None and ended_at(last) is None
+    return await unended_run(store, schedule) is not None
 
 
 def _rank(one: ScheduleReport, now: datetime) -> tuple[datetime, bool, bool]:

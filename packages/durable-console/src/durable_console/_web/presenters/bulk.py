@@ -35,6 +35,7 @@ class BulkPage:
         self.scope = replace(job, workflows=matching).scope
         self.workflows = Shortlist(matching, MOST_SUBJECTS)
         self.descendants = len(job.unselected)
+        self.first_descendant = next(iter(job.unselected), "")
         self.safe = len(job.workflows)
         self.with_caution = len(job.left_out)
 

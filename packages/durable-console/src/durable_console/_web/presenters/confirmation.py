@@ -11,7 +11,7 @@ MOST_SUBJECTS = 20
 
 
 class ConfirmationPage:
-    """Repeats the form that was posted to `action`, with the digest of what it shows."""
+    """Repeats the form that was posted to `action`, with the token of what it shows."""
 
     def __init__(self, change: Confirmation, action: str, form: FormData) -> None:
         self.change = change
@@ -23,4 +23,4 @@ class ConfirmationPage:
         self.takes_reason = action == "cancel"
         self.reason = str(form.get("why", ""))
         kept = {name: str(value) for name, value in form.items() if name != "why"}
-        self.fields = {**kept, CONFIRMED: change.digest}
+        self.fields = {**kept, CONFIRMED: change.token}

@@ -67,10 +67,8 @@ class Cause:
         self.has_several = len(runs) > 1
         self.has_name = bool(group.body) and "/" in self.last.workflow
         self.kinship = survey.kinship(runs)
-        self.cautions = survey.counted(runs, page.noun)
-        self.warnings = self.cautions + survey.deadlines(runs, page.noun)
+        self.warnings = survey.counted(runs, page.noun) + survey.deadlines(runs, page.noun)
         self.past_retry = Shortlist(survey.past_retry(runs), 1)
-        self.is_overdue = bool(survey.deadlines(survey.safe(runs), page.noun))
         self.retryable = sum(map(page.may_change, runs))
 
     @property
