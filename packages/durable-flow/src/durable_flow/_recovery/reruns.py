@@ -43,7 +43,13 @@ async def _own_calls(families: Families, member: Member) -> list[Call]:
     if not calls and not await final_failure(families, member):
         calls = [await families.failed_step(member)]
     steps = (call for call in calls if call and call not in member.children)
-    return [Call(member.workflow, step) for step in steps if not member.call(step).has_result]
+    return [Call(member.workflow, step) for step in steps if _may_run_again(member, step)]
+
+
+def _may_run_again(member: Member, step: str) -> bool:
+    """Not even a force repeats a step with a result, a declared failure or an unknown outcome."""
+    call = member.call(step)
+    return not (call.has_result or call.declared_failure_key or call.is_outcome_unknown)
 
 
 async def refusals_to_override(families: Families, one: Listed) -> list[str]:
