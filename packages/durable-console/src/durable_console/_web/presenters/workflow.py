@@ -150,7 +150,7 @@ class WorkflowPage:
     @property
     def failed_step(self) -> str:
         """The step that has failed, unless the heading of the failure names it."""
-        failure = self.view.current_failure
+        failure = self.view.shown_failure
         if failure is None or error_first(failure.reason) != failure.reason:
             return ""
         return self.timeline.failed_step
@@ -158,7 +158,7 @@ class WorkflowPage:
     @property
     def trace(self) -> str:
         """The traceback of its failure, if there is one."""
-        failure = self.view.current_failure
+        failure = self.view.shown_failure
         return "" if failure is None else attempts.own_trace(failure.trace)
 
     @property

@@ -24,6 +24,7 @@ from durable_flow.runtime.history.reasons import split_reason
 
 REFUSED = "life:followed:"
 FIRST_REFUSAL = f"{REFUSED}1"
+NOT_RETRIED = ". It is not retried without force, because "  # follows the reason of the failure
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +88,7 @@ class Refusal:
 
     @property
     def _addition(self) -> str:
-        return f". It is not retried without force, because {self.reason}. {self.remedy}"
+        return f"{NOT_RETRIED}{self.reason}. {self.remedy}"
 
     def as_record(self) -> dict[str, object]:
         """Returns the value to record under `next_refusal_key`."""
