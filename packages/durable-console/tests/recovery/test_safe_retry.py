@@ -174,6 +174,17 @@ async def test_the_child_of_an_overdue_parent_does_not_ship(monkeypatch):
     assert (await outage.state("order/1"), outage.done) == ("finished", [])
 
 
+async def test_the_retry_of_an_overdue_workflow_is_offered_as_its_cancellation(desk):
+    outage = Outage(desk.store, "--app", "desk_store:opened")
+    await durable_flow.runtime.start(desk.store, "shipment/1", deadline=timedelta(hours=1))
+    await outage.work()
+    desk.clock.advance(timedelta(hours=2))
+    outage.down.clear()
+    assert "To let the deadline cancel it" in await outage.cli("show shipment/1")
+    await outage.do("retry shipment/1 --yes")
+    assert (await outage.state("shipment/1"), outage.done) == ("finished", [])
+
+
 @pytest.mark.parametrize("root", ["split_order/1", "split_steps/1", "plain_steps/1"])
 async def test_one_retry_does_not_both_refund_and_ship(outage, root):
     outage.down.add("refund")
