@@ -134,3 +134,10 @@ async def test_delete_advises_no_retry_of_a_declined_refund(outage):
     said = await outage.cli("delete order/1 --dry-run")
     assert "may be a refund" in said
     assert "Retry it first" not in said
+
+
+async def test_the_cancellation_of_a_refunded_order_does_not_ask_for_a_refund(outage):
+    await outage.fail("refunding/1")
+    said = await outage.cli("cancel refunding/1 --dry-run")
+    assert "'refund' has run since the failure" in said
+    assert "still due" not in said
