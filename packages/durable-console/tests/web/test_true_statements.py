@@ -136,3 +136,11 @@ async def test_more_failures_than_a_page_reads_are_no_matter_of_the_codec(desk, 
     page = text_of(await desk.page("failed"))
     assert "not been checked, because this page reads only the first" in page
     assert "codec" not in page
+
+
+async def test_a_run_that_a_trigger_has_cancelled_does_not_say_that_another_was_due(desk):
+    first = await trigger_once(desk, "cancel")
+    desk.clock.advance(HOUR / 60)
+    await desk.cli("schedule", "trigger", "sync", "--yes")
+    await work(desk, sync=sync)
+    assert "a later run of its schedule replaces it" in await desk.cli("show", first)
