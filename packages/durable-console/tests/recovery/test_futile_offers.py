@@ -1,9 +1,13 @@
 """Nothing offers a command that would change nothing."""
 
+import re
+
 import pytest
 from desk import Desk
 
+from asking import hidden_fields
 from durable_core import Cancelled, Retry
+from durable_flow.fork import fork
 from durable_flow.runtime import Worker, cancel, result, start
 
 ONCE = Retry(attempts=1)
@@ -54,3 +58,24 @@ async def test_the_cancelled_wait_is_not_called_a_cleanup_step(monkeypatch, capl
     for said in caplog.text, await desk.cli("show", "order/1"):
         assert "a mistake" in said
         assert "--give-up" not in said
+
+
+async def test_a_fork_is_offered_only_where_it_is_not_refused(outage):
+    async def order(run):
+        await run.step("charge", outage.call, "charge")
+        try:
+            await run.step("ship", outage.call, "ship", retry=ONCE)
+        finally:
+            await run.step("refund", outage.call, "refund")
+            await run.step("notify", outage.call, "notify")
+
+    outage.functions["order"] = order
+    await outage.fail("order/1")
+    forms = re.findall('action="fork".*?</form>', await outage.page("workflow?id=order/1"), re.S)
+    offered = [hidden_fields(form)["step"] for form in forms]
+    assert "charge" in offered
+    assert "refund" not in offered
+    for step in offered:
+        await fork(outage.store, "order/1", f"order/{step}", before=step)
+    with pytest.raises(ValueError, match="is refused"):
+        await fork(outage.store, "order/1", "order/2", before="refund")

@@ -39,6 +39,15 @@ def refuse_compensated(source: str, before: str, records: History, copied: Histo
         )
 
 
+def may_have_compensated(records: History) -> bool:
+    """Returns whether `refuse_compensated` may raise for any fork of a workflow."""
+    return bool(standing_refusal(records) or decisions_in(records)) or _is_cancelling(records)
+
+
+def _is_cancelling(records: History) -> bool:
+    return keys.CANCEL in records and keys.OUTCOME not in records
+
+
 def _work_in(copied: History) -> set[str]:
     """Returns the steps, children and waits that have records."""
     names = (keys.call_of(key) for key in copied if not key.startswith((keys.SLEEP, keys.CLOCK)))
@@ -54,6 +63,6 @@ def _calls_of_undone_blocks(records: History, copied: History) -> Iterator[str]:
     for decision in decisions_in(records):
         if decision.undos and not decision.has_ended(copied):
             yield from decision.calls
-    if keys.CANCEL in records and keys.OUTCOME not in records:
+    if _is_cancelling(records):
         first_calls = {block.first_call for block in noted_open(records, ENTERED).values()}
         yield from dropwhile(lambda call: call not in first_calls, map(keys.call_of, records))

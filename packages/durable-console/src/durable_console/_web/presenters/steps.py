@@ -17,6 +17,7 @@ from durable_console._web.axis import Axis
 from durable_console._web.pages import Alike, Bar, drawn, visible, worker_names
 from durable_console._web.presenters.inline import ago, clipped, span
 from durable_flow._timeline.timeline import PassSeen, Row
+from durable_flow.fork._points import fork_points
 
 _NARROWEST_BAR = 1.0  # a shorter one is a dot
 _NARROWEST_PASS = 0.5
@@ -63,6 +64,14 @@ class StepChart:
     def end_of(self, seen: PassSeen) -> float:
         """Returns where the line of a pass ends, so that even the shortest can be seen."""
         return round(max(self.axis.at(seen.ended), self.axis.at(seen.began) + _NARROWEST_PASS), 2)
+
+    @cached_property
+    def fork_steps(self) -> set[str]:
+        """The steps at which a fork is offered, because it would not be refused."""
+        if not self.may_fork:
+            return set()
+        steps = [row.step for row in self.rows if isinstance(row, StepRow) and row.is_recorded_step]
+        return fork_points(self.view.workflow, self.view.history, steps)
 
     @cached_property
     def fork_notes(self) -> Markup:
@@ -200,11 +209,19 @@ class StepRow:
         return self.row.name in self.chart.view.timeline.call_details
 
     @property
+    def is_recorded_step(self) -> bool:
+        """Whether it is a step with a record."""
+        return self.row.written is not None and self.row.kind == "step"
+
+    @property
+    def step(self) -> str:
+        """The name of its call, which all attempts of a job share."""
+        return self.chart.view.timeline.job_step if self.chart.is_job else self.row.name
+
+    @property
     def fork_step(self) -> str | None:
         """The step at which to offer a fork, if any."""
-        if not (self.chart.may_fork and self.row.written and self.row.kind == "step"):
-            return None
-        return self.chart.view.timeline.job_step if self.chart.is_job else self.row.name
+        return self.step if self.is_recorded_step and self.step in self.chart.fork_steps else None
 
 
 def _ending(row: Row) -> str:
