@@ -54,7 +54,10 @@ async def test_a_trigger_shows_what_holds_it_up_and_is_not_doubled(desk, overlap
 
     refused = await post(desk, "trigger-schedule")
     assert refused.status == 400
-    for text in refused.text, await desk.cli("schedule", "trigger", "load"):
+    assert ('action="resume-queue"' in refused.text) == (reason == "is paused")
+    assert "`" not in refused.text
+    assert "durable queue resume" not in refused.text
+    for text in text_of(refused.text), await desk.cli("schedule", "trigger", "load"):
         assert f"was triggered before, and has not begun. The queue default {reason}" in text
     await desk.store.resume_queue("default")
     assert len(await work(desk)) == 1

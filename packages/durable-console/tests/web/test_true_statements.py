@@ -100,9 +100,12 @@ async def test_a_trigger_that_would_be_skipped_is_refused(desk):
     assert said in await desk.cli("schedule", "trigger", "sync", "--yes")
     status, page = await post(desk, "trigger-schedule", name="sync")
     assert (status, said in page) == (400, True)
+    page = await desk.page("schedules")
+    assert ("<button disabled" in page, said in text_of(page)) == (True, True)
 
     await desk.cli("answer", first, "done", "true")
     await work(desk, sync=sync)
+    assert "<button disabled" not in await desk.page("schedules")
     assert "requested the run" in await desk.cli("schedule", "trigger", "sync")
 
 

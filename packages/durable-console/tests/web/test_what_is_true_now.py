@@ -47,8 +47,8 @@ def test_a_trigger_is_shown_until_its_run_begins(browser, site):
     press(browser, "[action=trigger-schedule] button")
     assert "and has not begun. The queue default is paused." in browser.text(".entry")
     check_on_a_phone(browser, "trigger")
-    press(browser, "[action=trigger-schedule] button")
-    assert "was triggered before, and has not begun" in browser.text("main")
+    assert browser.text("[action=trigger-schedule] button:disabled") == "Trigger now"
+    assert "was triggered before, and has not begun" in browser.text("#no-trigger-load")
     browser.open(f"{site.url}/overview")
     assert "load waits, because the queue default is paused" in browser.text(".pending")
     check_on_a_phone(browser, "overview")

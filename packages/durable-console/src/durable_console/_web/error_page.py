@@ -15,6 +15,7 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
 from durable_console._service.reading import encoded
+from durable_console._service.status.referrals import Referral
 from durable_console._web.addresses import page_of_form
 from durable_console._web.filters import check_selectors
 from durable_console._web.guard import HEADERS
@@ -88,7 +89,8 @@ class ErrorPages:
         message, status = _explain(error)
         may_succeed = isinstance(error, Mistyped) or status == _UNAVAILABLE
         wrong = None if form is None else form.input_of(error)
-        return self._render(ErrorPage(message, back, form, may_succeed, wrong), status)
+        referral = error if isinstance(error, Referral) else None
+        return self._render(ErrorPage(message, back, form, may_succeed, wrong, referral), status)
 
     def _render(self, page: ErrorPage, status: int) -> Response:
         return self._renderer.render_without_store("said", status, page=page)
@@ -101,6 +103,8 @@ def _explain(error: Exception) -> tuple[str, int]:
             return encoded.explain(error), 400
         case Changed():
             return str(error), 409
+        case Referral():
+            return error.fact, 400
         case DurableError() | ValueError():
             return str(error), 400
         case HTTPException():  # a form that cannot be read, as with a field of over 1 MB

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator
 from contextlib import contextmanager
 
+from durable_console._service.status.referrals import Referral
 from durable_core.errors import NotAsked, NotEncodable, NotParsed
 
 
@@ -21,7 +22,7 @@ def about(field: str = "") -> Generator[None]:
     """Marks each refusal of a value in the block as one of this input."""
     try:
         yield
-    except Mistyped, NotParsed:
+    except Mistyped, NotParsed, Referral:
         raise
     except (ValueError, NotAsked, NotEncodable) as refusal:
         raise Mistyped(str(refusal), field) from refusal

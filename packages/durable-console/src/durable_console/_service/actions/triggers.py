@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from durable_console._service.status.referrals import Referral
 from durable_console._service.summaries import schedules
 from durable_console._service.summaries.schedule_requests import unended_run
 from durable_core import Store
@@ -26,9 +27,12 @@ async def check(store: Store, typed: str) -> Scheduled:
     Raises: `ValueError` if an earlier trigger still waits, or the overlap policy would skip it.
     """
     one = await schedules.read_changeable(store, typed)
-    if one.state != "failed":  # which refuses every request
-        await _check_none_waits(store, one)
-        await _check_not_skipped(store, one)
+    if one.state == "failed":  # which refuses every request
+        return one
+    last = await unended_run(store, one)
+    unended = "" if last is None else last.workflow
+    if why := why_refused(one, unended):
+        raise await _refusal(store, one, why, unended)
     return one
 
 
@@ -39,21 +43,22 @@ async def trigger(store: Store, typed: str) -> str:
     return await schedule.trigger(store, (await check(store, typed)).name)
 
 
-async def _check_none_waits(store: Store, one: Scheduled) -> None:
+def why_refused(one: Scheduled, unended: str) -> str:
+    """Returns why a trigger is refused, as a clause, or "". `unended` is the `unended_run`."""
     if one.triggered:
-        pending = await schedules.reasons_to_wait(store, one)
-        refusal = (
-            f"nothing was triggered, because the run {one.triggered[0]} was triggered before, and "
-            "has not begun."
-        )
-        raise ValueError(" ".join([refusal, *(pending.reasons if pending else ())]))
-
-
-async def _check_not_skipped(store: Store, one: Scheduled) -> None:
+        return f"the run {one.triggered[0]} was triggered before, and has not begun"
     if one.overlap != "skip":
-        return
-    refusal = f'nothing was triggered, because {one.name} has overlap="skip", and'
-    if last := await unended_run(store, one):
-        raise ValueError(f"{refusal} {last.workflow} has not ended: wait for it, or cancel it")
-    if one.queued:
-        raise ValueError(f"{refusal} earlier runs wait for their turn: wait for them")
+        return ""
+    skips = f'{one.name} has overlap="skip", and'
+    if unended:
+        return f"{skips} {unended} has not ended: wait for it, or cancel it"
+    return f"{skips} earlier runs wait for their turn: wait for them" if one.queued else ""
+
+
+async def _refusal(store: Store, one: Scheduled, why: str, unended: str) -> Referral:
+    fact = f"nothing was triggered, because {why}."
+    pending = await schedules.reasons_to_wait(store, one) if one.triggered else None
+    if pending is None:
+        return Referral(fact, "", workflow=unended)
+    fact = " ".join([fact, *pending.own_reasons])
+    return Referral(fact, pending.of_obstacle, obstacle=pending.obstacle)

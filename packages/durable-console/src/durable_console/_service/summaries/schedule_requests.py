@@ -76,12 +76,21 @@ class Pending:
     @property
     def reasons(self) -> list[str]:
         """All reasons, as sentences."""
+        return [*self.own_reasons, *filter(None, [self.of_obstacle])]
+
+    @property
+    def own_reasons(self) -> list[str]:
+        """Those that are not the obstacle."""
         found = [self.other_reason] if self.other_reason else []
         if self.earlier_run:
             found.append(f"the earlier run {self.earlier_run} has not ended")
-        if self.obstacle is not None:
-            found.append(f"{self.obstacle.said}. {self.obstacle.remedy.removesuffix('.')}")
         return [f"{_capitalized(clause)}." for clause in found]
+
+    @property
+    def of_obstacle(self) -> str:
+        """The obstacle and its remedy, as sentences, or ""."""
+        found = self.obstacle
+        return "" if found is None else f"{_capitalized(found.said)}. {found.remedy}"
 
 
 def _capitalized(clause: str) -> str:

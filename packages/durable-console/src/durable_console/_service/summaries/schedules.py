@@ -132,6 +132,12 @@ class ScheduleReport:
         return {name: text for name, text in texts.items() if text}
 
     @property
+    def unended_run(self) -> str:
+        """The id of the run that was started last, or "" if that has ended."""
+        unended = (run.listed.workflow for run in self.runs if run.ended is None)
+        return next((run for run in unended if run == self.schedule.last_run), "")
+
+    @property
     def last_state(self) -> str:
         """The state of the run that was started last, "deleted", or "" if there has been none."""
         last = self.schedule.last_run

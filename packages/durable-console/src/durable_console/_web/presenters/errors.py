@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from durable_console._service.status.referrals import Referral
 from durable_console._web.refused_forms import RefusedForm, Typed
 
 
@@ -17,6 +18,7 @@ class ErrorPage:
         sent: The form that was refused, if it had inputs.
         may_succeed: Whether sending that form again could work.
         wrong: The input that the error is about, if that is known.
+        referral: The error, if its way on is another page or a button.
     """
 
     message: str
@@ -24,6 +26,7 @@ class ErrorPage:
     sent: RefusedForm | None = None
     may_succeed: bool = False
     wrong: Typed | None = None
+    referral: Referral | None = None
 
     @property
     def sentence(self) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from durable_console._service.actions.triggers import why_refused
 from durable_console._service.status.remarks import Remarks
 from durable_console._service.summaries.schedule_requests import describe_backfill
 from durable_console._service.summaries.schedules import ScheduleReport
@@ -44,6 +45,7 @@ class ScheduleEntry:
         self.queue = report.other_queue or own_queue
         self.lacks_last_run = report.last_state in ("", "deleted")
         self.is_changeable = report.status in ("active", "paused")
+        self.why_no_trigger = why_refused(report.schedule, report.unended_run)
         self.name_of_runs = report.schedule.name.partition("/")[0]
         self.prefix_of_runs = f"{report.schedule.name}/"
 
