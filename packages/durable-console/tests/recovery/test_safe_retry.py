@@ -101,7 +101,8 @@ async def test_a_child_alone_is_left_out_everywhere_with_the_name_of_the_outermo
     assert "durable retry order/1" in await outage.cli("retry shipment/1", 1)
     assert "`durable retry order/1`" in await outage.cli("retry --name shipment --yes")
     refused = await ask(outage.site, "/revive", {"workflow": "shipment/1"})
-    assert (refused.status, "durable retry order/1" in text_of(refused.text)) == (400, True)
+    assert (refused.status, "The page of shipment/1" in text_of(refused.text)) == (400, True)
+    assert "Retry its parent" in await outage.page("workflow?id=shipment/1")
     assert "None is safe to retry" in await outage.page("failed?name=shipment")
     await outage.work()
     assert outage.done == []

@@ -121,7 +121,7 @@ async def test_a_result_is_asked_for_again_only_while_its_step_takes_one(desk):
     form = {"workflow": "lost/1", "step": "pay", "value": '"ch_1'}
     assert (await refused(desk, "/supply", form))[1]
     await desk.store.checkpointer.supply("lost/1", "pay", "ch_2")
-    assert "<form" not in (await ask(desk.site, "/supply", form)).text
+    assert not (await refused(desk, "/supply", form))[1]
 
 
 async def test_a_period_is_asked_for_again_only_while_its_schedule_exists(desk):
@@ -129,6 +129,16 @@ async def test_a_period_is_asked_for_again_only_while_its_schedule_exists(desk):
     assert not (await refused(desk, "/count-backfill-schedule", form))[1]
     await schedule(desk.store, "report", "@daily")
     assert (await refused(desk, "/count-backfill-schedule", form))[1]
+
+
+async def test_a_cancelled_schedule_leads_to_its_page_and_not_to_a_command(desk):
+    await schedule(desk.store, "report", "@daily")
+    await cancel(desk.store, "schedule:report")
+    await desk.settle({"offer": offer})
+    form = {"name": "report"}
+    assert "To begin again, delete it" in (await refused(desk, "/trigger-schedule", form))[0]
+    page = await ask(desk.site, "/trigger-schedule", form)
+    assert "The page of schedule:report" in text_of(page.text)
 
 
 async def test_a_form_is_repeated_if_the_store_was_unavailable(shop, monkeypatch):

@@ -8,6 +8,7 @@ from typing import NamedTuple
 import durable_flow.runtime
 from durable_console._service.reading.entities import has_name_of_entity, read_role
 from durable_console._service.reading.queries import name_of
+from durable_console._service.status.referrals import Referral
 from durable_console._service.text.formatting import count
 from durable_core import Store
 from durable_core.contract import Listed
@@ -28,10 +29,12 @@ async def check_start(store: Store, workflow: str) -> None:
 async def check_cancel(store: Store, workflow: str) -> None:
     """Refuses a line, which would ignore the cancellation."""
     if await read_role(store, workflow) == "line":
-        raise ValueError(
+        raise Referral(
             f"{workflow} is an entity, which a cancellation does not affect, so nothing was "
-            f"changed: `{command_line('show', workflow)}` says how to skip a request that holds it "
-            f"up, and `{command_line('delete', workflow)}` erases it"
+            "changed.",
+            f"`{command_line('show', workflow)}` says how to skip a request that holds it up, and "
+            f"`{command_line('delete', workflow)}` erases it",
+            workflow=workflow,
         )
 
 

@@ -59,6 +59,6 @@ async def _refusal(store: Store, one: Scheduled, why: str, unended: str) -> Refe
     fact = f"nothing was triggered, because {why}."
     pending = await schedules.reasons_to_wait(store, one) if one.triggered else None
     if pending is None:
-        return Referral(fact, "", workflow=unended)
+        return Referral(fact, workflow=unended)
     fact = " ".join([fact, *pending.own_reasons])
     return Referral(fact, pending.of_obstacle, obstacle=pending.obstacle)

@@ -13,7 +13,7 @@ class Referral(ValueError):
     """
 
     def __init__(
-        self, fact: str, advice: str, *, workflow: str = "", obstacle: Obstacle | None = None
+        self, fact: str, advice: str = "", *, workflow: str = "", obstacle: Obstacle | None = None
     ) -> None:
         super().__init__(f"{fact} {advice}".rstrip())
         self.fact = fact

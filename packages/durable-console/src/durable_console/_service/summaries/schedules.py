@@ -11,6 +11,7 @@ from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.encoded import check_codec
 from durable_console._service.status.obstacles import Conditions, Obstacle
+from durable_console._service.status.referrals import Referral
 from durable_console._service.summaries.schedule_requests import (
     Pending,
     has_pending,
@@ -272,7 +273,7 @@ async def read_changeable(store: Store, typed: str) -> Scheduled:
     name = typed.removeprefix(keys.SCHEDULE)
     one = await status(store, keys.SCHEDULE + name)
     if one is not None and one.state == "finished":
-        raise ValueError(describe_cancelled(one.workflow))
+        raise refusal_of_cancelled(one.workflow)
     if one is not None:
         await check_codec(store, one.workflow)
         for schedule in await schedules(store, name):
@@ -289,9 +290,12 @@ async def reasons_to_wait(store: Store, schedule: Scheduled) -> Pending | None:
     return await read_pending(store, schedule, own, await Conditions.read(store))
 
 
-def describe_cancelled(workflow: str) -> str:
+def refusal_of_cancelled(workflow: str) -> Referral:
     """Says how the cancelled schedule with an id begins again."""
-    return (
-        f"the schedule {workflow.removeprefix(keys.SCHEDULE)} was cancelled, and starts no runs. "
-        f"To begin again, run `{command_line('delete', workflow)}`, and restart what declares it"
+    name = workflow.removeprefix(keys.SCHEDULE)
+    return Referral(
+        f"the schedule {name} was cancelled, and starts no runs. To begin again, delete it, and "
+        "restart what declares it.",
+        f"`{command_line('delete', workflow)}` deletes it",
+        workflow=workflow,
     )
