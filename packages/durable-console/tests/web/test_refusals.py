@@ -120,6 +120,7 @@ async def test_a_result_is_asked_for_again_only_while_its_step_takes_one(desk):
     await Outage(desk.store).fail("lost/1", cut_off=["pay"])
     form = {"workflow": "lost/1", "step": "pay", "value": '"ch_1'}
     assert (await refused(desk, "/supply", form))[1]
+    assert "Record the result …" in (await ask(desk.site, "/supply", form)).text
     await desk.store.checkpointer.supply("lost/1", "pay", "ch_2")
     assert not (await refused(desk, "/supply", form))[1]
 

@@ -30,7 +30,7 @@ _OF_BOTH_SEARCHES = {
     "reason": "Error contains",
 }
 _LAYOUTS = {
-    "supply": _Layout("Record the result", {"value": "Result, as JSON"}),
+    "supply": _Layout("Record the result …", {"value": "Result, as JSON"}),
     "answer": _Layout("Send", {"value": "Answer", "why": "Reason"}),
     "fork": _Layout("Fork …", {"new": "New id"}),
     "cancel": _Layout("Cancel the run", {"why": "Reason"}),
