@@ -162,6 +162,11 @@ class WorkflowPage:
         return "" if failure is None else attempts.own_trace(failure.trace)
 
     @property
+    def is_trace_open(self) -> bool:
+        """Whether the traceback is shown without a click."""
+        return self.view.listed.state == "failed" and not self.view.is_failure_past
+
+    @property
     def queue(self) -> str:
         """Its queue, as far as that is known."""
         return self.view.listed.other_queue or (
