@@ -77,7 +77,7 @@ async def test_the_form_shows_each_field_and_what_it_takes(store):
         ),
         pytest.param({"field:approved": ""}, "'approved' is missing", marks=pytest.mark.slow),
         pytest.param(
-            {"field:other": "1"}, "does not wait for these fields", marks=pytest.mark.slow
+            {"field:other": "1"}, "no longer waits for these fields", marks=pytest.mark.slow
         ),
     ],
 )

@@ -72,7 +72,9 @@ async def test_another_run_with_the_same_id(desk, action):
     await work(desk)
     form = await form_of(desk, "workflow?id=order/1", action) | {"value": "true"}
     await delete(desk.store, "order/1")
-    await assert_refused(desk, action, form, "order/1 has been deleted")
+    refused = await ask(desk.site, f"/{action}", form)
+    assert (refused.status, 'id="back"' in refused.text) == (409, False)
+    assert "order/1 has been deleted" in refused.text
     desk.clock.advance(SECOND)
     await start(desk.store, "order/1", "piano")
     await work(desk)

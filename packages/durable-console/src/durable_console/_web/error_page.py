@@ -22,7 +22,7 @@ from durable_console._web.guard import HEADERS
 from durable_console._web.presenters.errors import ErrorPage
 from durable_console._web.refused_forms import RefusedForm, refused_form
 from durable_console._web.rendering import Renderer
-from durable_console._web.seen import Changed
+from durable_console._web.seen import Changed, Gone
 from durable_console._web.typed_fields import Mistyped, about
 from durable_core.errors import DurableError, NotParsed
 
@@ -64,7 +64,8 @@ class ErrorPages:
 
     def of_action(self, error: Exception, action: str, form: FormData) -> Response:
         """Returns the page of a form whose action has raised an error."""
-        return self._of_error(error, refused_form("post", action, form), page_of_form(action, form))
+        back = "" if isinstance(error, Gone) else page_of_form(action, form)
+        return self._of_error(error, refused_form("post", action, form), back)
 
     def of_address(
         self, request: Request, views: Collection[str], actions: Collection[str]

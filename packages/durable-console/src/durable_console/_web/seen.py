@@ -37,6 +37,10 @@ class Changed(ValueError):
         super().__init__(f"Nothing was done: {change} since the page showed it.")
 
 
+class Gone(Changed):
+    """The run of a form has been deleted, so there is no page to go back to."""
+
+
 class _Run(NamedTuple):
     """The steps of an unfinished run are left out, or nobody could cancel a busy one."""
 
@@ -108,7 +112,7 @@ async def _check_run(store: Store, workflow: str, seen: str, *, is_for_a_call: b
         raise ValueError("the field 'seen' does not describe a run: reload the page")
     one = await status(store, workflow)
     if one is None:
-        raise Changed(f"{workflow} has been deleted")
+        raise Gone(f"{workflow} has been deleted")
     one = await other_queues.in_own_queue(store, one)
     then, now = _Run(*seen.split()), _Run.of(one, {})
     if is_for_a_call or now.began != then.began:
