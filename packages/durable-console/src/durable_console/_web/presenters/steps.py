@@ -17,7 +17,7 @@ from durable_console._web.axis import Axis
 from durable_console._web.pages import Alike, Bar, drawn, visible, worker_names
 from durable_console._web.presenters.inline import ago, clipped, span
 from durable_flow._timeline.timeline import PassSeen, Row
-from durable_flow.fork._points import fork_points
+from durable_flow.fork._fork import fork_points
 
 _NARROWEST_BAR = 1.0  # a shorter one is a dot
 _NARROWEST_PASS = 0.5
