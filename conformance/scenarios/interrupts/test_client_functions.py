@@ -52,9 +52,8 @@ async def test_concurrent_calls_return_and_are_stored(name, store, observer):
     for cancellation in all_cancellations():
         async with trial(cancellation):
             other_key, key = await call.prepare(observer), await call.prepare(observer)
-            await cancellation.interrupt_between(
-                partial(call.make, store, other_key), partial(call.make, store, key), send
-            )
+            calls = [partial(call.make, store, other_key), partial(call.make, store, key), send]
+            await cancellation.interrupt_among(calls, 1)
 
 
 @pytest.mark.slow

@@ -56,7 +56,7 @@ def test_a_gap_excuses_only_the_tests_that_can_meet_it(gap, failing, verdict):
         ("STR-READ", "a_reader_sees_another_process", "held"),
         ("STR-READ", "it_waits_for_the_first", "closed"),
         ("test_STR_READ_a_reader_sees_another_process", "a_reader_sees_another_process", "closed"),
-        ("ANY-WHOLE", "spares_concurrent_ones", "held"),
+        ("ANY-WHOLE", "write_spares_concurrent_ones", "held"),
         ("ANY-WAITERS", "many_wait_for_work", "closed"),
     ],
 )

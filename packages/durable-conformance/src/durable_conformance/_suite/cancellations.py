@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 from asyncio.tasks import sleep
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
+from enum import IntEnum
 from functools import partial
+from itertools import product
 from typing import TypeVar
 
+from durable_conformance._models.programs.examples import AT_ONCE
+from durable_conformance._models.programs.table import BRIEF
 from durable_conformance._suite._batch_writes import Purge, all_come_back, prepare_takes
 from durable_conformance._suite._common import for_each, lists, started
 from durable_conformance._suite._last_steps import LastStep
 from durable_conformance._suite._later_writes import write_and_read
 from durable_conformance._suite._reads import Call, Reads, prepare_reads
+from durable_conformance._suite._renewals import RENEWALS, Renewal
 from durable_conformance._suite._trials import (
     Controls,
     Trial,
@@ -22,23 +27,39 @@ from durable_conformance._suite._trials import (
     settling_time,
 )
 from durable_conformance._suite._writes import Write, one_of_each_method, writes_of
-from durable_conformance._support.cancelling import Cancellation, cancellations
+from durable_conformance._support.cancelling import Cancellation, at_each_turn, cancellations
 from durable_conformance._support.case import shows
-from durable_conformance._support.context import Bench
-from durable_conformance._support.expect import answers
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.expect import answers, holds, same
 from durable_conformance._support.progress import note_milestone
 from durable_core.contract import CountEstimator, Durable, Finisher, QueueEstimator, offers
 
 T = TypeVar("T")
 
-_BRIEF = timedelta(milliseconds=10)
+_SHORT_WAIT = timedelta(milliseconds=10)
 _PATIENCES = 3  # for so many times the harness's `patience`, a quick run goes on to later turns
 
 
-def _rounds(bench: Bench, calls: Iterable[T]) -> Iterator[dict[T, Cancellation]]:
+class _Position(IntEnum):
+    """Which of three concurrent calls is cancelled. Any may send a batch for the others."""
+
+    FIRST = 0
+    MIDDLE = 1
+    LAST = 2
+
+    def describe(self, cancellation: Cancellation) -> str:
+        """Says what has happened to the other two calls."""
+        return f"while the {self.name.lower()} of three concurrent calls was {cancellation}"
+
+
+def _rounds(
+    bench: Bench,
+    calls: Iterable[T],
+    series_of: Callable[[T], Iterator[Cancellation]] = lambda _: cancellations(),
+) -> Iterator[dict[T, Cancellation]]:
     """Yields the next cancellation of each call, until none is left or the time is up."""
     is_time_up = bench.allow(_PATIENCES * bench.harness.patience.total_seconds())
-    series = {call: cancellations() for call in calls}
+    series = {call: series_of(call) for call in calls}
     while due := {call: one for call in series if (one := next(series[call], None))}:
         if is_time_up():
             bench.leave_out(f"the later cancellations of {len(due)} of {len(series)} calls")
@@ -50,6 +71,19 @@ def _rounds(bench: Bench, calls: Iterable[T]) -> Iterator[dict[T, Cancellation]]
 def _one_by_one(bench: Bench, names: Iterable[str]) -> Iterator[tuple[str, Cancellation]]:
     for due in _rounds(bench, names):
         yield from due.items()
+
+
+def _at_each_position(
+    bench: Bench, calls: Iterable[T]
+) -> Iterator[dict[tuple[T, _Position], Cancellation]]:
+    """As `_rounds`, for each call at each position."""
+
+    def series_of(plan: tuple[T, _Position]) -> Iterator[Cancellation]:
+        _, position = plan
+        # Each cancellation may cost a new connection, so repeated ones strike only one position.
+        return cancellations() if position is _Position.MIDDLE or bench.long else at_each_turn()
+
+    return _rounds(bench, product(calls, _Position), series_of)
 
 
 async def _cancel(name: str, call: Call, cancellation: Cancellation) -> None:
@@ -72,11 +106,11 @@ class _Clients:
         await answers(writing, f"each write {when}", times=4)
 
 
-async def _cancel_between(
-    before: Call, call: Call, after: Call, name: str, cancellation: Cancellation
+async def _cancel_among(
+    calls: Sequence[Call], position: _Position, name: str, cancellation: Cancellation
 ) -> None:
-    what = f"the calls beside {name}, which was {cancellation}"
-    await answers(cancellation.interrupt_between(before, call, after), what, times=4)
+    what = f"the calls beside {name}, {position.describe(cancellation)}"
+    await answers(cancellation.interrupt_among(calls, position), what, times=4)
 
 
 # ------------------------------------------------------------------------------------------- writes
@@ -128,15 +162,63 @@ async def a_cancelled_write_spares_concurrent_ones(bench: Bench) -> None:
     writes = one_of_each_method(writes_of(bench))
     controls = await Controls.measure(bench, writes)
     observer = await bench.open()
-    for due in _rounds(bench, writes):
-        earlier, cancelled, later = [await prepare_trials(bench, list(due)) for _ in range(3)]
-        for before, trial, after in zip(earlier, cancelled, later, strict=True):
-            write = trial.write
-            await _cancel_between(before.run, trial.run, after.run, write.name, due[write])
-        await observe(bench, earlier + later, observer)
-        for neighbour in earlier + later:
-            controls.judge(neighbour, f"beside one that was {due[neighbour.write]}")
-        await _clear_away(earlier + cancelled + later, observer)
+    for due in _at_each_position(bench, writes):
+        columns = [await prepare_trials(bench, [write for write, _ in due]) for _ in _Position]
+        spared: list[tuple[Trial, str]] = []
+        for (write, position), *trials in zip(due, *columns, strict=True):
+            cancellation = due[write, position]
+            await _cancel_among([one.run for one in trials], position, write.name, cancellation)
+            del trials[position]
+            spared += [(one, position.describe(cancellation)) for one in trials]
+        await observe(bench, [trial for trial, _ in spared], observer)
+        for trial, when in spared:
+            controls.judge(trial, when)
+        await _clear_away([trial for column in columns for trial in column], observer)
+
+
+@shows("ANY-WHOLE")
+async def a_cancelled_take_spares_concurrent_ones(bench: Bench) -> None:
+    """Takes that may share a batch with a cancelled one return, and keep what they return."""
+    observer = await bench.open()
+    taken: list[str] = []
+
+    async def next_delivery(store: Durable[object] = bench.durable) -> None:
+        if delivery := await store.scheduler.next_delivery(NOW):
+            taken.append(delivery.workflow)
+
+    async def begin() -> None:
+        taken.extend(turn.holder.workflow for turn in await bench.durable.begin(NOW, LONG))
+
+    takes: dict[str, Call] = {"next_delivery": next_delivery, "begin": begin}
+    for due in _at_each_position(bench, takes):
+        for (name, position), cancellation in due.items():
+            await for_each(_Position, lambda _: started(bench))
+            await _cancel_among([takes[name]] * len(_Position), position, name, cancellation)
+            for _ in _Position:
+                await next_delivery(observer)
+            promised = f"{name}, {position.describe(cancellation)}, keeps what it returns"
+            holds(len(taken) == len(set(taken)), promised, "a workflow is delivered twice")
+
+
+@shows("ANY-WHOLE", short=True)
+async def a_cancelled_renewal_spares_concurrent_ones(bench: Bench) -> None:
+    """Heartbeats that may share a batch with a cancelled one return, and prolong their leases."""
+    renewer = await bench.open(lease=LONG)
+    spared: list[tuple[Renewal, str]] = []
+    for due in _at_each_position(bench, RENEWALS):
+        for (name, position), cancellation in due.items():
+            renewals = [await RENEWALS[name](bench, renewer) for _ in _Position]
+            await _cancel_among([one.run for one in renewals], position, name, cancellation)
+            await bench.durable.delete(renewals.pop(position).workflow)
+            spared += [(one, f"{name}, {position.describe(cancellation)}") for one in renewals]
+    await bench.elapse(bench.window * 1.3)
+    delivery = await bench.scheduler.next_delivery(NOW)
+    for renewal, what in spared:
+        is_delivered = delivery is not None and delivery.workflow == renewal.workflow
+        holds(not is_delivered, f"{what}, prolongs the lease", "the workflow is delivered again")
+        if renewal.has_a_claim:
+            rival = await bench.checkpointer.claim(renewal.workflow, LONG, LONG)
+            same(rival, None, f"another claim after {what}")
 
 
 @shows("ANY-WHOLE", short=True)
@@ -151,6 +233,24 @@ async def a_cancelled_take_loses_no_wakeup(bench: Bench) -> None:
             workflows += [await started(bench) for _ in range(2)]
             await clients.cancel_and_write(name, call, cancellation)
     await all_come_back(bench, workflows, "after cancelled takes and renewals")
+
+
+@shows("ANY-WHOLE", short=True)
+async def a_cancelled_take_loses_no_expired_delivery(bench: Bench) -> None:
+    """Wherever the take of a dead worker's workflow is cancelled, that is delivered again."""
+    dying = await bench.open(lease=BRIEF)
+    takes: dict[str, Call] = {
+        "next_delivery": partial(bench.scheduler.next_delivery, NOW),
+        "begin": partial(bench.durable.begin, NOW, LONG),
+    }
+    workflows: list[str] = []
+    for name, cancellation in _one_by_one(bench, takes):
+        workflows.append(await started(bench))
+        await bench.elapse(AT_ONCE)
+        await dying.begin(NOW, LONG, limit=len(workflows))  # all that is due
+        await bench.elapse(2 * BRIEF)
+        await _cancel(name, takes[name], cancellation)
+    await all_come_back(bench, workflows, "after cancelled takes of expired deliveries")
 
 
 @shows("ANY-WHOLE", when=lists)
@@ -185,9 +285,11 @@ def _unchecked_reads(bench: Bench, reads: Reads) -> dict[str, Call]:
     if offers(durable, QueueEstimator):
         calls["estimate_queues"] = durable.estimate_queues
     if not bench.manual:  # a wait does not end while a manual clock stands still
-        calls["watch with a wait"] = partial(durable.watch, idle, _BRIEF)
+        calls["watch with a wait"] = partial(durable.watch, idle, _SHORT_WAIT)
         if "streams" in bench.harness.offers:
-            calls["published with a wait"] = partial(bench.streams.published, idle, wait=_BRIEF)
+            calls["published with a wait"] = partial(
+                bench.streams.published, idle, wait=_SHORT_WAIT
+            )
     return calls
 
 
@@ -227,4 +329,6 @@ async def a_cancelled_read_disturbs_no_other(bench: Bench) -> None:
         when = f"while {name} was {cancellation}"
         before = partial(reads.check, _another_read(name), when)
         after = partial(reads.check, name, when)
-        await _cancel_between(before, reads.calls[name], after, name, cancellation)
+        await _cancel_among(
+            [before, reads.calls[name], after], _Position.MIDDLE, name, cancellation
+        )

@@ -7,7 +7,7 @@ of the store that makes many requests.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import TypeAlias
 
 from durable_conformance._support.expect import holds
@@ -44,8 +44,8 @@ class Cancellation:
         await let_brief_tasks_end()
         await self._run(call)
 
-    async def interrupt_between(self, before: _Call, call: _Call, after: _Call) -> None:
-        """Begins three calls in one turn, and cancels the second. The other two must return."""
+    async def interrupt_among(self, calls: Sequence[_Call], position: int) -> None:
+        """Begins calls in one turn, and cancels the one at a position. The others must return."""
 
         async def make(neighbour: _Call) -> None:
             await neighbour()
@@ -57,9 +57,8 @@ class Cancellation:
 
         await let_brief_tasks_end()
         async with asyncio.TaskGroup() as group:
-            group.create_task(spare(before))
-            group.create_task(self._run(call))
-            group.create_task(spare(after))
+            for index, call in enumerate(calls):
+                group.create_task(self._run(call) if index == position else spare(call))
 
     async def _run(self, call: _Call) -> None:
         def count() -> None:

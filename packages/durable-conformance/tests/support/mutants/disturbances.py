@@ -70,6 +70,18 @@ async def pops_then_leases(old, self, wait):
     return delivery
 
 
+async def requeues_in_two_writes(old, self, wait):
+    """An expired delivery is removed, and then added as a new wakeup."""
+    delivery = await old(self, wait)
+    if delivery and delivery.lapses:
+        try:
+            await asyncio.sleep(0)
+        except asyncio.CancelledError:
+            await self.cancel(delivery.workflow)
+            raise
+    return delivery
+
+
 async def sweeps_row_by_row(old, self, before):
     for one in await self.workflows(state="finished"):
         self.memory.put(without(self.memory.see(one.workflow, self._queue), "input"), self._queue)
@@ -145,6 +157,9 @@ mutant("ANY-WHOLE", "a cancelled write cancels its batch", Durable, deliver=wait
 mutant("ANY-WHOLE", "a cancelled read cancels its batch", Durable, result=waits_for_its_batch)
 mutant("ANY-WHOLE", "wake_at deletes, then inserts", Scheduler, wake_at=deletes_then_inserts)
 mutant("ANY-WHOLE", "a take pops, then leases", Scheduler, next_delivery=pops_then_leases)
+mutant(
+    "ANY-WHOLE", "a take requeues in two writes", Scheduler, next_delivery=requeues_in_two_writes
+)
 mutant("ANY-WHOLE", "sweep deletes row by row", Durable, sweep=sweeps_row_by_row)
 mutant(
     "ANY-WHOLE", "the next load gets a cancelled one's reply", Checkpointer, load=leaves_its_reply
