@@ -1,5 +1,6 @@
 """A report says first what a store can be trusted with, and never more than the run has shown."""
 
+import asyncio
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace
@@ -8,14 +9,15 @@ from xml.etree import ElementTree
 import pytest
 
 from durable_conformance import check, plugin
+from durable_conformance._models.programs.table import READ_ROWS, WRITE_ROWS
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Result
 from durable_conformance._runner.report import Report, terminal, to_junit, to_markdown
 from durable_conformance._runner.trust import standing_of
-from durable_conformance._store_clauses import store_clauses
+from durable_conformance._store_clauses import member_of, store_clauses
 from durable_core.contract import Description
 from mutants.harness import LabHarness
-from mutants.store import Checkpointer
+from mutants.store import Checkpointer, Durable
 
 SAID = Description("mine", "1", "yes", "no", "no", True, True, True, True, True, True, timedelta(0))
 AT_LEVEL_1 = sum(clause.level == 1 for clause in store_clauses().values())
@@ -31,7 +33,7 @@ def report_with(clause="", **changes):
 
 def trusted(report):
     """Returns the first section of the summary, on one line."""
-    return " ".join(report.summary.partition("\nmine: ")[0].split())
+    return " ".join(report.summary.partition(f"\n{report.store}: ")[0].split())
 
 
 def pytest_summary(report, failed=()):
@@ -45,6 +47,7 @@ def pytest_summary(report, failed=()):
             "verdict": result.verdict,
             "standing": standing_of(result),
             "seen": result.seen,
+            **({"member": result.member} if result.member else {}),
         }
         has_failed = result.verdict in ("broken", "closed") or result.case.name in failed
         tally.pytest_runtest_logreport(
@@ -90,15 +93,16 @@ def test_a_test_that_pytest_fails_after_its_verdict_has_failed():
     [
         ({"verdict": "gap"}, "KNOWN GAPS"),
         ({"verdict": "closed"}, "KNOWN GAPS"),
-        ({"verdict": "not covered"}, "NOT TESTED"),
-        ({"left_out": "46 programs"}, "NOT TESTED"),
-        ({"verdict": "not applicable", "is_moot": True, "left_out": "the guard"}, "NOT TESTED"),
+        ({"verdict": "not covered"}, "TESTED IN PART"),
+        ({"left_out": "46 programs"}, "TESTED IN PART"),
+        ({"verdict": "not applicable", "is_moot": True, "left_out": "the guard"}, "TESTED IN PART"),
     ],
 )
 def test_one_test_that_has_not_held_in_full_takes_its_clause_out(changes, section):
-    report = report_with("CKP-LOAD-EMPTY", **changes)
-    assert f"only {AT_LEVEL_1 - 1} of the {AT_LEVEL_1} clauses" in trusted(report)
-    assert "level 1: CKP-LOAD-EMPTY" in report.summary.partition(section)[2]
+    report = report_with("ANY-WHOLE", **changes)
+    assert f"but 1 of {AT_LEVEL_1} required clauses are unproven" in trusted(report)
+    assert "trusted" not in report.summary
+    assert "level 1: ANY-WHOLE" in report.summary.partition(section)[2]
 
     report = report_with("STR-READ", **changes)
     assert trusted(report).count("Streams") == 1
@@ -109,7 +113,50 @@ def test_one_test_that_has_not_held_in_full_takes_its_clause_out(changes, sectio
 def test_nothing_is_trusted_if_every_test_was_skipped():
     whole = report_with()
     skipped = [replace(one, verdict="not applicable") for one in whole.results]
-    assert trusted(replace(whole, results=skipped)).count(": nothing") == 3
+    report = replace(whole, results=skipped)
+    assert trusted(report).count(": nothing") == 3
+    assert "trusted" not in report.summary
+    assert "level 1: " in report.summary.partition("NOT TESTED")[2]
+
+
+def test_a_required_clause_that_does_not_apply_is_not_called_not_offered():
+    whole = report_with()
+    results = [
+        replace(one, verdict="not applicable", is_moot=True)
+        if one.case.clause.id == "DUR-SPLIT-ORDER" or one.case.clause.owner == "Tags"
+        else one
+        for one in whole.results
+    ]
+    assert replace(whole, results=results).summary.endswith(
+        "mine: for other kinds of store:\n    level 1: DUR-SPLIT-ORDER\n"
+        "mine: not offered:\n    level 2: Tags"
+    )
+
+
+def test_a_store_is_not_credited_with_the_clock_that_every_split_store_has():
+    assert "OwnClock" not in report_with().summary
+
+
+def test_a_rule_for_every_method_fails_at_the_level_of_the_call(monkeypatch):
+    revive = Durable.revive
+
+    async def revives_and_deletes(self, workflow):
+        try:
+            return await revive(self, workflow)
+        except asyncio.CancelledError:
+            await self.delete(workflow)
+            raise
+
+    monkeypatch.setattr(Durable, "revive", revives_and_deletes)
+    report = check(LabHarness, only="a_cancelled_write_is_whole")
+    assert trusted(report).endswith("have failed: level 2: ANY-WHOLE in Reviver.revive")
+    assert pytest_summary(report).startswith(report.summary.partition("NOT TESTED")[0])
+    assert "the rules for every method, and Reviver.revive" in terminal(report)
+
+
+def test_each_call_of_the_table_is_of_a_protocol():
+    methods = {row.method for row in (*WRITE_ROWS, *READ_ROWS)}
+    assert {one for one in methods if not member_of(one)} == {"advance", "lose"}
 
 
 def test_nothing_is_trusted_if_a_test_was_not_selected():

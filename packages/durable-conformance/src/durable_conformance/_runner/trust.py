@@ -3,7 +3,8 @@
 A clause is trusted only if all of its tests were selected, one has held, and none has failed, is a
 gap, is not covered, or has left a part out. A failure at any level leaves nothing trusted, because
 workers use every protocol that a store has. So does a test that was not selected, because the
-rules for every method are tested across protocols.
+rules for every method are tested across protocols. The word "trusted" is only for a store that has
+held every required clause.
 """
 
 from __future__ import annotations
@@ -15,17 +16,23 @@ from typing import Final, Literal, TypeAlias
 
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Result
-from durable_conformance._store_clauses import Clause, store_clauses
-from durable_core.contract import LEVELS
+from durable_conformance._store_clauses import Clause, level_of, store_clauses
+from durable_core.contract import LEVELS, OwnClock
 
-Standing: TypeAlias = Literal["failed", "gap", "unselected", "unproven", "held", "skipped", "moot"]
-"""What a test says of a store. A moot test is of something that the store does not have."""
+Standing: TypeAlias = Literal[
+    "failed", "gap", "unselected", "unproven", "partial", "held", "skipped", "moot"
+]
+"""What a test says of a store.
+
+A partial test has held as far as it went. A moot one is of something that the store does not have.
+"""
 
 _WORST_FIRST: Final[Sequence[Standing]] = (
     "failed",
     "gap",
     "unselected",
     "unproven",
+    "partial",
     "held",
     "skipped",
     "moot",
@@ -35,6 +42,7 @@ _PURPOSES: Final = {
     2: "what flow's features need",
     3: "what only makes it faster",
 }
+_NO_MERIT: Final = OwnClock.__name__  # every `SplitDurable` has it, and it only serves tests
 _INDENT: Final = "    "
 
 
@@ -46,6 +54,8 @@ def standing_of(result: Result) -> Standing:
         return "moot"
     if result.verdict in ("gap", "closed"):
         return "gap"
+    if result.verdict == "held" and result.left_out:
+        return "partial"
     if result.verdict == "not covered" or result.left_out:
         return "unproven"
     return "held" if result.verdict == "held" else "skipped"
@@ -58,10 +68,15 @@ class Trust:
         store: What reports call the store.
         standings: The name of each test that was selected, with its standing.
         risks: The faults that were not injected, and the parts of tests that were left out.
+        members: The call in which a test has failed, by the name of the test.
     """
 
     def __init__(
-        self, store: str, standings: Iterable[tuple[str, Standing]], risks: Sequence[str]
+        self,
+        store: str,
+        standings: Iterable[tuple[str, Standing]],
+        risks: Sequence[str],
+        members: Mapping[str, str],
     ) -> None:
         self._store, self._risks = store, risks
         by_test = defaultdict[str, set[Standing]](set)
@@ -70,6 +85,11 @@ class Trust:
         by_clause = defaultdict[Clause, set[Standing]](set)
         for case in cases():
             by_clause[case.clause] |= by_test.get(case.name, {"unselected"})
+        self._failures = [
+            _failure(case.clause, members.get(case.name, ""))
+            for case in cases()
+            if "failed" in by_test.get(case.name, ())
+        ]
         self._unselected = sum(case.name not in by_test for case in cases())
         self._clauses: Mapping[Clause, Standing] = {
             clause: _worst(by_clause[clause]) for clause in store_clauses().values()
@@ -82,23 +102,33 @@ class Trust:
             *self._verdict(),
             *self._section("KNOWN GAPS", self._by_level("gap")),
             *self._section("NOT TESTED", risks + self._by_level("unproven", "skipped")),
-            *self._section("not offered", self._by_level("moot")),
+            *self._section("TESTED IN PART", self._by_level("partial")),
+            *self._section("for other kinds of store", self._for_other_stores()),
+            *self._section("not offered", self._not_offered()),
         ]
 
     def _section(self, title: str, lines: list[str]) -> list[str]:
         return [f"{self._store}: {title}:", *lines] if lines else []
 
     def _verdict(self) -> list[str]:
-        if failed := self._by_level("failed"):
+        if self._failures:
+            failed = _lines_by_level(self._failures)
             return [f"{self._store} cannot be trusted yet. These have failed:", *failed]
         if self._unselected:
             missing = f"{self._unselected} of {len(cases())} tests have not run"
             return [f"{self._store}: only a whole run says what to trust it with, and {missing}"]
-        lines = [f"{self._store} can be trusted with these, apart from the risks below:"]
+        lines = [self._headline()]
         for level, purpose in _PURPOSES.items():
             trusted = self._trusted_in_core() if level == 1 else self._trusted_protocols(level)
             lines += _wrapped(f"level {level}, {purpose}: {trusted or 'nothing'}")
         return lines
+
+    def _headline(self) -> str:
+        held, total = _count_held(self._standings_at(1).values())
+        if held == total:
+            return f"{self._store} can be trusted with these, apart from the risks below:"
+        unproven = f"{total - held} of {total} required clauses are unproven"
+        return f"{self._store} has no unexpected failure, but {unproven}. These have held:"
 
     def _trusted_in_core(self) -> str:
         held, total = _count_held(self._standings_at(1).values())
@@ -106,11 +136,13 @@ class Trust:
             return ""
         if held == total:
             return f"all {total} clauses that apply"
-        return f"only {held} of the {total} clauses that apply"
+        return f"{held} of the {total} clauses that apply"
 
     def _trusted_protocols(self, level: int) -> str:
         whole, partial = list[str](), list[str]()
         for protocol, clauses in self._protocols_at(level).items():
+            if protocol == _NO_MERIT:
+                continue
             held, total = _count_held(clauses.values())
             if held and held == total:
                 whole.append(protocol)
@@ -120,15 +152,31 @@ class Trust:
 
     def _by_level(self, *wanted: Standing) -> list[str]:
         """Names the clauses that have one of some standings, or their protocol if all do."""
-        lines: list[str] = []
+        entries: list[tuple[int, str]] = []
         for level in LEVELS:
-            names: list[str] = []
             for protocol, clauses in self._protocols_at(level).items():
                 found = [clause.id for clause, standing in clauses.items() if standing in wanted]
-                names += [protocol] if protocol and len(found) == len(clauses) else found
-            if names:
-                lines += _wrapped(f"level {level}: {', '.join(names)}")
-        return lines
+                names = [protocol] if protocol and len(found) == len(clauses) else found
+                entries += [(level, name) for name in names]
+        return _lines_by_level(entries)
+
+    def _absent_protocols(self) -> dict[str, int]:
+        """Returns the optional protocols that the store does not have, with their levels."""
+        return {
+            protocol: level
+            for level in (2, 3)
+            for protocol, clauses in self._protocols_at(level).items()
+            if set(clauses.values()) == {"moot"}
+        }
+
+    def _not_offered(self) -> list[str]:
+        return _lines_by_level([(level, name) for name, level in self._absent_protocols().items()])
+
+    def _for_other_stores(self) -> list[str]:
+        """Names the clauses that do not apply, although the store has their protocol."""
+        absent = self._absent_protocols()
+        moot = [clause for clause, standing in self._clauses.items() if standing == "moot"]
+        return _lines_by_level([(one.level, one.id) for one in moot if one.owner not in absent])
 
     def _standings_at(self, level: int) -> dict[Clause, Standing]:
         return {one: standing for one, standing in self._clauses.items() if one.level == level}
@@ -140,10 +188,26 @@ class Trust:
         return protocols
 
 
+def _failure(clause: Clause, member: str) -> tuple[int, str]:
+    """Returns its level and name. A rule of every method has failed at the level of the call."""
+    if member and not clause.owner:
+        return level_of(member), f"{clause.id} in {member}"
+    return clause.level, clause.id
+
+
+def _lines_by_level(entries: Collection[tuple[int, str]]) -> list[str]:
+    lines: list[str] = []
+    for level in LEVELS:
+        if names := dict.fromkeys(name for its_level, name in entries if its_level == level):
+            lines += _wrapped(f"level {level}: {', '.join(names)}")
+    return lines
+
+
 def _worst(standings: Collection[Standing]) -> Standing:
     for standing in _WORST_FIRST:
         if standing in standings:
-            return standing
+            has_held_in_part = standing == "unproven" and {"held", "partial"} & set(standings)
+            return "partial" if has_held_in_part else standing
     return "unproven"  # the clause of a later core, for which this kit has no test
 
 

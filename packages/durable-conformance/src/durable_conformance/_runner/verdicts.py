@@ -11,6 +11,7 @@ class Judged(NamedTuple):
     """The verdict, what was promised, what was seen, and the traceback of the store's error.
 
     `left_out` is what the case had no time for, and `is_late` says that a call did not end.
+    `member` is that of `Result`.
     """
 
     verdict: Verdict
@@ -19,3 +20,4 @@ class Judged(NamedTuple):
     trace: str = ""
     left_out: str = ""
     is_late: bool = False
+    member: str = ""

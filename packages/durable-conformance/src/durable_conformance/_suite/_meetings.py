@@ -97,7 +97,7 @@ class Meetings:
                 self._open_waits.add(wait)
             return seen
 
-        how = f"with {name_of(rival)} after wait {wait}"
+        how = f"with {name_of(rival)} after await number {wait} of the call"
         await self.judge.check(self.path.subject, rival, how, run)
 
 

@@ -25,6 +25,8 @@ from durable_core.keys import INBOX, INPUT, OUTCOME
 Outcome: TypeAlias = dict[str, object]
 """The answers of a play and the state that it leaves, by part."""
 
+OTHER_DATA = "other data that it writes"  # such as a stream, tags or slots
+
 _MARK, _RIVALS_MARK = 77, 78  # attempts that no call of the table sets
 _MARKED = {_MARK: "taken", _RIVALS_MARK: "taken by the rival"}
 _REPORTS = ("pause", "fail", "renew")
@@ -178,7 +180,7 @@ class Play:
         found["records"] = plain(records, self.subject.size)
         keys = [self.cursor, *(key for key in records if key.startswith(INBOX))]
         found["message keys rise"] = all(one < later for one, later in pairwise(keys))
-        found["rest"] = await self._rest()
+        found[OTHER_DATA] = await self._other_data()
         if OUTCOME not in records:  # a finished workflow may keep a wakeup or not
             found |= await self._wakeup()
         found["claim"] = await self._claim()
@@ -209,7 +211,7 @@ class Play:
                 known.append(once)
         return known
 
-    async def _rest(self) -> object:
+    async def _other_data(self) -> object:
         """Returns what the call changes besides records, claim and wakeup."""
         on, subject = self.on, self.subject
         if subject.method in _REPORTS and on.bench.description.lists:

@@ -14,13 +14,13 @@ from itertools import combinations_with_replacement
 from typing import NamedTuple
 
 from durable_conformance._models.programs.model import has_method
-from durable_conformance._suite._plays import Outcome, Play, Stage
+from durable_conformance._suite._plays import OTHER_DATA, Outcome, Play, Stage
 from durable_conformance._suite._rival_turns import NOTHING, Rival
 from durable_conformance._suite._subjects import Subject
 from durable_conformance._suite._trials import settling_time
 from durable_conformance._suite._writes import TAKES
 from durable_conformance._support.context import LONG, Bench
-from durable_conformance._support.expect import Broken, answers, sequence
+from durable_conformance._support.expect import Broken, answers, checking, sequence
 from durable_conformance._support.progress import note_late
 from durable_conformance._support.suspensions import note_step
 from durable_conformance.clock import ManualClock
@@ -114,7 +114,12 @@ class Judge:
 
         If the rival was alone, only a repeat in which it is alone again can acquit the store.
         """
-        what = f"{subject}, {how}"
+        with checking(subject.method):
+            await self._check(subject, rival, f"{subject}, {how}", run)
+
+    async def _check(
+        self, subject: Subject, rival: Rival, what: str, run: Callable[[Stage], Awaitable[Seen]]
+    ) -> None:
         first = await answers(run(self._stage), what, times=12)
         fault = await self._fault(self._stage, subject, rival, first, what)
         if fault is None:
@@ -229,7 +234,7 @@ def _is_explained(subject: Subject, seen: Seen, orders: list[Outcome]) -> bool:
     parts = set(seen.outcome)
     is_fenced = any(one["answer"] == Fenced.__name__ for one in orders)
     if subject.method in _SLOT_TAKERS and is_fenced:  # see ANY-TOGETHER
-        parts -= {"answer", "rest"}
+        parts -= {"answer", OTHER_DATA}
     if seen.may_be_absent:
         parts.discard("answer")
     may_wake_again = seen.may_repeat or subject.row.clause.startswith("LIM-")
@@ -259,4 +264,5 @@ def _difference(seen: Outcome, orders: list[Outcome]) -> str:
 
 
 def _shown(outcome: Mapping[str, object]) -> str:
-    return "; ".join(f"{part}: {shortened(value, 300)}" for part, value in outcome.items())
+    parts = [part for part in outcome if part != OTHER_DATA or outcome[part] is not None]
+    return "; ".join(f"{part}: {shortened(outcome[part], 300)}" for part in parts)

@@ -19,6 +19,7 @@ from durable_conformance._suite._scenes import SCENES, Target
 from durable_conformance._suite._writes import Write
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import (
+    checking,
     good_time,
     holds,
     same,
@@ -188,7 +189,8 @@ class Controls:
         name, state = trial.write.name, trial.state
         absent, whole = self.absent[name].state, self.whole[name].state
         if trial.has_answered:
-            same(trial.answer, self.whole[name].answer, f"the answer of {name}, {what}")
+            with checking(trial.write.method):
+                same(trial.answer, self.whole[name].answer, f"the answer of {name}, {what}")
             is_right = state == whole
             promised = f"{name}, {what}, has returned and so leaves {whole}"
         else:
@@ -199,7 +201,8 @@ class Controls:
             promised = f"{name}, {what}, leaves {absent} or {whole}"
         if repeats_the_case and not is_right:
             note_late()  # on a busy machine the commit may have come amid the observation
-        holds(is_right, promised, str(state))
+        with checking(trial.write.method):
+            holds(is_right, promised, str(state))
 
     def judge_records(self, trial: Trial, what: str) -> None:
         """Checks only the records, for a store whose claims or deliveries end with an outage."""
@@ -208,7 +211,8 @@ class Controls:
         if not trial.has_answered or trial.answer == Fenced.__name__:
             allowed.append(self.absent[name].state["records"])
         records = trial.state["records"]
-        holds(records in allowed, f"{name}, {what}, leaves one of {allowed}", str(records))
+        with checking(trial.write.method):
+            holds(records in allowed, f"{name}, {what}, leaves one of {allowed}", str(records))
 
     def _is_one_commit(self, write: Write) -> bool:
         return self.co_commits if write.commits == "shared" else write.commits == "one"

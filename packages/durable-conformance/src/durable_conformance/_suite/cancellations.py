@@ -30,7 +30,7 @@ from durable_conformance._suite._writes import Write, one_of_each_method, writes
 from durable_conformance._support.cancelling import Cancellation, at_each_turn, cancellations
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
-from durable_conformance._support.expect import answers, holds, same
+from durable_conformance._support.expect import answers, checking, holds, same
 from durable_conformance._support.progress import note_milestone
 from durable_core.contract import CountEstimator, Durable, Finisher, QueueEstimator, offers
 
@@ -167,7 +167,8 @@ async def a_cancelled_write_spares_concurrent_ones(bench: Bench) -> None:
         spared: list[tuple[Trial, str]] = []
         for (write, position), *trials in zip(due, *columns, strict=True):
             cancellation = due[write, position]
-            await _cancel_among([one.run for one in trials], position, write.name, cancellation)
+            with checking(write.method):
+                await _cancel_among([one.run for one in trials], position, write.name, cancellation)
             del trials[position]
             spared += [(one, position.describe(cancellation)) for one in trials]
         await observe(bench, [trial for trial, _ in spared], observer)

@@ -149,7 +149,10 @@ async def it_keeps_pace_with_the_store(bench: Bench) -> None:
     await bench.elapse(pause)
     passed = timedelta(seconds=monotonic() - began)
     most = stopwatch() + SECOND / 20  # the system's clock may be coarse
-    holds(pause - _ROUNDING <= passed <= most, f"monotonic advances by {pause} to {most}", passed)
+    promised = f"monotonic advances by {pause} to {most}"
+    if bench.manual:
+        promised += " (a harness passes `monotonic=at.clock.monotonic` to a SplitDurable)"
+    holds(pause - _ROUNDING <= passed <= most, promised, passed)
 
 
 @shows("ANY-STAND-IN")

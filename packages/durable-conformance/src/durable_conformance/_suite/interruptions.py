@@ -24,7 +24,7 @@ from durable_conformance._suite._interrupting import (
     paths_of,
 )
 from durable_conformance._suite._meetings import Meetings, likely_rivals_on
-from durable_conformance._suite._plays import Stage
+from durable_conformance._suite._plays import OTHER_DATA, Stage
 from durable_conformance._suite._rival_turns import (
     Rival,
     RivalTurn,
@@ -48,7 +48,7 @@ from durable_conformance._support.context import Bench
 from durable_core.contract import Excerpts
 
 _MOST_WITHOUT_A_WIRE = 2  # rivals of a repeat
-_OF_A_RENEWAL = ("answer", "the rival's answers", "rest")  # the parts that need no receipt
+_OF_A_RENEWAL = ("answer", "the rival's answers", OTHER_DATA)  # the parts that need no receipt
 _BEFORE_A_REPEAT = (the_same_call, a_takeover, THE_NEXT_TURN, a_new_run, A_WHOLE_PASS)
 
 

@@ -13,7 +13,7 @@ from durable_conformance._suite._trials import Trial, observe, prepare_trials
 from durable_conformance._suite._writes import TAKES, Write, all_writes_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, Bench
-from durable_conformance._support.expect import answers, holds
+from durable_conformance._support.expect import answers, checking, holds
 from durable_conformance._support.suspensions import MOST_WAITS, interpose
 from durable_core.contract import Durable
 from durable_core.keys import INPUT, OUTCOME
@@ -55,7 +55,9 @@ class _Removal:
                 race = partial(self._race, wait, holds_the_write, reached)
                 for trial in await self._play(left, race):
                     held = trial.write.name if holds_the_write else self.name
-                    self._judge(trial, controls, f"{held} is held at wait {wait}")
+                    when = f"{held} is held after its await number {wait + 1}"
+                    with checking(trial.write.method):
+                        self._judge(trial, controls, when)
                 left = reached
                 if not left:
                     break

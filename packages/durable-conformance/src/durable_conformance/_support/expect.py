@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Generator, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import timedelta
 from typing import TypeVar, cast
@@ -22,14 +23,28 @@ good_time: ContextVar[timedelta] = ContextVar("good_time", default=timedelta(sec
 
 
 class Broken(AssertionError):
-    """A promise was seen broken: what was promised, and what was seen."""
+    """A promise was seen broken: what was promised, and what was seen.
+
+    `method` is the path of the method, if the case goes through the table of calls.
+    """
 
     def __init__(self, promised: str, seen: str) -> None:
         super().__init__(promised, seen)
         self.promised, self.seen = promised, seen
+        self.method = ""
 
     def __str__(self) -> str:
         return f"promised: {self.promised}; seen: {self.seen}"
+
+
+@contextmanager
+def checking(method: str) -> Generator[None]:
+    """Has the report name a method of the table if a check in the block fails."""
+    try:
+        yield
+    except Broken as broken:
+        broken.method = method
+        raise
 
 
 def leaves(raised: BaseException) -> Iterator[BaseException]:
