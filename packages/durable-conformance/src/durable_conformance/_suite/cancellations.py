@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from durable_conformance._models.programs.examples import AT_ONCE
 from durable_conformance._models.programs.table import BRIEF
+from durable_conformance._store_clauses import level_of, member_of
 from durable_conformance._suite._batch_writes import Purge, all_come_back, prepare_takes
 from durable_conformance._suite._common import for_each, lists, started
 from durable_conformance._suite._last_steps import LastStep
@@ -73,17 +74,17 @@ def _one_by_one(bench: Bench, names: Iterable[str]) -> Iterator[tuple[str, Cance
         yield from due.items()
 
 
-def _at_each_position(
-    bench: Bench, calls: Iterable[T]
+def _rounds_at_positions(
+    bench: Bench, plans: Iterable[tuple[T, _Position]]
 ) -> Iterator[dict[tuple[T, _Position], Cancellation]]:
-    """As `_rounds`, for each call at each position."""
+    """As `_rounds`, for calls with their positions."""
 
     def series_of(plan: tuple[T, _Position]) -> Iterator[Cancellation]:
         _, position = plan
         # Each cancellation may cost a new connection, so repeated ones strike only one position.
         return cancellations() if position is _Position.MIDDLE or bench.long else at_each_turn()
 
-    return _rounds(bench, product(calls, _Position), series_of)
+    return _rounds(bench, plans, series_of)
 
 
 async def _cancel(name: str, call: Call, cancellation: Cancellation) -> None:
@@ -128,6 +129,12 @@ async def _repeat(trial: Trial) -> None:
     await answers(trial.run(), f"a repeat of {trial.write.name}", times=3)
 
 
+def _positions_of(bench: Bench, write: Write) -> Iterable[_Position]:
+    """On a server, a default run has time for only one position of an optional write."""
+    is_required = level_of(member_of(write.method)) == 1
+    return _Position if is_required or bench.manual or bench.long else [_Position.MIDDLE]
+
+
 async def _clear_away(trials: Sequence[Trial], through: Durable[object]) -> None:
     """Deletes what later inspections would list too. That of limits reads only one page."""
     await for_each([one.target.workflow for one in trials if one.write.inspect], through.delete)
@@ -162,7 +169,8 @@ async def a_cancelled_write_spares_concurrent_ones(bench: Bench) -> None:
     writes = one_of_each_method(writes_of(bench))
     controls = await Controls.measure(bench, writes)
     observer = await bench.open()
-    for due in _at_each_position(bench, writes):
+    plans = [(write, position) for write in writes for position in _positions_of(bench, write)]
+    for due in _rounds_at_positions(bench, plans):
         columns = [await prepare_trials(bench, [write for write, _ in due]) for _ in _Position]
         spared: list[tuple[Trial, str]] = []
         for (write, position), *trials in zip(due, *columns, strict=True):
@@ -191,7 +199,7 @@ async def a_cancelled_take_spares_concurrent_ones(bench: Bench) -> None:
         taken.extend(turn.holder.workflow for turn in await bench.durable.begin(NOW, LONG))
 
     takes: dict[str, Call] = {"next_delivery": next_delivery, "begin": begin}
-    for due in _at_each_position(bench, takes):
+    for due in _rounds_at_positions(bench, product(takes, _Position)):
         for (name, position), cancellation in due.items():
             await for_each(_Position, lambda _: started(bench))
             await _cancel_among([takes[name]] * len(_Position), position, name, cancellation)
@@ -206,7 +214,7 @@ async def a_cancelled_renewal_spares_concurrent_ones(bench: Bench) -> None:
     """Heartbeats that may share a batch with a cancelled one return, and prolong their leases."""
     renewer = await bench.open(lease=LONG)
     spared: list[tuple[Renewal, str]] = []
-    for due in _at_each_position(bench, RENEWALS):
+    for due in _rounds_at_positions(bench, product(RENEWALS, _Position)):
         for (name, position), cancellation in due.items():
             renewals = [await RENEWALS[name](bench, renewer) for _ in _Position]
             await _cancel_among([one.run for one in renewals], position, name, cancellation)
