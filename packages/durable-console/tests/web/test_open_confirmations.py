@@ -12,7 +12,7 @@ from outage import Outage
 from asking import ask, confirm, hidden_fields
 from durable_console._service.actions.bulk import BulkJob
 from durable_core import keys
-from durable_flow.runtime import revive, start, status
+from durable_flow.runtime import cancel, revive, start, status
 from durable_flow.schedule import backfill, schedule, trigger
 
 DAY = timedelta(days=1)
@@ -102,6 +102,13 @@ async def test_a_bulk_retry_leaves_out_a_run_that_its_deadline_would_cancel(desk
     assert "Retry 1 without a caution" in await desk.page("failed")
     assert "retried 1 workflow; left out 1" in await desk.cli("retry", "--all", "--yes")
     assert "This drops work." in await desk.cli("retry", "--all", "--force")
+
+
+async def test_the_preview_tells_a_cancelled_run_from_a_finished_one(desk, outage):
+    await outage.fail("waits/1")
+    await cancel(desk.store, "waits/1")
+    await outage.work()
+    assert "waits/1cancelled" in text_of(await desk.page("bulk?action=delete&name=waits"))
 
 
 @pytest.mark.parametrize("action", ["cancel", "delete"])

@@ -25,6 +25,7 @@ from durable_console._web.forms import (
 )
 from durable_console._web.notices import Done
 from durable_console._web.presenters.bulk import BulkPage, JobEntry
+from durable_console._web.presenters.confirmation import MOST_SUBJECTS
 from durable_console._web.second_press import require_confirmation
 from durable_console._web.seen import those_seen
 from durable_core import Store
@@ -60,7 +61,9 @@ class BulkActions:
             del self._previews[next(iter(self._previews))]
         await job.read_descendants(self._store)
         change = await many.of_job(self._store, job, await job.examine(self._store))
-        return {"page": BulkPage(job, matching, change, digest, filter_fields(query))}
+        results = await queries.results(self._store, matching[:MOST_SUBJECTS])
+        page = BulkPage(job, matching, change, digest, filter_fields(query))
+        return {"page": page, "results": results}
 
     async def _plan(self, given: Mapping[str, object]) -> BulkJob:
         action: Action | None = next(
