@@ -60,6 +60,15 @@ async def test_a_trigger_names_the_run_that_it_would_cancel(monkeypatch):
     assert await outage.state(run.workflow) == "finished"
 
 
+async def test_a_fork_names_the_children_that_it_starts_again(monkeypatch):
+    desk = Desk(monkeypatch)
+    outage = Outage(desk.store)
+    outage.down.clear()
+    await outage.fail("batch/1", 2)
+    form = {"workflow": "batch/1", "step": "send 0", "new": "batch/2"}
+    assert "It repeats 'send 0', 'send 1'." in text_of((await ask(desk.site, "/fork", form)).text)
+
+
 async def test_a_skip_shows_the_message_that_it_drops(monkeypatch):
     desk = Desk(monkeypatch)
     await Bank(desk.store).hold_up("before")

@@ -19,7 +19,7 @@ async def shown(outage, workflow):
 
 @pytest.mark.parametrize(
     ("workflow", "since"),
-    [("unknown/1", "been resumed since"), ("unknown_refunding/1", "been recorded since")],
+    [("unknown/1", "it is due now"), ("unknown_refunding/1", "been recorded since")],
 )
 async def test_a_supplied_result_ends_the_request_for_the_work(outage, workflow, since):
     await outage.fail(workflow, cut_off=["pay"])
@@ -33,6 +33,16 @@ async def test_a_supplied_result_ends_the_request_for_the_work(outage, workflow,
         assert "earlier, it failed" in said
         assert "outcomeunknown" in said
         assert since in said
+
+
+async def test_twin_an_exception_of_the_application_with_a_similar_name_is_current(outage):
+    async def charges(run):
+        raise type("PaymentOutcomeUnknown", (Exception,), {})("ref 77")
+
+    outage.functions["charges"] = charges
+    await outage.fail("charges/1")
+    for said in await shown(outage, "charges/1"):
+        assert ("ref 77" in said, "earlier, it failed" in said) == (True, False)
 
 
 async def test_the_parent_of_a_settled_child_does_not_ask_for_the_work(outage):

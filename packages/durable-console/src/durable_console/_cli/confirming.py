@@ -8,9 +8,7 @@ import click
 from durable_console._cli.options import Trouble, confirm
 from durable_console._cli.recovery import warn
 from durable_console._service.confirmations.confirmation import Confirmation
-from durable_console._service.text.formatting import count, grouped, one_line
-
-_MOST_NAMED = 10  # runs
+from durable_console._service.text.formatting import count, first_few, one_line
 
 
 def explain(change: Confirmation) -> None:
@@ -48,8 +46,7 @@ def _name_runs(change: Confirmation) -> str:
     ids = [*(one.workflow for one in change.subjects), *change.others]
     if not ids or (len(ids) == 1 and ids[0] in change.what):
         return ""
-    more = f" and {grouped(len(ids) - _MOST_NAMED)} more" if ids[_MOST_NAMED:] else ""
-    return f"It acts on {', '.join(ids[:_MOST_NAMED])}{more}."
+    return f"It acts on {first_few(ids)}."
 
 
 def ask(change: Confirmation, *, yes: bool, dry_run: bool = False) -> None:

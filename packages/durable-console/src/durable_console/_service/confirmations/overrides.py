@@ -17,13 +17,16 @@ from durable_console._service.recovery.offers import MOST_SIBLINGS
 from durable_console._service.recovery.reuniting import MAY_RUN_AGAIN
 from durable_console._service.recovery.supplying import Target
 from durable_console._service.recovery.surveys import Survey
-from durable_console._service.text.formatting import as_text, count, headline, shortened
+from durable_console._service.text.formatting import as_text, count, first_few, headline, shortened
 from durable_core import Store, keys
 from durable_core.contract import Listed
+from durable_flow._history.sagas import UNDO
 from durable_flow._recovery.families import Families, Unreadable
 from durable_flow.fork._fork import plan_fork
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._children import started_by
 
-_MOST_NAMED = 10  # calls
+_MARKER = "durable:"
 _FORCES = (
     "A forced retry does not undo what has followed the failure, such as a refund, and may repeat "
     "work that has taken effect."
@@ -123,11 +126,9 @@ async def of_fork(store: Store, one: Listed, new: str, before: str) -> Confirmat
     """Describes a fork, with the completed calls that it repeats. Raises: `ValueError`."""
     other_queues.check_can_change(store, one)
     records, copied = await plan_fork(store, one.workflow, new, before)
-    repeated = [repr(key) for key in records if key not in copied and not keys.is_reserved(key)]
-    detail = "It repeats no completed call."
-    if repeated:
-        more = f" and {len(repeated) - _MOST_NAMED} more" if repeated[_MOST_NAMED:] else ""
-        detail = f"It repeats {', '.join(repeated[:_MOST_NAMED])}{more}."
+    kept = set(_calls_in(copied))
+    names = [repr(call) for call in _calls_in(records) if call not in kept]
+    detail = f"It repeats {first_few(names)}." if names else "It repeats no completed call."
     return Confirmation(
         verb="fork",
         what=f"{one.workflow} before {before!r}, as {new}",
@@ -138,6 +139,13 @@ async def of_fork(store: Store, one: Listed, new: str, before: str) -> Confirmat
         decisive=(one.workflow, new, before),
         is_spelled_out=True,
     )
+
+
+def _calls_in(records: History) -> list[str]:
+    """Returns the calls that have a result or a child, without a saga's undos and markers."""
+    calls = {**records, **started_by(records)}
+    own = (call for call in calls if not keys.is_reserved(call))
+    return [call for call in own if not call.startswith((UNDO, _MARKER))]
 
 
 def of_starting_unknown(parent: str, children: Sequence[str]) -> Confirmation:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import cast
 
@@ -207,3 +207,9 @@ def headline(reason: str) -> str:
 def of_step(preposition: str, step: str, noun: str = "step") -> str:
     """Returns " in step charge", and nothing for a step that the application has not named."""
     return f" {preposition} {noun} {step}" if is_named_step(step) else ""
+
+
+def first_few(texts: Sequence[str], most: int = 10) -> str:
+    """Returns such as "a, b and 3 more"."""
+    more = f" and {grouped(len(texts) - most)} more" if texts[most:] else ""
+    return ", ".join(texts[:most]) + more
