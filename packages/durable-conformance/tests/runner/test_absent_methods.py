@@ -38,6 +38,15 @@ def test_what_is_declared_absent_is_not_applicable(monkeypatch: pytest.MonkeyPat
     assert check(WithoutInbox, only="CKP-LOAD-EMPTY").exit_code == 0
 
 
+def test_a_clause_with_tests_that_need_an_absent_method_is_tested_in_part(monkeypatch) -> None:
+    monkeypatch.setattr(Checkpointer, "append", append)
+    report = check(WithoutInbox, only="CKP-LOAD-ORDER")
+    assert {one.verdict for one in report.results} == {"held", "not applicable"}
+    untested, _, in_part = report.summary.partition("TESTED IN PART")
+    assert "each test that calls append" in untested
+    assert "level 1: CKP-LOAD-ORDER" in in_part
+
+
 async def test_a_group_of_exceptions_is_told_by_what_it_holds() -> None:
     """Each different one once."""
     from durable_conformance._support.expect import Broken, answers
