@@ -220,3 +220,19 @@ def test_one_gap_excuses_the_design(name, tmp_path):
     with mutant.applied() as harness:
         results = assert_green(harness, "ANY-", gaps=gaps)
     assert [one.case.clause.id for one in results if one.verdict == "gap"] == [name]
+
+
+def test_twin_a_delivery_may_keep_the_lease_of_its_taker(monkeypatch):
+    next_delivery, renew, takers = Scheduler.next_delivery, Scheduler.renew, {}
+
+    async def note_the_taker(self, wait):
+        if delivery := await next_delivery(self, wait):
+            takers[delivery.workflow] = self
+        return delivery
+
+    async def renew_as_the_taker(self, delivery):
+        return await renew(takers.get(delivery.workflow, self), delivery)
+
+    monkeypatch.setattr(Scheduler, "next_delivery", note_the_taker)
+    monkeypatch.setattr(Scheduler, "renew", renew_as_the_taker)
+    assert_green(LabHarness, "a_cancelled_renewal")

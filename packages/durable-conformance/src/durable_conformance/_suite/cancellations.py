@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from asyncio.tasks import sleep
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -209,18 +210,35 @@ async def a_cancelled_take_spares_concurrent_ones(bench: Bench) -> None:
             holds(len(taken) == len(set(taken)), promised, "a workflow is delivered twice")
 
 
+async def _rehearse_renewals(bench: Bench) -> list[tuple[str, _Position, Cancellation]]:
+    """Cancels each heartbeat at each turn that it takes, and returns those cancellations."""
+    store = await bench.open(lease=LONG)
+    plans: list[tuple[str, _Position, Cancellation]] = []
+    for due in _rounds_at_positions(bench, product(RENEWALS, _Position)):
+        for (name, position), cancellation in due.items():
+            renewals = [await RENEWALS[name](bench, store) for _ in _Position]
+            await _cancel_among([one.run for one in renewals], position, name, cancellation)
+            await for_each([one.workflow for one in renewals], store.delete)
+            plans.append((name, position, cancellation.again()))
+    return plans
+
+
 @shows("ANY-WHOLE", short=True)
 async def a_cancelled_renewal_spares_concurrent_ones(bench: Bench) -> None:
     """Heartbeats that may share a batch with a cancelled one return, and prolong their leases."""
-    renewer = await bench.open(lease=LONG)
+    began = time.monotonic()
+    plans = await _rehearse_renewals(bench)
+    # All the calls must fit into less than half a lease, however slow the store is.
+    lease = bench.window + timedelta(seconds=0 if bench.manual else 3 * (time.monotonic() - began))
+    store = await bench.open(lease=lease)
+    groups = [[await RENEWALS[name](bench, store) for _ in _Position] for name, _, _ in plans]
+    await bench.elapse(lease * 0.5)
     spared: list[tuple[Renewal, str]] = []
-    for due in _rounds_at_positions(bench, product(RENEWALS, _Position)):
-        for (name, position), cancellation in due.items():
-            renewals = [await RENEWALS[name](bench, renewer) for _ in _Position]
-            await _cancel_among([one.run for one in renewals], position, name, cancellation)
-            await bench.durable.delete(renewals.pop(position).workflow)
-            spared += [(one, f"{name}, {position.describe(cancellation)}") for one in renewals]
-    await bench.elapse(bench.window * 1.3)
+    for (name, position, cancellation), renewals in zip(plans, groups, strict=True):
+        await _cancel_among([one.run for one in renewals], position, name, cancellation)
+        await bench.durable.delete(renewals.pop(position).workflow)
+        spared += [(one, f"{name}, {position.describe(cancellation)}") for one in renewals]
+    await bench.elapse(lease * 0.55)
     delivery = await bench.scheduler.next_delivery(NOW)
     for renewal, what in spared:
         is_delivered = delivery is not None and delivery.workflow == renewal.workflow

@@ -7,6 +7,7 @@ of the store that makes many requests.
 from __future__ import annotations
 
 import asyncio
+import copy
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import TypeAlias
 
@@ -38,6 +39,12 @@ class Cancellation:
     def cleanup_turns(self) -> int:
         """For how many further turns it ran."""
         return max(0, self._turns_seen - self.turn - 1)
+
+    def again(self) -> Cancellation:
+        """Returns the same cancellation for another call."""
+        unused = copy.copy(self)
+        unused._turns_seen = 0
+        return unused
 
     async def interrupt(self, call: _Call) -> None:
         """Makes the call in a task, and waits for its end. Raises its error, if it has one."""
