@@ -327,3 +327,10 @@ def test_the_summary_shows_what_another_gap_hides(folder: Path, gap: str, is_sho
         assert "random programs in several processes" in untested
         assert (f"{name}, which FAILED" in untested) is is_shown
         assert ("the turn is lost" in untested) is is_shown
+
+
+@pytest.mark.slow
+def test_pytest_writes_junit_without_a_warning(folder: Path) -> None:
+    done = pytest_run(folder, "-k", "LOAD_EMPTY", "--junitxml", "junit.xml")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert 'name="clause" value="CKP-LOAD-EMPTY"' in (folder / "junit.xml").read_text()
