@@ -83,6 +83,13 @@ def test_a_failure_at_any_level_leaves_nothing_trusted(clause, level, verdict):
     assert said == f"mine cannot be trusted yet. These have failed: level {level}: {clause}"
 
 
+def test_a_closed_gap_is_named_in_the_headline():
+    report = report_with("CKP-RECORD-ONCE", verdict="closed")
+    assert trusted(report) == (
+        "mine fails the run until you remove these closed gaps: level 1: CKP-RECORD-ONCE"
+    )
+
+
 def test_a_test_that_pytest_fails_after_its_verdict_has_failed():
     summary = pytest_summary(report_with(), failed=[cases()[0].name])
     assert summary.startswith("mine cannot be trusted yet")
@@ -92,7 +99,6 @@ def test_a_test_that_pytest_fails_after_its_verdict_has_failed():
     ("changes", "section"),
     [
         ({"verdict": "gap"}, "KNOWN GAPS"),
-        ({"verdict": "closed"}, "KNOWN GAPS"),
         ({"verdict": "not covered"}, "TESTED IN PART"),
         ({"left_out": "46 programs"}, "TESTED IN PART"),
         ({"verdict": "not applicable", "is_moot": True, "left_out": "the guard"}, "TESTED IN PART"),

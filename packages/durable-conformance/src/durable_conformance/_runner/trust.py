@@ -20,7 +20,7 @@ from durable_conformance._store_clauses import Clause, level_of, store_clauses
 from durable_core.contract import LEVELS, OwnClock
 
 Standing: TypeAlias = Literal[
-    "failed", "gap", "unselected", "unproven", "partial", "held", "skipped", "moot"
+    "failed", "closed", "gap", "unselected", "unproven", "partial", "held", "skipped", "moot"
 ]
 """What a test says of a store.
 
@@ -29,6 +29,7 @@ A partial test has held as far as it went. A moot one is of something that the s
 
 _WORST_FIRST: Final[Sequence[Standing]] = (
     "failed",
+    "closed",
     "gap",
     "unselected",
     "unproven",
@@ -47,13 +48,13 @@ _INDENT: Final = "    "
 
 
 def standing_of(result: Result) -> Standing:
-    """Returns what a result says of the store. A closed gap counts as one until it is removed."""
+    """Returns what a result says of the store."""
     if result.verdict in ("broken", "error"):
         return "failed"
     if result.is_moot and not result.left_out:
         return "moot"
     if result.verdict in ("gap", "closed"):
-        return "gap"
+        return result.verdict
     if result.verdict == "held" and result.left_out:
         return "partial"
     if result.verdict == "not covered" or result.left_out:
@@ -111,9 +112,13 @@ class Trust:
         return [f"{self._store}: {title}:", *lines] if lines else []
 
     def _verdict(self) -> list[str]:
+        if closed := self._by_level("closed"):
+            closed.insert(0, f"{self._store} fails the run until you remove these closed gaps:")
         if self._failures:
             failed = _lines_by_level(self._failures)
-            return [f"{self._store} cannot be trusted yet. These have failed:", *failed]
+            return [f"{self._store} cannot be trusted yet. These have failed:", *failed, *closed]
+        if closed:
+            return closed
         if self._unselected:
             missing = f"{self._unselected} of {len(cases())} tests have not run"
             return [f"{self._store}: only a whole run says what to trust it with, and {missing}"]
