@@ -112,7 +112,7 @@ def test_the_tests_run_whatever_plugins_there_are(folder: Path, mode: Sequence[s
     """They are plain functions, with event loops of their own."""
     done = pytest_run(folder, "-k", "LOAD_EMPTY or WAKE_COUNT or covered", *mode)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "some: of " in done.stdout
+    assert " clauses held, " in done.stdout
     assert "some: NOT TESTED:\n    several processes" in done.stdout
 
 

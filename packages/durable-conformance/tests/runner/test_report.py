@@ -183,7 +183,7 @@ def test_the_terminal_tells_clause_promise_sight_and_where_to_read() -> None:
         "seed: 0",
     ):
         assert part in text
-    assert "1 broken" in text.splitlines()[-1]
+    assert "1 failed" in text.splitlines()[-1]
 
 
 def test_a_system_without_fork_has_not_tested_processes(monkeypatch):

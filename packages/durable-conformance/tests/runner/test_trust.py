@@ -116,6 +116,20 @@ def test_one_test_that_has_not_held_in_full_takes_its_clause_out(changes, sectio
     assert "level 2: STR-READ" in report.summary.partition(section)[2]
 
 
+def test_the_grade_and_the_table_agree_with_the_summary():
+    in_part = report_with("ANY-WHOLE", left_out="46 programs")
+    others = [one for one in in_part.results if not one.left_out]
+    total = len(store_clauses())
+    for report, label in [
+        (in_part, "tested in part"),
+        (replace(in_part, results=others), "not selected in full"),
+    ]:
+        grade = f"mine: {total - 1} of {total} clauses held, 1 {label}"
+        assert str(report).startswith(grade)
+        assert pytest_summary(report).endswith(grade)
+        assert f"| ANY-WHOLE | {label} |" in to_markdown([report])
+
+
 def test_nothing_is_trusted_if_every_test_was_skipped():
     whole = report_with()
     skipped = [replace(one, verdict="not applicable") for one in whole.results]

@@ -10,7 +10,7 @@ held every required clause.
 from __future__ import annotations
 
 import textwrap
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, Literal, TypeAlias
 
@@ -38,6 +38,18 @@ _WORST_FIRST: Final[Sequence[Standing]] = (
     "skipped",
     "moot",
 )
+LABELS: Final[Mapping[Standing, str]] = {
+    "failed": "failed",
+    "closed": "gap closed",
+    "gap": "gap",
+    "unselected": "not selected in full",
+    "unproven": "not tested",
+    "partial": "tested in part",
+    "held": "held",
+    "skipped": "not tested",
+    "moot": "not applicable",
+}
+"""What the grade and the table call the standing of a clause."""
 _PURPOSES: Final = {
     1: "what core's engine needs",
     2: "what flow's features need",
@@ -92,7 +104,7 @@ class Trust:
             if "failed" in by_test.get(case.name, ())
         ]
         self._unselected = sum(case.name not in by_test for case in cases())
-        self._clauses: Mapping[Clause, Standing] = {
+        self.clauses: Mapping[Clause, Standing] = {
             clause: _worst(by_clause[clause]) for clause in store_clauses().values()
         }
 
@@ -107,6 +119,20 @@ class Trust:
             *self._section("for other kinds of store", self._for_other_stores()),
             *self._section("not offered", self._not_offered()),
         ]
+
+    @property
+    def held(self) -> int:
+        """How many clauses have held in full."""
+        return sum(standing == "held" for standing in self.clauses.values())
+
+    def grade(self) -> str:
+        """Returns how many clauses have each standing."""
+        counts = Counter(LABELS[one] for one in self.clauses.values() if one != "held")
+        labels = dict.fromkeys(LABELS.values())
+        others = [f"{counts[label]} {label}" for label in labels if counts[label]]
+        return ", ".join(
+            [f"{self._store}: {self.held} of {len(self.clauses)} clauses held", *others]
+        )
 
     def _section(self, title: str, lines: list[str]) -> list[str]:
         return [f"{self._store}: {title}:", *lines] if lines else []
@@ -180,11 +206,11 @@ class Trust:
     def _for_other_stores(self) -> list[str]:
         """Names the clauses that do not apply, although the store has their protocol."""
         absent = self._absent_protocols()
-        moot = [clause for clause, standing in self._clauses.items() if standing == "moot"]
+        moot = [clause for clause, standing in self.clauses.items() if standing == "moot"]
         return _lines_by_level([(one.level, one.id) for one in moot if one.owner not in absent])
 
     def _standings_at(self, level: int) -> dict[Clause, Standing]:
-        return {one: standing for one, standing in self._clauses.items() if one.level == level}
+        return {one: standing for one, standing in self.clauses.items() if one.level == level}
 
     def _protocols_at(self, level: int) -> dict[str, dict[Clause, Standing]]:
         protocols = defaultdict[str, dict[Clause, Standing]](dict)
