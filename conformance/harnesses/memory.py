@@ -94,10 +94,9 @@ class MemoryHarness(Harness[MemoryEffect]):
     offers: ClassVar[frozenset[Hook]] = frozenset(
         {"clock", "codec", "queues", "effects", "meter", "streams", "places", "retention"}
     )
+    has_server = False
     lacks: ClassVar[Mapping[Hook, str]] = {
         "skew": "its clock is the process's",
-        "wire": "its client is the store: no reply can be lost",
-        "kill": "it has no server",
         "loss": "a claim's storage cannot be lost",
         "processes": "it lives in one process",
         "restart": "it ends with its process",

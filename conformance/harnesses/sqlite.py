@@ -165,10 +165,9 @@ class SqliteHarness(Harness[SqliteEffect]):
             "retention",
         }
     )
+    has_server = False
     lacks: ClassVar[Mapping[Hook, str]] = {
         "skew": "its clock is the machine's, which all its clients share",
-        "wire": "its client is the store: no reply can be lost",
-        "kill": "it has no server",
         "loss": "a claim's storage cannot be lost",
         "clock": "its clock is the machine's",
     }

@@ -99,7 +99,7 @@ def assert_passes(project, scripts, command, selected):
     script = ["bash", "-ec", f"{command} --durable-quick -k '{selected}'"]
     done = subprocess.run(script, cwd=project, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "Folder: NOT TESTED:\n    a crash of the server (kill)" in done.stdout
+    assert "Folder: NOT TESTED:\n    a server that does not answer (stall)" in done.stdout
     assert (project / "vendor/durable_conformance/_suite/__pycache__").exists()
 
 

@@ -18,9 +18,8 @@ class FolderHarness(Harness[Never]):
     """How the kit opens the store, and what it may do to it."""
 
     offers = frozenset({"codec", "queues", "restart", "processes", "opener"})
+    has_server = False
     lacks = {
-        "wire": "its client is the store: no reply can be lost",
-        "kill": "it has no server",
         "loss": "a claim's storage cannot be lost",
         "retention": "nothing expires",
         "clock": "its clock is the machine's",

@@ -15,6 +15,7 @@ from durable_conformance._runner.engine import Result
 from durable_conformance._runner.report import Report, terminal, to_junit, to_markdown
 from durable_conformance._runner.trust import standing_of
 from durable_conformance._store_clauses import member_of, store_clauses
+from durable_conformance._suite._lossy_connection import Line, Unanswered
 from durable_core.contract import Description
 from mutants.harness import LabHarness
 from mutants.store import Checkpointer, Durable
@@ -202,3 +203,46 @@ def test_a_protocol_that_the_store_has_is_a_risk_whatever_the_harness_says():
     risks = check(WithoutStreams, only="STR-").summary.partition("not offered")[0]
     assert "streams (streams)" in risks
     assert "level 2: Streams" in risks
+
+
+class Hosted(LabHarness):
+    offers = LabHarness.offers - {"wire", "kill"}
+    lacks = dict.fromkeys(("wire", "kill"), "it is hosted")
+
+
+class Embedded(LabHarness):
+    offers = Hosted.offers
+    has_server = False
+
+
+class WithAServerToKill(Hosted):
+    offers = Hosted.offers | {"kill"}
+    has_server = False
+
+
+def test_a_store_without_a_server_cannot_lose_a_reply():
+    report = check(Embedded, only="CKP-CLAIM-REPEAT")
+    risks, _, moot = report.summary.partition("for other kinds of store")
+    assert "the harness says that there is none (has_server)" in risks
+    assert "(wire)" not in risks
+    assert "level 1: CKP-CLAIM-REPEAT" in moot
+    assert report.exit_code == 0
+
+
+@pytest.mark.parametrize("harness", [Hosted, WithAServerToKill])
+def test_a_store_with_a_server_leaves_a_repeat_unproven(harness):
+    risks = check(harness, only="CKP-CLAIM-REPEAT").summary.partition("NOT TESTED")[2]
+    assert "a lost reply (wire)" in risks
+    assert risks.endswith("level 1: CKP-CLAIM-REPEAT")
+
+
+def test_a_repeat_does_not_apply_once_the_call_was_seen_to_raise(monkeypatch):
+    async def raise_the_loss(_line, call, *_):
+        await call
+        raise Unanswered
+
+    monkeypatch.setattr(LabHarness, "absent", {"repeat": "the caller repeats"})
+    assert check(LabHarness, only="CKP-APPEND-REPEAT").held == 1
+    monkeypatch.setattr(Line, "attempt", raise_the_loss)
+    summary = check(LabHarness, only="CKP-APPEND-REPEAT").summary
+    assert summary.endswith("for other kinds of store:\n    level 1: CKP-APPEND-REPEAT")

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
 
 from durable_conformance._support.case import Case
 from durable_conformance._support.protocols import can_file, has_finisher
-from durable_conformance.harness import Hook
+from durable_conformance.harness import AnyHarness, Hook
 from durable_core import contract
 from durable_core.contract import Description, Durable, offers
+
+OF_A_SERVER: Final[frozenset[Hook]] = frozenset({"wire", "kill"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +27,12 @@ class Absences:
         return bool(needed & self.protocols or case.needs & self.hooks)
 
 
-async def absences_of(store: Durable[object], said: Description) -> Absences:
+def is_embedded(harness: AnyHarness) -> bool:
+    """Returns whether a harness says that there is no server, and offers no fault of one."""
+    return not harness.has_server and OF_A_SERVER.isdisjoint(harness.offers)
+
+
+async def absences_of(store: Durable[object], said: Description, harness: AnyHarness) -> Absences:
     """Asks a store as the engines do, and so also finds what a wrapper forwards."""
     missing = await _missing_protocols(store)
     has_subject: dict[Hook, bool] = {
@@ -33,6 +41,7 @@ async def absences_of(store: Durable[object], said: Description) -> Absences:
         "effects": said.transacts or contract.Host not in missing,
         "joined": said.joins or contract.Host not in missing,
         "halves": said.co_commits,
+        **dict.fromkeys(OF_A_SERVER, not is_embedded(harness)),
     }
     return Absences(
         frozenset(protocol.__name__ for protocol in missing),

@@ -11,7 +11,7 @@ class Judged(NamedTuple):
     """The verdict, what was promised, what was seen, and the traceback of the store's error.
 
     `left_out` is what the case had no time for, and `is_late` says that a call did not end.
-    `member` is that of `Result`.
+    `member` and `is_moot` are those of `Result`.
     """
 
     verdict: Verdict
@@ -21,3 +21,4 @@ class Judged(NamedTuple):
     left_out: str = ""
     is_late: bool = False
     member: str = ""
+    is_moot: bool = False

@@ -151,4 +151,4 @@ async def line(bench: Bench) -> AsyncGenerator[Line]:
             if not opened.has_declined:
                 raise
     if opened.has_declined:
-        raise NotApplicable(absent["repeat"])
+        raise NotApplicable(absent["repeat"], is_moot=True)

@@ -129,10 +129,14 @@ def alike(one: object, other: object) -> bool:
 
 
 class NotApplicable(Exception):
-    """The store has no such thing, and why. `left_out` is for the list of what was not tested."""
+    """The store has no such thing, and why. `left_out` is for the list of what was not tested.
 
-    def __init__(self, why: str, *, left_out: str = "") -> None:
+    `is_moot` says that the case has seen that the store cannot break what it tests.
+    """
+
+    def __init__(self, why: str, *, left_out: str = "", is_moot: bool = False) -> None:
         super().__init__(why)
+        self.is_moot = is_moot
         self.left_out = left_out
 
 
