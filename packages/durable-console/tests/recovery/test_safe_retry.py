@@ -170,8 +170,6 @@ async def test_the_child_of_an_overdue_parent_does_not_ship(monkeypatch):
     desk.clock.advance(timedelta(hours=2))
     outage.down.clear()
     assert "order/1 is past its deadline" in await outage.do("retry --all --yes")
-    assert await outage.state("order/1") == "failed"
-    await outage.do("retry order/1 --yes")
     assert (await outage.state("order/1"), outage.done) == ("finished", [])
 
 

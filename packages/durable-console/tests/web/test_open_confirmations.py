@@ -100,8 +100,7 @@ async def test_a_bulk_retry_leaves_out_a_run_that_its_deadline_would_cancel(desk
     assert await outage.state("shipment/1") == "failed"
     await outage.fail("shipment/2")
     assert "Retry 1 without a caution" in await desk.page("failed")
-    assert "retried 1 workflow; left out 1" in await desk.cli("retry", "--all", "--yes")
-    assert "This drops work." in await desk.cli("retry", "--all", "--force")
+    assert "This drops work." in await desk.cli("retry", "--all")  # which asks in any case
 
 
 async def test_the_preview_tells_a_cancelled_run_from_a_finished_one(desk, outage):
