@@ -192,6 +192,18 @@ def test_a_harness_says_that_its_store_does_not_repeat(absent, verdict, monkeypa
     assert result_of(raising, "DUR-BEGIN-REPEAT").verdict == verdict
 
 
+def test_a_store_that_claims_not_to_repeat_still_has_to_count_a_removal_right(monkeypatch):
+    async def reruns(old, self, *rest):
+        lost = self.memory.lost
+        count = await old(self, *rest)
+        return await old(self, *rest) if self.memory.lost > lost else count
+
+    monkeypatch.setattr(LabHarness, "absent", {"repeat": "it raises"})
+    result = result_of(changed(Durable, delete=reruns), "a_lost_reply_changes")
+    assert result.verdict == "broken"
+    assert "the count of a discard or a delete" in result.promised
+
+
 def test_a_store_that_does_not_repeat_still_loses_its_later_replies(monkeypatch):
     def lose_reply(self, nth=1):
         self.nth = nth

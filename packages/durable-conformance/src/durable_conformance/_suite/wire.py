@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from durable_conformance._models.programs.model import has_method
 from durable_conformance._suite._common import started, transacts
-from durable_conformance._suite._lossy_connection import Unanswered, line
+from durable_conformance._suite._lossy_connection import Line, Unanswered, line
 from durable_conformance._suite._lost_replies import (
     lose_each_reply,
     lose_replies_of_sweep,
@@ -31,12 +31,12 @@ async def a_lost_reply_changes_no_answer(bench: Bench) -> None:
     elsewhere = ("scheduler.", "checkpointer.publish", "checkpointer.transact", "deliver_or_start")
     writes = [one for one in writes_of(bench) if not one.method.startswith(elsewhere)]
     await lose_each_reply(bench, writes)
-    if "repeat" in bench.harness.absent:
-        return
+    make = Line.attempt if "repeat" in bench.harness.absent else Line.lossy  # which must not raise
     async with line(bench) as wire:  # the table omits the counts, which a caller's repeat changes
         for remove in (wire.durable.checkpointer.discard, wire.durable.delete):
-            count = await wire.lossy(remove(await started(bench)), "a removal")
-            same(count, 1, "the count of a discard or a delete whose first reply was lost")
+            with suppress(Unanswered):
+                count = await make(wire, remove(await started(bench)), "a removal", 0)
+                same(count, 1, "the count of a discard or a delete whose first reply was lost")
 
 
 @shows("ANY-REPEAT", "wire")
