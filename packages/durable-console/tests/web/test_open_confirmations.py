@@ -90,6 +90,15 @@ async def test_a_forced_retry_skips_a_run_that_has_failed_again(desk, outage):
     assert (job.skipped, await outage.state("shipment/1")) == (1, "failed")
 
 
+async def test_twin_a_forced_retry_takes_a_run_that_has_only_got_a_record(desk, outage):
+    await outage.fail("shipment/1")
+    job = BulkJob("retry", [await status(desk.store, "shipment/1")], is_safe=False)
+    await job.examine(desk.store)
+    await desk.store.checkpointer.supply("shipment/1", "late report", None)
+    await job.run(desk.store, batch_size=1)
+    assert await outage.state("shipment/1") == "due"
+
+
 async def test_a_bulk_retry_leaves_out_a_run_that_its_deadline_would_cancel(desk, outage):
     await start(desk.store, "shipment/1", deadline=DAY)
     await outage.work()

@@ -143,7 +143,7 @@ async def of_fork(store: Store, one: Listed, new: str, before: str) -> Confirmat
 
 def _calls_in(records: History) -> list[str]:
     """Returns the calls that have a result or a child, without a saga's undos and markers."""
-    calls = {**records, **started_by(records)}
+    calls = dict.fromkeys([*started_by(records), *records])  # a long list still shows children
     own = (call for call in calls if not keys.is_reserved(call))
     return [call for call in own if not call.startswith((UNDO, _MARKER))]
 

@@ -79,3 +79,17 @@ def _attempt_rows(rows: list[Row], lost: list[Row]) -> Iterator[Row]:
 def own_trace(trace: str) -> str:
     """Returns a traceback without the `StepFailed` that has ended a job."""
     return in_words_of_jobs(trace_without_step(trace, JOB_STEP))
+
+
+def without_pending_retries(timeline: Timeline) -> Timeline:
+    """Ends each step of an ended run that was given up or cancelled between two attempts."""
+    if timeline.outcome is None:
+        return timeline
+    return replace(timeline, rows=tuple(map(_ended_at_last_attempt, timeline.rows)))
+
+
+def _ended_at_last_attempt(row: Row) -> Row:
+    if row.kind != "step" or row.ended is not None or row.due is None or not row.attempts:
+        return row
+    last = row.attempts[-1]
+    return replace(row, due=None, ended=last.ended, has_failed=last.is_recorded)
