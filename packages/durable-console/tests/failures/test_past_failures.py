@@ -1,8 +1,13 @@
 """A failure that has been settled or retried reads as past, and no longer says what to do."""
 
+import asyncio
+from datetime import timedelta
+
 import pytest
 from desk import text_of
-from outage import Outage
+from outage import ONCE, Outage
+
+from durable_core import Retry
 
 INSTRUCTIONS = "do its work by hand"
 
@@ -43,6 +48,22 @@ async def test_twin_an_exception_of_the_application_with_a_similar_name_is_curre
     await outage.fail("charges/1")
     for said in await shown(outage, "charges/1"):
         assert ("ref 77" in said, "earlier, it failed" in said) == (True, False)
+
+
+async def test_a_failed_run_does_not_count_down_to_the_retry_of_a_sibling(outage):
+    later = Retry(timedelta(hours=1), timedelta(hours=1))
+
+    async def both(run):
+        await asyncio.gather(
+            run.step("first", outage.call, "ship", retry=later),
+            run.step("second", outage.call, "ship", retry=ONCE),
+        )
+
+    outage.functions["both"] = both
+    await outage.fail("both/1")
+    assert await outage.state("both/1") == "failed"
+    page, text = await shown(outage, "both/1")
+    assert (", until " in page, " waits " in text) == (False, False)
 
 
 async def test_the_parent_of_a_settled_child_does_not_ask_for_the_work(outage):

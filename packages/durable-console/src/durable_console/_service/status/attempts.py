@@ -82,9 +82,7 @@ def own_trace(trace: str) -> str:
 
 
 def without_pending_retries(timeline: Timeline) -> Timeline:
-    """Ends each step of an ended run that was given up or cancelled between two attempts."""
-    if timeline.outcome is None:
-        return timeline
+    """Ends each step that was between two attempts when its run has ended or failed."""
     return replace(timeline, rows=tuple(map(_ended_at_last_attempt, timeline.rows)))
 
 
