@@ -122,8 +122,8 @@ def test_no_page_is_wider_than_a_phone(browser, length):
         for page, action in (
             (pages["asking"], "answer"),
             (pages["lost"], "supply"),
+            (pages["order"], "fork"),
             (pages["order"], "force"),
-            (pages["refunding"], "fork"),
             (pages["refunding"], "revive"),
             (pages["shipment"], "delete"),
             (pages["parent"], "cancel"),
