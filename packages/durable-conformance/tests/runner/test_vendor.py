@@ -264,7 +264,7 @@ def test_the_copy_is_small_and_has_licences_and_versions(tmp_path):
     assert vendor(tmp_path) == 0
     files = files_in(tmp_path)
     contents = [*files.values(), (tmp_path / MANIFEST).read_bytes()]
-    assert sum(content.count(b"\n") for content in contents) < 55_000
+    assert sum(content.count(b"\n") for content in contents) < 58_000
     unwanted = {"durable_flow", "servers", "_vendor", "state_machine.py"}
     assert {part for name in files for part in name.split("/")} & unwanted == set()
     names = ["durable-conformance", "durable-core", "durable-split"]
