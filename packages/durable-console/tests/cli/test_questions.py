@@ -13,6 +13,7 @@ from outage import Outage
 
 import durable_core
 from asking import ask
+from durable_flow import BlockingClient
 from durable_flow.runtime import start, status
 from durable_flow.schedule import schedule
 
@@ -41,6 +42,18 @@ async def test_a_script_needs_yes_for_a_retry_that_a_deadline_turns_into_a_cance
     assert "This drops work." in await desk.cli("retry", "shipment/1")
     assert "retried 1" in await desk.cli("retry", "shipment/2")
     assert [await outage.state(f"shipment/{number}") for number in (1, 2)] == ["failed", "due"]
+
+
+async def test_so_it_does_for_a_result_that_a_deadline_turns_into_a_cancel(monkeypatch):
+    desk = Desk(monkeypatch)
+    outage = Outage(desk.store)
+    await start(desk.store, "lost/1", deadline=timedelta(hours=1))
+    await outage.fail("lost/1", cut_off=["pay"])
+    desk.clock.advance(timedelta(hours=2))
+    supply = "supply", "lost/1", "pay", '"paid"', "--safe"
+    assert "pass --yes" in await desk.cli(*supply)
+    assert await outage.state("lost/1") == "failed"
+    assert "will be cancelled" in await desk.cli(*supply, "--yes")
 
 
 async def test_a_trigger_names_the_run_that_it_would_cancel(monkeypatch):
@@ -89,3 +102,19 @@ async def test_a_person_is_asked_before_a_result_is_recorded(tmp_path):
         assert (declined.returncode, (await status(store, "lost/1")).state) == (1, "failed")
         accepted = in_terminal(url, 'supply lost/1 pay "paid" --safe', "y")
         assert (accepted.returncode, (await status(store, "lost/1")).state) == (0, "due")
+
+
+@pytest.mark.slow
+def test_a_person_is_asked_before_a_job_is_withdrawn(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    with BlockingClient(url) as client:
+
+        @client.job(name="mail")
+        async def mail() -> None: ...
+
+        mail.options(key=7).delay()
+        queued = client.call(lambda store: status(store, "mail/7"))
+        declined = in_terminal(url, "withdraw mail/7", "n")
+        assert (declined.returncode, "This drops work." in declined.stderr) == (1, True)
+        assert client.call(lambda store: status(store, "mail/7")) == queued
+        assert "is withdrawn" in in_terminal(url, "withdraw mail/7", "y").stdout

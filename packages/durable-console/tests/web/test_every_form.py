@@ -97,8 +97,6 @@ async def test_no_button_forces_or_ends_work_without_asking(desk):
             assert "force" not in press.fields, press
             continue
         answer = await ask(desk.site, f"/{press.action}", press.fields)
-        if press.action == "fork" and answer.status == 400:  # it would keep work that is undone
-            continue
         assert answer.status == 200, (press, text_of(answer.text))
         assert re.search('class="alarm-text hazards"', answer.text), press
         assert re.search('id="subjects">\\s*<li>', answer.text), press

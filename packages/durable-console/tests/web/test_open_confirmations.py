@@ -112,6 +112,20 @@ async def test_a_bulk_retry_leaves_out_a_run_that_its_deadline_would_cancel(desk
     assert "This drops work." in await desk.cli("retry", "--all")  # which asks in any case
 
 
+async def test_a_press_beside_a_running_retry_says_that_it_began_nothing(desk, outage, monkeypatch):
+    may_run = asyncio.Event()
+    monkeypatch.setattr(BulkJob, "run", lambda *_, **__: may_run.wait())
+    await outage.fail("shipment/1")
+    page = await desk.page("failed")
+    fields = hidden_fields(page.partition('action="revive-group"')[2])
+    await ask(desk.site, "/revive-group", fields)
+    forced = await confirm(desk.site, "/revive-group", fields | {"force": "yes"})
+    cookie = forced.headers["set-cookie"].partition(";")[0]
+    shown = await ask(desk.site, f"/{forced.headers['location']}", cookie=cookie)
+    assert "That press began nothing" in shown.text
+    may_run.set()
+
+
 async def test_the_preview_tells_a_cancelled_run_from_a_finished_one(desk, outage):
     await outage.fail("waits/1")
     await cancel(desk.store, "waits/1")
@@ -125,5 +139,6 @@ async def test_a_damaged_record_does_not_keep_a_request_from_being_ended(desk, a
     records = await desk.store.checkpointer.load("account/7/bad")
     for key, value in {**records, keys.INPUT: {}}.items():
         await desk.store.checkpointer.supply("account/7/damaged", key, value)
-    assert "damaged record" in await desk.cli(action, "account/7/damaged", "--dry-run")
+    said = await desk.cli(action, "account/7/damaged", "--dry-run")
+    assert "damaged record (KeyError)" in said
     assert (await confirm(desk.site, f"/{action}", {"workflow": "account/7/damaged"})).status == 303

@@ -132,7 +132,8 @@ class BulkActions:
         entry = JobEntry(job, await self._store.scheduler.now(), cause, later)
         for other in self.entries:  # nothing is awaited from here on, so two presses make one job
             if other.cause == cause and other.job.is_running:
-                return Done(page_of_failed(form, retry=other.id))
+                notice = "That press began nothing, because a retry of this cause was running."
+                return Done(page_of_failed(form, retry=other.id), notice)
         self._begin(entry, batch_size=1)  # so that workers are not flooded
         return Done(page_of_failed(form, retry=entry.id))
 
