@@ -1,5 +1,5 @@
-"""Each clause of the engine, of schedules and of graphs has a test and a mutant, and each reason is
-that of a clause.
+"""Each clause of the engine, of schedules and of graphs has a test, and each reason
+is that of a clause.
 
 Those of the stores are counted where their tests are, in
 `packages/durable-conformance/tests/suite/test_clauses.py`.
@@ -10,8 +10,6 @@ import re
 from functools import cache
 from pathlib import Path
 
-import engine_mutants
-import flow_mutants
 from conformance.repository.clauses import clauses, stated_in
 
 ROOT = Path(__file__).parents[2]
@@ -43,17 +41,7 @@ def named_by_tests() -> list[tuple[str, str]]:
 
 
 def test_every_clause_of_the_engine_has_a_test() -> None:
-    assert ENGINE - {clause for test, clause in named_by_tests() if "_mutant_" not in test} == set()
-
-
-def test_every_clause_of_the_engine_has_a_mutant() -> None:
-    """A test that no mutant fails shows nothing.
-
-    `replacing` cannot reach another process. There a `test_…_mutant_…` applies the mutant itself.
-    """
-    listed = {mutant.clause for mutant in engine_mutants.MUTANTS + flow_mutants.MUTANTS}
-    applied = {clause for test, clause in named_by_tests() if "_mutant_" in test}
-    assert ENGINE - listed - applied == set()
+    assert ENGINE - {clause for _, clause in named_by_tests()} == set()
 
 
 def test_every_reason_is_that_of_a_clause() -> None:

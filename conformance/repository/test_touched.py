@@ -29,7 +29,7 @@ def test_an_integration_selects_its_folder_and_not_the_whole_package():
         (f"{CORE}/src/durable_core/deleted/module.py", OF_ENGINES),
         (f"{FLOW}/src/durable_flow/runtime/_engine/replay.py", OF_ENGINES),
         (f"{FLOW}/tests/saga/conftest.py", [f"{FLOW}/tests/saga"]),
-        (f"{FLOW}/tests/support/details_mutants.py", [f"{FLOW}/tests"]),
+        (f"{FLOW}/tests/support/job_bench.py", [f"{FLOW}/tests"]),
         (f"{FLOW}/tests/django/project/settings.py", [f"{FLOW}/tests/django"]),
         (f"{FLOW}/pyproject.toml", [FLOW]),
         (

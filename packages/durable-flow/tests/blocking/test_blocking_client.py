@@ -7,7 +7,6 @@ import re
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import typing
 from concurrent.futures import ThreadPoolExecutor
@@ -39,9 +38,8 @@ def order(run: BlockingRun, amount: int) -> int:
 
 
 @pytest.fixture
-def url():
-    with tempfile.TemporaryDirectory() as folder:  # the runs of a mutant share a `tmp_path`
-        yield f"sqlite:///{folder}/shop.db"
+def url(tmp_path):
+    return f"sqlite:///{tmp_path}/shop.db"
 
 
 @pytest.fixture

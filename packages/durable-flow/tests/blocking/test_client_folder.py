@@ -3,7 +3,6 @@
 import asyncio
 import os
 import subprocess
-import tempfile
 from contextlib import chdir, nullcontext
 from datetime import timedelta
 from pathlib import Path
@@ -21,16 +20,14 @@ pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 
 
 @pytest.fixture
-def elsewhere():
+def elsewhere(tmp_path):
     """An empty folder, while the working directory is another one."""
-    with tempfile.TemporaryDirectory() as folder:  # the runs of a mutant share a `tmp_path`
-        here, other = Path(folder, "50% off? #1"), Path(folder, "elsewhere")
-        if os.name != "posix":
-            here = Path(folder, "50% off")
-        here.mkdir()
-        other.mkdir()
-        with chdir(here):
-            yield other
+    here = tmp_path / ("50% off? #1" if os.name == "posix" else "50% off")
+    other = tmp_path / "elsewhere"
+    here.mkdir()
+    other.mkdir()
+    with chdir(here):
+        yield other
 
 
 def fork():

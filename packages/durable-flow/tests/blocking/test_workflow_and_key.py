@@ -3,7 +3,6 @@
 import inspect
 from functools import partial
 from typing import get_overloads
-from uuid import uuid4
 
 import pytest
 
@@ -17,8 +16,7 @@ CALLS = ["delete", "failure", "fork", "revive", "tags_of", "told"]
 
 @pytest.fixture
 def client(tmp_path):
-    """Under a mutant, all tests get the same `tmp_path`."""
-    with BlockingClient(f"sqlite:///{tmp_path}/{uuid4()}.db") as client:
+    with BlockingClient(f"sqlite:///{tmp_path}/shop.db") as client:
         yield client
 
 

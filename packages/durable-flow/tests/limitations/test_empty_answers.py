@@ -68,7 +68,7 @@ SERVERS = [pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "
 
 @pytest.fixture(params=["sqlite", *SERVERS])
 async def failure(request, tmp_path):
-    url = f"sqlite:///{tmp_path}/{uuid4()}.db"  # a mutant's forks share the folder
+    url = f"sqlite:///{tmp_path}/shop.db"
     if request.param == "postgres":
         url = request.getfixturevalue("postgres_database")
     elif request.param == "redis":

@@ -2,7 +2,6 @@
 
 import asyncio
 import itertools
-import os
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -51,7 +50,7 @@ async def same(number) -> int:
 
 async def test_a_value_past_the_limit_is_refused_with_both_numbers(tmp_path):
     """RUN-SIZE: `open` takes the limits, and bytes count, not characters."""
-    url = f"sqlite:///{tmp_path}/{os.getpid()}.db"  # a mutant has a process of its own
+    url = f"sqlite:///{tmp_path}/shop.db"
     async with durable_core.open(url, limits=SizeLimits(value=1_000)) as store:
         await start(store, "w/1", "x" * 998)
         with pytest.raises(

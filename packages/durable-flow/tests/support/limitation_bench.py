@@ -1,4 +1,4 @@
-"""The fixtures of the tests of known limitations. A mutant would not see them in a conftest."""
+"""The fixtures of the tests of known limitations."""
 
 from datetime import timedelta
 

@@ -55,7 +55,7 @@ def store():
 
 @pytest.fixture
 def file(tmp_path):
-    return tmp_path / f"{uuid4()}.db"  # the runs with and without a mutant share the folder
+    return tmp_path / "shop.db"
 
 
 @pytest.fixture

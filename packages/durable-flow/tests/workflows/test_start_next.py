@@ -4,7 +4,6 @@ import asyncio
 import sqlite3
 from contextlib import closing
 from datetime import timedelta
-from uuid import uuid4
 
 import psycopg
 import pytest
@@ -53,7 +52,7 @@ async def store(request, tmp_path):
     if request.param == "memory":
         yield MemoryDurable()
         return
-    url = f"sqlite:///{tmp_path}/{uuid4()}.db"  # a mutant's forks share the folder
+    url = f"sqlite:///{tmp_path}/shop.db"
     if request.param == "postgres":
         url = request.getfixturevalue("postgres_database")
     elif request.param == "redis":

@@ -3,7 +3,6 @@
 import asyncio
 import functools
 import sqlite3
-import tempfile
 from contextlib import closing
 from datetime import timedelta
 
@@ -19,11 +18,11 @@ from durable_split import SplitDurable
 
 
 @pytest.fixture
-def path():
-    with tempfile.TemporaryDirectory() as folder:  # a mutant's process would share `tmp_path`
-        with closing(sqlite3.connect(f"{folder}/app.db")) as connection:
-            connection.execute("CREATE TABLE rows (text)")
-        yield f"{folder}/app.db"
+def path(tmp_path):
+    file = f"{tmp_path}/app.db"
+    with closing(sqlite3.connect(file)) as connection:
+        connection.execute("CREATE TABLE rows (text)")
+    return file
 
 
 @pytest.fixture

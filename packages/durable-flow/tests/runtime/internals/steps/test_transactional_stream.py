@@ -1,7 +1,6 @@
 """What a transactional step leaves in the buffer of its pass's stream."""
 
 import sqlite3
-import tempfile
 from contextlib import closing
 
 import pytest
@@ -13,11 +12,11 @@ from durable_flow.runtime import Worker, result, start, tell
 
 
 @pytest.fixture
-def path():
-    with tempfile.TemporaryDirectory() as folder:  # a mutant's process would share `tmp_path`
-        with closing(sqlite3.connect(f"{folder}/app.db")) as connection:
-            connection.execute("CREATE TABLE rows (text)")
-        yield f"{folder}/app.db"
+def path(tmp_path):
+    file = f"{tmp_path}/app.db"
+    with closing(sqlite3.connect(file)) as connection:
+        connection.execute("CREATE TABLE rows (text)")
+    return file
 
 
 @pytest.fixture
