@@ -99,7 +99,7 @@ async def test_a_batch(outage):
     await outage.do("supply billing/1 'bill 7' 0 --safe")
     assert await outage.state("billing/1") == "failed"
     await outage.do("retry billing/1")
-    # As the runbook says, children that have failed after their parent need further retries.
+    # As the page says, children that have failed after their parent need further retries.
     assert set(await billing.follow_advice("billing/1")) <= {"retry"}
     assert sorted(billing.charged) == [n for n in range(40) if n != 7]
     assert await outage.state("billing/1") == "finished"
