@@ -26,9 +26,9 @@ SHOWN_AS = {
     "EntityDecorator | _WithoutSteps | AnyEntity": "Entity",
 }
 
-REFERENCE = Path(__file__).parents[1] / "docs/reference"
-ENTRIES = {page.stem: ENTRY.findall(page.read_text("utf-8")) for page in REFERENCE.glob("*.md")}
-GUARANTEES = set(ENTRIES.pop("guarantees"))
+DOCS = Path(__file__).parents[1] / "docs"
+ENTRIES = {page: ENTRY.findall(page.read_text("utf-8")) for page in DOCS.rglob("*.md")}
+GUARANTEES = set(ENTRIES.pop(DOCS / "implementers/guarantees.md"))
 API = {entry for entries in ENTRIES.values() for entry in entries}
 
 

@@ -1,4 +1,4 @@
-# Included by each entry of docs/reference/guarantees.md, to show only the text of a docstring.
+# Included by each entry of docs/implementers/guarantees.md, to show only the text of a docstring.
 options:
   members: false
   show_root_heading: false

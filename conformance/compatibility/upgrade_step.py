@@ -16,8 +16,10 @@ _RUNTIME = "durable_flow.runtime"
 
 COMMAND = f"perl -pi -e 's/{_PATTERN}/{_RUNTIME}/g' $(git ls-files '*.py')"
 
-# A store needs no step.
-EXAMPLE_STORE = "docs/how-to/example_store"
+
+def example_store(tree: Path) -> Path:
+    """Returns the folder of the manual's example store, which needs no step."""
+    return next(tree.glob("docs/*/example_store/my_store.py")).parent
 
 
 def upgrade(program: str) -> str:
@@ -44,6 +46,7 @@ def upgraded(released: Checkout) -> Checkout:
 
 
 def _upgrade_files(tree: Path) -> None:
+    store = example_store(tree)
     for file in (*tree.rglob("*.py"), *tree.rglob("*.md")):
-        if not file.is_relative_to(tree / EXAMPLE_STORE):
+        if not file.is_relative_to(store):
             file.write_text(upgrade(file.read_text("utf-8")), "utf-8")

@@ -26,10 +26,10 @@ has examples. The exit code is 0 for success, 1 for an error, and 2 for wrong us
 
 | Input | Examples |
 | --- | --- |
-| [Store](console.md#durable_core.backend.urls.normalize) | a URL, or the path of an SQLite file |
-| [Duration](console.md#durable_flow.inputs.parse_duration) | `90s`, `1h30m`, `30 days` |
-| [Time](console.md#durable_flow.inputs.parse_time) | `2h`, `monday 9am`, `2026-12-01`, `9:00 UTC` |
-| [Value](console.md#durable_flow.inputs.parse_answer) | JSON, or in an answer `yes` or plain text |
+| [Store](tools.md#durable_core.backend.urls.normalize) | a URL, or the path of an SQLite file |
+| [Duration](tools.md#durable_flow.inputs.parse_duration) | `90s`, `1h30m`, `30 days` |
+| [Time](tools.md#durable_flow.inputs.parse_time) | `2h`, `monday 9am`, `2026-12-01`, `9:00 UTC` |
+| [Value](tools.md#durable_flow.inputs.parse_answer) | JSON, or in an answer `yes` or plain text |
 
 Unless you name a time zone, the CLI uses your machine's, and the console uses UTC. Both times in
 `--delay 1h --deadline 2h` count from now, whereas in Python the two durations add up.

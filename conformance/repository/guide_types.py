@@ -28,7 +28,7 @@ ROOT = Path(__file__).parents[2]
 _PATTERNS = ("README.md", "docs/**/*.md", "docs/llms.txt", "packages/*/README.md")
 
 _CHAPTERS = ROOT / "docs/guide"
-_DOWNLOADS = ROOT / "docs/how-to/example_store"  # modules that the pages link to, and import
+_DOWNLOADS = ROOT / "docs/implementers/example_store"  # modules that the pages link to, and import
 
 _BLOCK = re.compile(
     r"(?P<comments>(?:<!--[^\n]*-->\s*)*)^ *```python\n(?P<code>.*?)^ *```",

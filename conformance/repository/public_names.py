@@ -70,7 +70,7 @@ class Reference:
 
     def __init__(self, root: Path) -> None:
         self.source = Source(root)
-        self._documented = set(_documented(self.source, root / "docs" / "reference"))
+        self._documented = set(_documented(self.source, root / "docs"))
         self._documented.update(_implementations(self.source, self._documented))
 
     def undocumented(self) -> list[str]:
@@ -225,7 +225,7 @@ def _with_members(member: Member) -> Iterator[tuple[str, Definition]]:
 
 def _documented(source: Source, pages: Path) -> Iterator[Definition]:
     """Yields what mkdocstrings renders for the lines `::: path` of the pages."""
-    for page in sorted(pages.glob("*.md")):
+    for page in sorted(pages.rglob("*.md")):
         for path, block in _DIRECTIVE.findall(page.read_text("utf-8")):
             options: dict[str, str] = dict(_OPTION.findall(block.replace(_NO_DUNDERS, "")))
             if unknown := options.keys() - _MODELLED_OPTIONS - _LAYOUT_OPTIONS:

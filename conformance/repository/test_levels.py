@@ -32,12 +32,12 @@ def test_a_protocol_is_defined_in_the_folder_of_its_level(level):
 
 @EACH_LEVEL
 def test_the_reference_shows_a_protocol_on_the_page_of_its_level(level):
-    page = (ROOT / f"docs/reference/contract-{FOLDERS[level]}.md").read_text("utf-8")
+    page = (ROOT / f"docs/implementers/contract-{FOLDERS[level]}.md").read_text("utf-8")
     assert sorted(re.findall(r"(?m)^::: durable_core\.contract\.(\w+)", page)) == names_at(level)
 
 
 @EACH_LEVEL
 def test_the_guide_names_a_protocol_under_its_level(level):
-    guide = (ROOT / "docs/how-to/writing-a-store.md").read_text("utf-8")
+    guide = (ROOT / "docs/implementers/writing-a-store.md").read_text("utf-8")
     section = guide.partition(f"\n## Level {level}:")[2].partition("\n## ")[0]
     assert [name for name in names_at(level) if f"`{name}`" not in section] == []

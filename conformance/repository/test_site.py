@@ -134,24 +134,24 @@ def test_the_menu_shows_only_the_pages_of_its_tab(site):
     with chromium() as browser:
         browser.look(1400, 900, "light")
         browser.open(site)
-        assert browser.run(TABS) == ["Guide", "In depth", "Operate", "Reference"]
+        assert browser.run(TABS) == ["Guide", "In depth", "Operate", "Reference", "Implementers"]
         assert browser.run(IS_IN_MENU, "12. Changing code")
         assert not browser.run(IS_IN_MENU, "Rate limits")
 
 
-def test_the_menu_hides_the_internals_until_you_ask(site):
+def test_the_internals_are_only_in_the_menu_for_implementers(site):
     with chromium() as browser:
         browser.look(1400, 900, "light")
         browser.open(f"{site}reference/api/")
         assert browser.run(IS_IN_MENU, "Benchmarks")
         assert not browser.run(IS_IN_MENU, "Store contract")
-        browser.open(f"{site}reference/citus/")
+        browser.open(f"{site}implementers/hooks/")
         assert browser.run(IS_IN_MENU, "Store contract")
 
 
 def test_simulate_comes_first_on_its_page(site):
     with chromium() as browser:
-        browser.open(f"{site}reference/testing/")
+        browser.open(f"{site}reference/tools/")
         module, first, *_ = browser.run(HEADINGS)
     assert first == f"{module}.simulate"
 
@@ -160,12 +160,11 @@ def test_the_menu_leads_from_a_task_to_its_reference(site):
     with chromium() as browser:
         browser.look(1400, 900, "light")
         browser.open(f"{site}reference/api/")
-        for kind in ("job", "workflow"):
-            browser.open(browser.run(MENU, f"Write a {kind}"))
+        for kind, entry in ("job", "Jobs and schedules"), ("workflow", "Workflows and steps"):
+            browser.open(browser.run(MENU, entry))
             assert re.match(rf"@{kind}\W+Declares a {kind}", browser.run(OPENING))
             assert not re.search(r"Returns:\s+Type\s+Description\s+object", browser.run(OPENING))
         assert "durable_flow.saga.Saga" in browser.run(HEADINGS)
-        browser.open(browser.run(MENU, "Write a step"))
         assert "durable_core.Retry" in browser.run(HEADINGS)
 
 

@@ -16,8 +16,8 @@ from durable_conformance.servers.fixtures import (  # noqa: F401 - fixtures
 )
 
 ROOT = Path(__file__).parents[2]
-HOW_TO = ROOT / "docs" / "how-to" / "writing-a-store.md"
-EXAMPLE = ROOT / "docs" / "how-to" / "example_store"
+HOW_TO = ROOT / "docs" / "implementers" / "writing-a-store.md"
+EXAMPLE = ROOT / "docs" / "implementers" / "example_store"
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(920)]
 

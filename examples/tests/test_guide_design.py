@@ -15,7 +15,7 @@ from durable_core.errors import Fenced
 from durable_flow.runtime import cancel
 from examples.tests.pages import GUIDE, Page, blocks_of
 
-NAME = "../explanation/where-the-guarantee-lives"
+NAME = "../implementers/where-the-guarantee-lives"
 TEXT = (GUIDE / f"{NAME}.md").read_text("utf-8")
 ID = "story/1"
 ENGINES = {"core": durable_core, "flow": durable_flow.runtime}

@@ -43,6 +43,7 @@ async def test_a_race_survives_a_crash(answers, said):
 
 def test_the_low_level_programs_print_their_results(capsys):
     Page("../reference/low-level-api")
+    Page("../implementers/your-own-queue")
     assert capsys.readouterr().out == "Finished(value='offer for Ada')\n"
 
 

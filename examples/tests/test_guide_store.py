@@ -14,7 +14,7 @@ import pytest
 from packaging.requirements import Requirement
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs/how-to/writing-a-store.md"
+PAGE = ROOT / "docs/implementers/writing-a-store.md"
 START = """
 import asyncio, durable_core
 
