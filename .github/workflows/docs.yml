@@ -4,7 +4,7 @@ name: docs
 on:
   push:
     branches: [main]
-    paths: [docs/**, mkdocs.yml, packages/*/src/**, .ci/docs, .ci/clauses.py, .github/workflows/docs.yml]
+    paths: [docs/**, mkdocs.yml, packages/*/src/**, .ci/docs, conformance/site/clauses.py, .github/workflows/docs.yml]
   workflow_dispatch:
 
 permissions:

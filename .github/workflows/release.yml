@@ -18,7 +18,7 @@ jobs:
       - uses: actions/checkout@v7.0.1
       - uses: astral-sh/setup-uv@v8.2.0
       - id: tag
-        run: .ci/plan "$GITHUB_REF_NAME" >>"$GITHUB_OUTPUT"
+        run: conformance/packaging/plan "$GITHUB_REF_NAME" >>"$GITHUB_OUTPUT"
 
   build:
     needs: plan
@@ -32,7 +32,7 @@ jobs:
       - run: uv build --no-sources --package "$NAME" --out-dir dist
       - run: uv run --locked --no-default-groups --group release twine check --strict dist/*
       - name: the wheel works beside the released siblings
-        run: .ci/wheel_alone "$NAME" dist
+        run: conformance/packaging/wheel_alone "$NAME" dist
       - uses: actions/upload-artifact@v7.0.1
         with:
           name: dist
@@ -78,5 +78,5 @@ jobs:
           NAME: ${{ needs.plan.outputs.name }}
           VERSION: ${{ needs.plan.outputs.version }}
         run: |
-          .ci/changes "$NAME" "$VERSION" >notes.md
+          conformance/packaging/changes "$NAME" "$VERSION" >notes.md
           gh release create "$GITHUB_REF_NAME" dist/* --title "$NAME $VERSION" --notes-file notes.md --verify-tag

@@ -49,7 +49,7 @@ _LAYOUT_OPTIONS = {
     "show_symbol_type_toc",
 }
 _NO_DUNDERS = 'filters: ["!^_"]'  # hides no public name
-_ONLY_CLAUSES = '--8<-- ".ci/clauses.yml"'  # includes options that hide the heading
+_ONLY_CLAUSES = '--8<-- "conformance/site/clauses.yml"'  # includes options that hide the heading
 _DECORATOR = re.compile(r'heading: "@(\w+)"')
 # An entry of `Args:` or `Attributes:`
 _DESCRIBED = re.compile(r"^    (\w+)(?: \(\w+\))?: ", re.MULTILINE)

@@ -151,5 +151,5 @@ def test_core_and_one_store_run_a_workflow_without_flow(
         ["pip", "install", "--python", python, core, requirement],
     ):
         subprocess.run(["uv", "--quiet", *command], cwd=tmp_path, check=True)
-    done = ran(python, "-P", ROOT / ".ci" / "core_alone.py", url, within=tmp_path)
+    done = ran(python, "-P", ROOT / "conformance/packaging/core_alone.py", url, within=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,6 +1,7 @@
 """A history that an earlier version of each framework has written goes on in the installed one.
 
-`.ci/newest` runs this with the newest versions, which may name a step or read a record differently.
+`conformance/packaging/newest` runs this with the newest versions, which may name a step or read a
+record differently.
 Never rewrite a file in `histories`. To add those of the installed versions, run this file.
 """
 

@@ -1,7 +1,6 @@
 """Imports every module of an installed package, and refuses one that comes from the source tree."""
 
 import importlib
-import importlib.util
 import pkgutil
 import sys
 from pathlib import Path

@@ -26,7 +26,7 @@ SHOWN_AS = {
     "EntityDecorator | _WithoutSteps | AnyEntity": "Entity",
 }
 
-DOCS = Path(__file__).parents[1] / "docs"
+DOCS = Path(__file__).parents[2] / "docs"
 ENTRIES = {page: ENTRY.findall(page.read_text("utf-8")) for page in DOCS.rglob("*.md")}
 GUARANTEES = set(ENTRIES.pop(DOCS / "implementers/guarantees.md"))
 API = {entry for entries in ENTRIES.values() for entry in entries}

@@ -1,4 +1,4 @@
-"""The pytest plugin of `.ci/newest`: Sentry is set up before the first import of the tests.
+"""The pytest plugin of `newest`: Sentry is set up before the first import of the tests.
 
 It fails the run if one of our modules does not come from a wheel, or if Sentry's integration of an
 agent framework has seen nothing. It works in one process only, and so without `-n`.

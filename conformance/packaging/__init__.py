@@ -1,0 +1,1 @@
+"""Checks of the built distributions, and the scripts of a release."""
