@@ -56,10 +56,10 @@ class Page(dict[str, object]):
 
 
 class FormerRecipes(Page):
-    """The pages on signals and messages, with the programs of `former_recipes.py`."""
+    """The page on signals and messages, with the programs of `former_recipes.py`."""
 
     def __init__(self) -> None:
-        super().__init__("signals", "messages")
+        super().__init__("messages")
         self.add_file("former_recipes.py")
 
 

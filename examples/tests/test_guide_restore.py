@@ -116,7 +116,7 @@ async def test_a_new_subscription_with_the_number_of_a_lost_one_is_charged(shop)
 
 
 async def test_each_rent_is_booked_once(shop):
-    page, books = page_with_service("signals", "book_rent")
+    page, books = page_with_service("messages", "book_rent")
 
     async def pay(*months):
         async with shop.running([page["rent"]]) as (store, work):

@@ -1,6 +1,7 @@
 """Each saga of the guide balances a ledger under faults, and the checkout needs each rule."""
 
 import re
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -10,35 +11,35 @@ from sqlalchemy import create_engine, text
 
 from durable_conformance.testing import simulate, skip_time
 from durable_core import Finished
-from durable_flow import Workflow
+from durable_flow import NotAsked, Workflow
 from durable_flow.runtime import cancel
 from examples.tests.effects import strike_calls
 from examples.tests.pages import GUIDE, Page
+from examples.tests.redelivery import NO_FAULTS
 from examples.tests.test_reference_sagas import CONVERSION, with_conversion
 
-FILES = GUIDE / "sagas.md", GUIDE / "undos.md", Path(__file__).with_name("former_sagas.py")
+FILES = GUIDE / "sagas.md", Path(__file__).with_name("former_sagas.py")
 SOURCE = "".join(file.read_text() for file in FILES) + CONVERSION
 HOUR = timedelta(hours=1)
-ACTIONS = ("reserve", "charge", "ship", "send_invoice", "print_label", "create_machine", "install")
+ACTIONS = ("reserve", "charge", "ship", "send_invoice", "create_machine")
 UNDOES = {
     "release": "reserve",
     "refund": "charge",
-    "void_label": "print_label",
     "remove_machine": "create_machine",
-    "uninstall": "install",
 }
 APPROVED = {"approved": True}
 # the result and the ledger of a run that completes, and the signals that it needs
 SAGAS = {
     "checkout": ("shipped", ["reserve", "charge", "ship"], APPROVED),
-    "membership": ("admitted", ["charge"], APPROVED),
-    "lease": ("signed", ["charge"], {"tenant's signature": "Ada", "owner's signature": "Bob"}),
+    "lease": (
+        "signed",
+        ["charge", "ship"],
+        {"tenant's signature": "Ada", "owner's signature": "Bob"},
+    ),
     "purchase": (True, ["charge", "ship"], {}),
     "converted_order": ("shipped", ["charge", "ship"], {}),
-    "postage": ("shipped", ["charge", "print_label", "ship"], {}),
     "hosting": ("machine", ["create_machine", "charge"], {}),
-    "subscription": ("subscribed", ["install", "charge"], {}),
-    "tour": ("booked", ["reserve", "reserve"], APPROVED),
+    "tour": ("booked", ["reserve", "reserve", "charge"], APPROVED),
 }
 # an action that is refused, "silence" for signals that never come, or nothing
 CASES = [
@@ -114,19 +115,19 @@ async def all_or_nothing(page, name, refused, sim):
     if ended == Finished(value):
         assert ledger.standing == actions
     else:
-        assert ledger.standing in ([], ["print_label"])  # whose undo is optional
+        assert ledger.standing == []
         assert refused or sim.cancelled
 
 
 @pytest.fixture
 def page():
-    return with_conversion(Page("sagas", "undos").add_file("former_sagas.py"))
+    return with_conversion(Page("sagas").add_file("former_sagas.py"))
 
 
 def test_each_saga_of_the_page_is_simulated():
     functions = re.findall(r"def (\w+)\(run.*\n((?: .*\n)+)", SOURCE)
     sagas = {name for name, body in functions if "Saga(run)" in body}
-    assert sagas == {*SAGAS, "sale", "camera_rental", "ride"}
+    assert sagas == {*SAGAS, "sale", "pickup", "ride"}
 
 
 @pytest.mark.slow
@@ -145,7 +146,7 @@ async def test_the_counter_is_exact(page, tmp_path, free, refused):
     async def scenario(sim):
         ledger = Ledger(page, refused)
         if free:
-            strike_calls(sim, page, "charge", "refund")
+            strike_calls(sim, page, "charge")
         with engine.begin() as connection:
             connection.execute(text("DROP TABLE IF EXISTS stock"))
             connection.execute(text(f"CREATE TABLE stock AS SELECT 'van' AS item, {free} AS free"))
@@ -163,30 +164,6 @@ async def test_the_counter_is_exact(page, tmp_path, free, refused):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("refused", ["", "ship"])
-async def test_a_deposit_comes_back_whenever_its_rental_is_cancelled(page, refused):
-    rental = page["camera_rental"]
-    refunds_after_cancel = []
-
-    async def scenario(sim):
-        ledger = Ledger(page, refused)
-        await rental.start(sim.store, 1)
-        await sim.run(until=24 * HOUR)
-        if await rental.result(sim.store, 1) is not None and "ship" not in ledger.standing:
-            assert ledger.standing == []
-            assert refused or sim.cancelled
-            return
-        assert ledger.standing == ["charge", "ship"]
-        await rental.signal(sim.store, 1, "returned", True)
-        assert await sim.run(until=rental.id(1)) == Finished("shipped")
-        assert ledger.standing == ["ship"]
-        refunds_after_cancel.append(sim.cancelled)
-
-    await simulate(scenario, [rental])
-    assert refused or any(refunds_after_cancel)
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("is_unlocked", [False, True])
 async def test_a_ride_is_invoiced_or_refunded(page, is_unlocked):
     ride = page["ride"]
@@ -201,6 +178,36 @@ async def test_a_ride_is_invoiced_or_refunded(page, is_unlocked):
         assert is_ridden == is_unlocked or sim.cancelled
 
     await simulate(scenario, [ride])
+
+
+@pytest.mark.parametrize(
+    "skip",
+    [pytest.param(NO_FAULTS, id="plain"), pytest.param([], id="faults", marks=pytest.mark.slow)],
+)
+@pytest.mark.parametrize("events", ["", "collected", "collected cancel", "cancel collected"])
+async def test_a_collected_item_stays_paid_although_no_worker_runs(page, skip, events):
+    pickup, may_hand_over = page["pickup"], page["may_hand_over"]
+
+    async def scenario(sim):
+        ledger = Ledger(page)
+        strike_calls(sim, page, "charge", "refund")
+        await pickup.start(sim.store, 1)
+        await sim.run(until=HOUR)
+        is_handed_over = False
+        for event in events.split():
+            if event == "collected":
+                is_handed_over = await may_hand_over(sim.store, 1)
+                assert await may_hand_over(sim.store, 1) == is_handed_over
+            else:
+                with suppress(NotAsked):
+                    await pickup.cancel(sim.store, 1)
+            sim.clock.advance(timedelta(minutes=1))
+        is_collected = await sim.run(until=pickup.id(1)) == Finished("collected")
+        assert ledger.standing == (["charge"] if is_collected else [])
+        assert is_collected == is_handed_over == await may_hand_over(sim.store, 1)
+        assert is_collected == events.startswith("collected") or sim.cancelled
+
+    await simulate(scenario, [pickup], skip=skip, fail_on_io=True)
 
 
 NEXT_LINE = "\n" + " " * 12
@@ -329,29 +336,3 @@ async def test_the_log_of_an_open_block_has_the_line_of_the_page(page, durable, 
     await cancel(durable, "checkout/1")
     assert (await order.after(HOUR)).cancelled
     assert order.ledger.standing == []
-
-
-@pytest.mark.parametrize(("refused", "said"), [("", "rejected"), ("charge", "charge was refused")])
-async def test_the_handler_tells_the_causes_apart(page, durable, refused, said):
-    Ledger(page, refused)
-    membership = page["membership"]
-    await membership.start(durable, 1)
-    await skip_time(durable, [membership], until=membership.id(1))
-    assert await membership.result(durable, 1) == Finished(said)
-
-
-@pytest.mark.parametrize("is_down", [False, True])
-async def test_the_refund_soon_follows_the_optional_undo(page, durable, is_down):
-    ledger, postage = Ledger(page, "ship"), page["postage"]
-    ledger.down = {"void_label"} if is_down else set()
-    await postage.start(durable, 1)
-    await skip_time(durable, [postage], until=timedelta(seconds=16))
-    assert ledger.standing == (["print_label"] if is_down else [])
-
-
-async def test_the_deadline_runs_the_undo_that_is_a_child(page, durable):
-    ledger, subscription = Ledger(page), page["subscription"]
-    ledger.lost.add("charge")
-    await subscription.start(durable, 1, deadline=HOUR)
-    await skip_time(durable, workflows_of(page), until=subscription.id(1))
-    assert (await subscription.result(durable, 1), ledger.standing) == (Finished("removed"), [])

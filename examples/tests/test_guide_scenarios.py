@@ -120,7 +120,7 @@ async def test_an_order_is_paid_exactly_if_it_ships(events):
 
 @pytest.mark.slow
 async def test_a_decision_counts_as_soon_as_its_request_is_sent():
-    page = Page("signals")
+    page = Page("messages")
 
     async def scenario(sim):
         effects = Effects(page, repeatable=["send_request"])

@@ -17,8 +17,7 @@ NO_HANDLERS = re.compile(r"main|scenario|late_confirmation|collected_goods|test_
 # The senders of each source, under the file whose tests repeat their requests.
 TESTED = {
     "test_guide_repeats.py": {
-        "signals.md": "decide rent_paid",
-        "messages.md": "add_item add_row document_changed",
+        "messages.md": "decide rent_paid add_item add_row document_changed",
         "cancellation.md": "cancel_order",
         "runs.md": "place_order",
         "exactly-once.md": "place_order",
@@ -28,9 +27,10 @@ TESTED = {
     },
     "test_guide_first_chapters.py": {"04-jobs.md": "<script>", "06-waiting.md": "decide"},
     "test_guide_later_chapters.py": {
-        "08-payments.md": "cancel_order confirm call_off may_hand_over",
+        "08-payments.md": "cancel_order",
         "09-entities.md": "add pay announce collect give_back credit_order",
     },
+    "test_guide_sagas.py": {"sagas.md": "may_hand_over"},
     "test_guide_production.py": {"11-production.md": "place"},
     "test_guide_handing_over.py": {"steps.md": "hand_over"},
     "test_guide_entities.py": {
