@@ -3,8 +3,6 @@
 Run `python -m conformance.report [STORE …]`.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Each command retries the same failed jobs, or the failed children of one parent.
 the Python of another release takes its turn too.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

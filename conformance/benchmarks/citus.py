@@ -4,8 +4,6 @@ Run it with `python -m conformance.benchmarks.citus`. All nodes share this machi
 show what Citus costs, and not how it scales.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools
@@ -14,7 +12,6 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Iterable, Sequence
 from datetime import timedelta
-from typing import TypeVar
 
 import psycopg
 from psycopg.rows import TupleRow
@@ -27,7 +24,6 @@ from durable_flow.runtime import Run, Worker, joined, result, send, start
 from durable_postgres import PostgresDurable, SqlEffect
 from durable_postgres._schema import printed
 
-T = TypeVar("T")
 Connection = psycopg.AsyncConnection[TupleRow]
 
 MINUTE = timedelta(minutes=1)
@@ -90,7 +86,7 @@ class Commits:
     def _read_total(self) -> int:
         return sum(number(node, TWO_PHASE) for node in self._cluster.nodes)
 
-    async def count(self, kind: str, calls: Iterable[Awaitable[T]]) -> list[T]:
+    async def count[T](self, kind: str, calls: Iterable[Awaitable[T]]) -> list[T]:
         """Awaits the calls in turn, and returns their results."""
         results = [await call for call in calls]
         before, self._total = self._total, self._read_total()

@@ -4,8 +4,6 @@ Run `python -m conformance.benchmarks.copying sqlite redis postgres`. The source
 `night_shift`.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import subprocess

@@ -1,7 +1,5 @@
 """An empty datastore of each kind for a benchmark, set up as in production."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Generator
 from contextlib import contextmanager

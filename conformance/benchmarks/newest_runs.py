@@ -3,8 +3,6 @@
 It prints the CPU time of `Workflow.runs` in this process and in the server together. Linux only.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

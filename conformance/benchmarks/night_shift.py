@@ -9,8 +9,6 @@ tag is also timed without the start of a process. With `--keep`, it then waits, 
 asked.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -5,8 +5,6 @@ pure Python. Both commands stay up, each on a queue of its own, and take turns i
 a change in the machine's speed affects both. Starting the processes is not measured.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

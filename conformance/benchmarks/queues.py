@@ -4,8 +4,6 @@ Two worker commands, each on its own datastore, take turns to run empty jobs: on
 and the other 14. Each job returns the CPU time of its process, so the enqueuing is not counted.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import time

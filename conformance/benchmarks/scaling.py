@@ -4,8 +4,6 @@ Run it with `python -m conformance.benchmarks.scaling`, on Linux. All servers sh
 so it reports CPU time and counts, and no throughput.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import statistics

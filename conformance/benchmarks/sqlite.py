@@ -8,8 +8,6 @@ Every round measures everything once, each time on a new file, so that a slow mi
 falls on all alike. What is printed are medians; read the ratios, and compare no two runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -1,7 +1,5 @@
 """The figures of several rounds in a Markdown table."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import median
 

@@ -4,8 +4,6 @@
 killed. The figure is the time from the end of that duration until the last lost step has begun.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -4,8 +4,6 @@ One tenant enqueues many jobs, and then another tenant enqueues one. Only then d
 It counts how many of the backlog begin before the single job, with a limit for each tenant.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import time

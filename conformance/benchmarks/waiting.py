@@ -3,8 +3,6 @@
 One worker runs each workflow up to its wait. Then some of them get their answer, one at a time.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

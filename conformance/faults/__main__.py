@@ -1,7 +1,5 @@
 """Run it: `python -m conformance.faults sqlite --minutes 20 --seed 7`."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

@@ -3,8 +3,6 @@
 An assembly takes its parts from the stock one by one, and then handles its customer's notes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -4,13 +4,11 @@
 what the lost steps have done, so it may have more of such a workflow. The ledger may not.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from types import MappingProxyType
-from typing import Final, TypeAlias
+from typing import Final
 
 from conformance.faults.exports import Export
 from conformance.faults.payouts import Payout
@@ -20,7 +18,7 @@ from conformance.faults.writers import Writer
 from durable_core import Failed
 from examples.payments.ledger import Charge
 
-Line: TypeAlias = tuple[str, str, int]
+type Line = tuple[str, str, int]
 """A line of the ledger in the store's database: whose transfer, which account, how many cents came
 or went.
 """

@@ -4,8 +4,6 @@ Two more are settings, made in `worker.py`: "impatient" gives up what fails once
 answers before the disk has it. "writes late" is no defect, and must leave the count green.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -13,15 +11,13 @@ from contextlib import suppress
 from dataclasses import asdict, replace
 from datetime import datetime, timedelta
 from itertools import count
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from conformance.faults.workload import Ended, Transfer, transfer_of
 from durable_core import keys
 from durable_core.contract import Durable, Pass, Recorded, Start, Starter, Turn, Wait
 from durable_core.errors import Fenced
 from durable_core.parsing import parsed
-
-T = TypeVar("T")
 
 TOKENS: Final = 300
 """So many later tokens a pass tries that has lost its workflow."""
@@ -107,7 +103,7 @@ def _does_not_fence(durable: Durable[object]) -> None:
     checkpointer = durable.checkpointer
     recorded, applied = checkpointer.record, checkpointer.transact
 
-    async def as_anybody(holder: Pass, call: Callable[[Pass], Awaitable[T]]) -> T:
+    async def as_anybody[T](holder: Pass, call: Callable[[Pass], Awaitable[T]]) -> T:
         with suppress(Fenced):
             return await call(holder)
         history = await checkpointer.history(holder.workflow)

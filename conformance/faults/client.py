@@ -3,8 +3,6 @@
 Run as `python -m conformance.faults.client ORDER KIND NAME PORT`. KIND is `async` or `blocking`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

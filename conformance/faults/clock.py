@@ -3,8 +3,6 @@
 What they measure with, the monotonic clock, stays right.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Mapping
 from importlib.util import find_spec

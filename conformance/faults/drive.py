@@ -1,7 +1,5 @@
 """One run: customers make transfers under faults, then all is repaired and counted."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """Jobs that snooze until an export is ready, in each of the workers' queues."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

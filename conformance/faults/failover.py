@@ -4,8 +4,6 @@ The stores and the two workers have their default options. The effects are noted
 the failover cannot reach them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -3,8 +3,6 @@
 Each is a function that breaks something and says whether that struck; `Place.put_right` undoes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -15,7 +13,7 @@ from contextlib import closing, suppress
 from datetime import timedelta
 from functools import partial
 from random import Random
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 
 from conformance.faults import supervised
 from conformance.faults.clock import environment, library
@@ -43,7 +41,7 @@ LARGE: Final = 10_000_000
 STRIKES: Final = 10.0
 """Seconds within which a fault that waits for its moment must strike."""
 
-Fault: TypeAlias = Callable[[Scene, Random], Awaitable[bool]]
+Fault = Callable[[Scene, Random], Awaitable[bool]]
 
 # ------------------------------------------------------------------------------------------ workers
 

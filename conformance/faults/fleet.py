@@ -1,7 +1,5 @@
 """The worker processes: each is replaced when it ends, and can be killed, stopped or drained."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

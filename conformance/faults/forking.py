@@ -4,8 +4,6 @@ Orders come as lines on the standard input. A child reports through a connection
 makes starts until the driver closes its side. `writers.py` is the other end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -22,14 +20,14 @@ from dataclasses import asdict, dataclass
 from functools import partial
 from itertools import count
 from random import Random
-from typing import Final, NoReturn, TypeAlias
+from typing import Final, NoReturn
 
 from durable_core.contract import Client
 from durable_flow.runtime import start
 from examples.payments.stores import insisted
 
-Start: TypeAlias = Callable[[str], Awaitable[object]]
-Opener: TypeAlias = Callable[[], AbstractAsyncContextManager[Start]]
+type Start = Callable[[str], Awaitable[object]]
+type Opener = Callable[[], AbstractAsyncContextManager[Start]]
 """Opens a store for the process that calls it, and yields a function that starts a workflow."""
 
 PATIENCE: Final = 60.0

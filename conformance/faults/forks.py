@@ -1,7 +1,5 @@
 """The fault `fork`: clients and a worker fork amid their writes, and their children write too."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import AsyncGenerator

@@ -4,8 +4,6 @@ A loss may take the notes that its server had acknowledged, and steps may run ag
 history must be one that an uninterrupted run could have written, and must agree with the ledger.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import zip_longest
 

@@ -1,7 +1,5 @@
 """Operators, who revive and cancel parents and children while the faults go on."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The operator's workload: a parent whose child often fails, at a payment that must not repeat."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Where the workflows and the money are: a file, or servers with their network."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sqlite3

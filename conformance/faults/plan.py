@@ -1,7 +1,5 @@
 """What a run is to do."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

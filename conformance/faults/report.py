@@ -1,7 +1,5 @@
 """What a run has found."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A purchase ships one parcel itself and two through children, each in a transacti
 Its refund notes how many have shipped by then, so a later one shows in the count.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Mapping

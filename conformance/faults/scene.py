@@ -1,13 +1,11 @@
 """What the faults act on, and the door through which customers reach the store meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from conformance.faults.fleet import Fleet
 from conformance.faults.places import Place
@@ -15,8 +13,6 @@ from conformance.faults.worker import opened
 from conformance.faults.writers import Writer
 from durable_core import Durable
 from durable_core.errors import DurableError
-
-T = TypeVar("T")
 
 AWAY: Final = 300.0
 """Seconds for which the store may be away before a customer gives up, and the run with it."""
@@ -69,7 +65,7 @@ class Door:
         finally:
             self._is_safe.set()
 
-    async def call(self, what: Callable[[Durable[object]], Awaitable[T]]) -> T:
+    async def call[T](self, what: Callable[[Durable[object]], Awaitable[T]]) -> T:
         """Ask until there is an answer that no loss takes back."""
         while True:
             answer, is_safe = await self.risk(what)
@@ -77,7 +73,7 @@ class Door:
                 return answer
             await self._is_safe.wait()
 
-    async def risk(self, what: Callable[[Durable[object]], Awaitable[T]]) -> tuple[T, bool]:
+    async def risk[T](self, what: Callable[[Durable[object]], Awaitable[T]]) -> tuple[T, bool]:
         """Ask until there is an answer, and also say whether it is safe from a loss.
 
         Errors of the driver say that the store is away; those of the library are ours.

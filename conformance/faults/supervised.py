@@ -3,8 +3,6 @@
 Run as `python -m conformance.faults.supervised ORDER`. Each of its processes prints its pid.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

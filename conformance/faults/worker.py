@@ -6,8 +6,6 @@ It says on its standard output when a pass begins and ends, so that a fault can 
 that has work in hand. On its standard input, it takes orders to fork.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
@@ -19,7 +17,7 @@ from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
 from functools import partial
 from signal import SIGTERM
-from typing import TYPE_CHECKING, Final, TypeAlias, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import durable_core
 from conformance.faults.assemblies import assemble
@@ -50,7 +48,7 @@ if TYPE_CHECKING:  # each store is there only where it is used
     from durable_postgres import SqlEffect
     from durable_redis import LuaEffect
 
-Functions: TypeAlias = dict[str, Callable[[Run[object]], Awaitable[object]]]
+type Functions = dict[str, Callable[[Run[object]], Awaitable[object]]]
 
 LEASE: Final = timedelta(seconds=2)
 """How soon a killed worker's workflows are taken up by another one. In earnest it is a minute."""

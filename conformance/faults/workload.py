@@ -4,22 +4,18 @@ A transfer holds money, charges a card, waits for an answer and for letters, and
 everything back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict, dataclass
 from datetime import timedelta
 from random import Random
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final
 
 from durable_core import StepFailed
 from durable_core.errors import OutcomeUnknown
 from durable_flow.runtime import Run
 from examples.payments.bank import Bank, Declined
-
-E = TypeVar("E")
 
 FULL_CARD: Final = "full"
 EMPTY_CARD: Final = "empty"
@@ -27,7 +23,7 @@ NAP: Final = timedelta(seconds=0.3)
 HEAD_START: Final = timedelta(seconds=0.05)
 PATIENCE: Final = timedelta(seconds=2)
 
-Move: TypeAlias = Callable[[str, str, str, int], E]
+type Move[E] = Callable[[str, str, str, int], E]
 """Gives an effect that moves money in the store's own database: whose transfer, from where, to
 where, how many cents.
 """
@@ -98,7 +94,7 @@ def planned(seed: int, number: int) -> list[Transfer]:
     ]
 
 
-class Bodies(Generic[E]):
+class Bodies[E]:
     """The code of the workflows.
 
     Odd releases do one thing more than even ones, and both work on the same workflows.

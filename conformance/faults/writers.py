@@ -1,7 +1,5 @@
 """The forked children and the clients, as the driver sees them. `forking.py` is the other end."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """An application on a blocking connection, for the cases of `Host`."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Generator
 from contextlib import closing, contextmanager

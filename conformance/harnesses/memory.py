@@ -1,7 +1,5 @@
 """The harness of the memory double, and of two memory halves behind a `SplitDurable`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The harnesses of durable-redis: one node, a cluster, Sentinel, every kind of client, split."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import (

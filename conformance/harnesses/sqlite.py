@@ -1,7 +1,5 @@
 """The harness of durable-sqlite, and of its two halves behind a `SplitDurable`."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import (

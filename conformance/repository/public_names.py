@@ -18,18 +18,16 @@ The source is read with griffe, as mkdocstrings reads it, and is not run. So a n
 nor a plain `self.name = …` in `__init__` defines.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import griffe
 
-Member: TypeAlias = griffe.Object | griffe.Alias
+type Member = griffe.Object | griffe.Alias
 
 _DIRECTIVE = re.compile(r"^::: (\S+)\n((?: +\S.*\n)*)", re.MULTILINE)
 _OPTION = re.compile(r"(\w+): *(\[.*?\]|\w+)")

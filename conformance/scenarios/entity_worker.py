@@ -7,13 +7,12 @@ import asyncio
 import sys
 from collections.abc import Iterator
 from datetime import datetime, timedelta
-from typing import TypeAlias
 
 from conformance.scenarios.place import Place
 from durable_flow import current_request, entity
 from durable_flow.runtime import Run, Worker
 
-Entries: TypeAlias = list[tuple[int, datetime]]
+type Entries = list[tuple[int, datetime]]
 
 DELAY = timedelta(milliseconds=300)
 

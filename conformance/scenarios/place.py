@@ -1,7 +1,5 @@
 """Where a scenario happens: one datastore, opened as often as needed, in any process."""
 
-from __future__ import annotations
-
 import importlib
 import itertools
 import json
@@ -11,15 +9,12 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
-from typing import TypeVar
 
 from durable_conformance import Effects, Harness, Opening
 from durable_core.contract import Durable, Pass
 from durable_core.keys import ORDER
 from durable_flow.runtime.run import Run
 from durable_flow.testing._passes import Outcome, resume
-
-T = TypeVar("T")
 
 MINUTE = timedelta(minutes=1)
 _numbers = itertools.count(1)
@@ -110,7 +105,7 @@ async def claimed(durable: Durable[object], workflow: str = "w") -> Pass:
     return holder
 
 
-async def advance(
+async def advance[T](
     durable: Durable[object], body: Callable[[Run[object]], Awaitable[T]], workflow: str = "w"
 ) -> Outcome[T]:
     """Make one pass, and release whatever comes of it."""

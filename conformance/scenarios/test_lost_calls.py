@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from datetime import timedelta
-from typing import TypeAlias, cast
+from typing import cast
 
 import psycopg
 import pytest
@@ -18,7 +18,7 @@ from durable_core.contract import Turn, Wait
 from durable_postgres import PostgresDurable
 from durable_redis import RedisDurable
 
-Store: TypeAlias = PostgresDurable | RedisDurable
+type Store = PostgresDurable | RedisDurable
 NOW, HOUR, DAY = timedelta(0), timedelta(hours=1), timedelta(days=1)
 
 CALLS: dict[str, Callable[[Store, Turn], Awaitable[object]]] = {

@@ -1,7 +1,5 @@
 """Run the shop: `python -m examples.payments`."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import secrets

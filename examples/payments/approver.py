@@ -3,8 +3,6 @@
 python -m examples.payments.approver URL BATCH ORDERS SEED
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from contextlib import suppress

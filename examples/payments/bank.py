@@ -1,7 +1,5 @@
 """The client of the payment gateway. Each request and reply is one line of JSON."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Runs one batch of orders, from submission to audit, while workers are killed."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """The audit: compares the workflows' results with the stock, the ledger and the notifications."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

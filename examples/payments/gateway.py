@@ -6,8 +6,6 @@ It prints its port, and serves requests of one JSON line each. At random it is b
 executes a request and disconnects without a reply.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """The payment gateway's ledger, in a file that no workflow writes to."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,13 +1,11 @@
 """The orders of a batch, with their planned funds and approvals."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from random import Random
-from typing import Literal, TypeAlias
+from typing import Literal
 
-Answer: TypeAlias = Literal["approved", "rejected"]
+type Answer = Literal["approved", "rejected"]
 
 PRICES: Mapping[str, int] = {"accordion": 99_900, "banjo": 24_900, "cello": 129_900, "drum": 19_900}
 CUSTOMERS = ("ada", "blaise", "carl", "david", "emmy")

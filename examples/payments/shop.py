@@ -1,12 +1,10 @@
 """The workflows of the shop."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Final, Literal, Protocol, TypeAlias
+from typing import Final, Literal, Protocol
 
 from durable_core import Client
 from durable_flow import Retry, Run, StepFailed, workflow
@@ -14,8 +12,8 @@ from examples.payments.bank import Declined
 from examples.payments.orders import Order
 from examples.payments.stock import Count, Stock
 
-Decision: TypeAlias = Literal["approved", "rejected", "expired"]
-Outcome: TypeAlias = Literal["shipped", "declined", "rejected", "expired"]
+type Decision = Literal["approved", "rejected", "expired"]
+type Outcome = Literal["shipped", "declined", "rejected", "expired"]
 
 DECISIONS: tuple[Decision, ...] = ("approved", "rejected", "expired")
 APPROVAL: Final = timedelta(seconds=5)

@@ -4,12 +4,10 @@ It is in the store's database, so a stock movement and its step's record are one
 has its own form of transactional step, and therefore its own class here.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, Literal, Protocol
 
 from examples.payments.orders import Order
 
@@ -20,28 +18,27 @@ if TYPE_CHECKING:  # so that only the store in use has to be installed
     from durable_postgres import SqlEffect
     from durable_redis import LuaEffect
 
-E_co = TypeVar("E_co", covariant=True)
 SCHEMES: Final = ("sqlite", "postgresql", "redis", "rediss", "redis+cluster", "redis+sentinel")
 """The URL schemes that have a stock class."""
 
-Place: TypeAlias = Literal["free", "reserved", "shipped"]
+type Place = Literal["free", "reserved", "shipped"]
 
 
-class Stock(Protocol[E_co]):
+class Stock[E](Protocol):
     """Transactional steps on the warehouse.
 
     None is idempotent, so a movement that ran twice would show in the audit.
     """
 
-    def opened(self, batch: str, levels: Mapping[str, int], /) -> E_co:
+    def opened(self, batch: str, levels: Mapping[str, int], /) -> E:
         """Add the initial stock."""
         ...
 
-    def moved(self, order: Order, source: Place, target: Place, /) -> E_co:
+    def moved(self, order: Order, source: Place, target: Place, /) -> E:
         """Move an order's articles from one place to another."""
         ...
 
-    def counted(self, batch: str, /) -> E_co:
+    def counted(self, batch: str, /) -> E:
         """Return the stock and the movements."""
         ...
 

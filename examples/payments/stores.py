@@ -1,15 +1,11 @@
 """The options for opening a store, and retries while it is unavailable."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from durable_flow import DurableError
-
-T = TypeVar("T")
 
 PATIENCE: Final = 20.0
 """How many seconds a store may be unavailable."""
@@ -21,7 +17,7 @@ def options(url: str) -> dict[str, object]:
     return {"partitions": 1} if url.startswith("redis") else {}
 
 
-async def insisted(call: Callable[[], Awaitable[T]], patience: float = PATIENCE) -> T:
+async def insisted[T](call: Callable[[], Awaitable[T]], patience: float = PATIENCE) -> T:
     """Retry an idempotent call while the store is unavailable, whatever its driver raises."""
     until, pause = time.monotonic() + patience, 0.05
     while True:

@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from durable_flow import BlockingClient, CurrentRequest, Retry, current_job, entity
 from examples.subscriptions.provider import Provider
@@ -26,8 +26,8 @@ class Payment:
     is_paid: bool
 
 
-Message: TypeAlias = Payment | Literal["subscribe", "cancel", "period over", "overdue"]
-Status: TypeAlias = Literal["new", "trial", "charging", "active", "past due", "ended"]
+type Message = Payment | Literal["subscribe", "cancel", "period over", "overdue"]
+type Status = Literal["new", "trial", "charging", "active", "past due", "ended"]
 
 
 @dataclass

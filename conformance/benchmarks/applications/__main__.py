@@ -6,8 +6,6 @@ DBOS is left out if it is not installed. The first round warms up and is not cou
 A ratio is the median of the ratios within each round.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import importlib

@@ -3,8 +3,6 @@
 Its default is SERIALIZABLE. The removal of its checkpoints at the end of a workflow is not timed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Generator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Steps and starts of durable. Steps are timed inside their workflow, without its start and end."""
 
-from __future__ import annotations
-
 import asyncio
 from uuid import uuid4
 

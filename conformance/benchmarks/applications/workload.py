@@ -1,15 +1,12 @@
 """What the variants share: how they are timed, and the ORM transaction."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from sqlalchemy import Engine, create_engine, make_url, orm
 
 # makes so many calls, one after another, and returns the seconds that they took
-Variant: TypeAlias = Callable[[int], Awaitable[float]]
+type Variant = Callable[[int], Awaitable[float]]
 
 
 def timed(count: int, call: Callable[[int], object]) -> float:

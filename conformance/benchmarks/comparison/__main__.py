@@ -6,8 +6,6 @@ Temporal also needs its `temporal` program on the PATH. A system that is not ins
 Rounds are interleaved, and each round of a system has a process and a datastore of its own.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import importlib

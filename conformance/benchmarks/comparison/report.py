@@ -1,17 +1,14 @@
 """The figures of all rounds as a Markdown table, and as a chart."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from html import escape
 from statistics import median
-from typing import TypeAlias
 
 from conformance.benchmarks.comparison.workloads import WORKLOADS, Workload
 from conformance.benchmarks.tables import format_number, format_rounds, format_table
 
 # by system and by the title of a workload, one figure for each round
-Figures: TypeAlias = Mapping[str, Mapping[str, Sequence[float]]]
+type Figures = Mapping[str, Mapping[str, Sequence[float]]]
 
 _CHARTED = (WORKLOADS[4], WORKLOADS[0])
 _WIDTH, _LABELS, _BARS, _ROW = 720, 220, 410, 24  # pixels

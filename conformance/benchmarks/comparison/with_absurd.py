@@ -5,8 +5,6 @@ An SDK object has one connection, so there are several clients and several worke
 polling for the result. All of that favours it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

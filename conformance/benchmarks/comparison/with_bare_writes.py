@@ -3,23 +3,20 @@
 Concurrent writes share a commit. There is no queue, worker, fence, lease or notification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sqlite3
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, closing
-from typing import TypeAlias
 
 import psycopg
 from redis.asyncio import Redis
 
 from conformance.benchmarks.comparison.workloads import RECEIPT, VALUE, Shape, System, new_id
 
-Row: TypeAlias = tuple[str, str, str]
-Commit: TypeAlias = Callable[[list[Row]], Awaitable[None]]
+type Row = tuple[str, str, str]
+type Commit = Callable[[list[Row]], Awaitable[None]]
 
 _TABLE = "CREATE TABLE step (workflow text, key text, value text, PRIMARY KEY (workflow, key))"
 _UNNEST = "INSERT INTO step SELECT * FROM unnest(%b::text[], %b::text[], %b::text[])"

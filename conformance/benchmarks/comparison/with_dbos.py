@@ -4,8 +4,6 @@ In `with_dbos_async` all functions are async. `run` calls the workflow directly,
 Its queues poll every 50 ms instead of every second. Both favour it. It exports no telemetry.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator

@@ -3,8 +3,6 @@
 `engine` is the module that has these three: flow's runtime, or core in `with_core`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator

@@ -5,8 +5,6 @@ server's throttle on task polling are off, which favours it. The server listens 
 port, has no UI, and does not look for a newer version.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator

@@ -1,7 +1,5 @@
 """What every system is asked to do, and how that is measured."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import random
@@ -11,11 +9,11 @@ import uuid
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Literal, Protocol, TypeAlias
+from typing import Literal, Protocol
 
 AT_ONCE = 50
 
-Shape: TypeAlias = Literal["flat", "typed", "gathered"]
+type Shape = Literal["flat", "typed", "gathered"]
 """Steps in sequence that return `VALUE` or `RECEIPT`, or gathered ones that return `VALUE`."""
 
 

@@ -7,8 +7,6 @@ That server asks GitHub for its latest release when it starts, even with its tel
 Rounds are interleaved, and each round of a system has a process and a server of its own.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import importlib

@@ -1,7 +1,5 @@
 """A new server for each round. Each listens on loopback only, and flushes every commit."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """What each system implements: a counter for each key, with its client and its worker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager

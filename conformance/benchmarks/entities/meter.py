@@ -1,7 +1,5 @@
 """The CPU time of this process and its server, and the commits of Postgres."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Generator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The loads. Each returns the cost of one message, from its sending to its end."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass

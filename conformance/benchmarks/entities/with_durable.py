@@ -1,7 +1,5 @@
 """The counter as an entity, in both forms."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ It does not keep ids or replies, so a repeated message counts twice. It wakes it
 so it works within one process only.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncGenerator

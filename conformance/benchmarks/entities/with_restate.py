@@ -1,7 +1,5 @@
 """The counter as a virtual object of Restate, served by Hypercorn and called over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncGenerator

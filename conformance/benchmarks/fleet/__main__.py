@@ -12,8 +12,6 @@ opening  a new process that starts one workflow, 25 ms from Postgres
 Each measurement has its own processes and server. With `--baseline`, two releases take turns.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import json

@@ -1,7 +1,5 @@
 """Measures one case with the release of this Python, and prints its figures as JSON."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Chats that are long enough for the workflow cache, and what one message to them costs."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """The throughput of one worker for a backlog of one-step workflows, with and without a limit."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """What a new process pays to import a library, connect to Postgres, start one job and close."""
 
-from __future__ import annotations
-
 import statistics
 import subprocess
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """How late the timers of cached workflows fire while jobs keep every worker full."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

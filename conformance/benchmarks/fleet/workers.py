@@ -4,8 +4,6 @@ The processes are forked, so that each case imports its libraries once. Replies 
 so that waiting for them costs the store nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import multiprocessing
@@ -15,12 +13,11 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Generator, Mapping
 from contextlib import ExitStack, contextmanager
 from multiprocessing.connection import Connection
-from typing import TypeAlias
 
 import durable_core
 from durable_flow.runtime import Run, Worker, send, start
 
-Workflows: TypeAlias = Mapping[str, Callable[[Run], Awaitable[object]]]
+type Workflows = Mapping[str, Callable[[Run], Awaitable[object]]]
 
 _reply_reader, _reply_writer = multiprocessing.Pipe(duplex=False)
 

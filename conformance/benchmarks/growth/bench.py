@@ -10,14 +10,14 @@ from contextlib import AbstractAsyncContextManager, contextmanager
 from datetime import timedelta
 from itertools import islice
 from types import FrameType
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core import Finished, Store
 from durable_core.contract import Catalog, Pass, Turn
 from durable_flow.runtime import Run, Worker, result, start
 
-Body: TypeAlias = Callable[[Run], Awaitable[object]]
-Method: TypeAlias = Callable[..., Awaitable[object]]
+type Body = Callable[[Run], Awaitable[object]]
+type Method = Callable[..., Awaitable[object]]
 
 _CONCURRENT_CALLS = 20
 

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
-from typing import TypeAlias, TypedDict, Unpack
+from typing import TypedDict, Unpack
 
 from conformance.benchmarks.growth.bench import Bench, Body, call_for_each
 from durable_core import Retry
@@ -15,7 +15,7 @@ from durable_flow.limit import Limit
 from durable_flow.runtime import Again, Run, answer, send, signal, start, tell, told
 from durable_flow.schedule import schedule
 
-Program: TypeAlias = Callable[[Bench, int], Coroutine[object, object, None]]
+type Program = Callable[[Bench, int], Coroutine[object, object, None]]
 
 
 @dataclass(frozen=True, slots=True)

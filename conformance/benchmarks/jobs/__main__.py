@@ -11,8 +11,6 @@ A row names the system, its server, and whether the job is a plain or an async f
 that logs a line for each job fails the run.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import json

@@ -1,7 +1,5 @@
 """The client of one system, which enqueues jobs and starts the system's worker command."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import inspect

@@ -1,7 +1,5 @@
 """The CPU time of other processes, on Linux."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What is measured of each system. Each workload returns its figures by the column's title."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Callable

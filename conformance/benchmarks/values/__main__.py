@@ -17,15 +17,14 @@ from importlib import import_module
 from importlib.util import find_spec
 from statistics import geometric_mean
 from tempfile import TemporaryDirectory
-from typing import TypeAlias
 
 import durable_flow
 from conformance.benchmarks.tables import format_table
 from conformance.benchmarks.values.shapes import SHAPES, Shape
 from conformance.benchmarks.values.with_durable import PATHS, measure_paths
 
-Converters: TypeAlias = dict[str, Callable[[object, type[object]], object]]
-Times: TypeAlias = dict[str, float]
+type Converters = dict[str, Callable[[object, type[object]], object]]
+type Times = dict[str, float]
 
 LEAST_RATIO = 0.25  # noise in the subtraction must not bring a figure near zero
 keys = itertools.count()

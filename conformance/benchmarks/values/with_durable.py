@@ -2,18 +2,16 @@
 
 import time
 from collections.abc import Awaitable, Callable
-from typing import Never, TypeVar
+from typing import Never
 
 from durable_core.contract import Durable
 from durable_flow import BlockingClient, workflow
 from durable_flow.runtime import Run, Worker
 
-F = TypeVar("F", bound=Callable[..., object])
-
 PATHS = ("step", "its replay", "start", "job", "child", "replay past it", "signal")
 
 
-def annotated(declared: object, *names: str) -> Callable[[F], F]:
+def annotated[F: Callable[..., object]](declared: object, *names: str) -> Callable[[F], F]:
     def annotate(function: F) -> F:
         function.__annotations__.update(dict.fromkeys(names, declared))
         return function

@@ -3,13 +3,11 @@
 A loss excuses nothing here. Whatever has run again, the receiver must have what the sender has now.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TypeAlias, cast
+from typing import cast
 
 from conformance.faults.books import Verdict
 from conformance.faults.crossings.couriers import COURIER, Complaint
@@ -17,7 +15,7 @@ from conformance.faults.crossings.gifts import JAR, THANKS, WALLET, receipt_for
 from conformance.faults.crossings.raffles import RAFFLE, ROUND
 from durable_core import Failed, Finished
 
-End: TypeAlias = Finished[object] | Failed | None
+type End = Finished[object] | Failed | None
 
 
 @dataclass(slots=True)

@@ -3,8 +3,6 @@
 Several wallets send to one jar, so a gift's place in it can differ after a loss too.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from conformance.faults.crossings.draws import draw

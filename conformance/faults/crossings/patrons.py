@@ -1,7 +1,5 @@
 """Patrons, who keep entities, parents, jobs and schedules busy while the faults go on."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Sequence
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Waits until the workflows have handed over all that they owe each other."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final, cast

@@ -11,12 +11,9 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from conformance.scenarios.applications.sweep import Break, Sweep, application_named
 from conformance.scenarios.applications.timed_sweep import TimedSweep
-
-T = TypeVar("T")
 
 _ROOT = Path(__file__).parents[3]
 # A release is asked in `virtual_time` of its own, because that patches private names of the engine.
@@ -39,7 +36,7 @@ class Released:
     tree: Path
     environment: Mapping[str, str]
 
-    def call(self, function: Callable[..., T], *arguments: object) -> T:
+    def call[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Returns what a function of this module returns under the release."""
         virtual_time = self.tree / "conformance/scenarios/programs/virtual_time.py"
         with tempfile.TemporaryDirectory() as folder:

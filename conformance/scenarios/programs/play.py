@@ -1,7 +1,5 @@
 """What the nodes of a program share during one pass."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """A workflow as a tree of calls, and what happens to it from outside."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import takewhile

@@ -5,8 +5,6 @@ group decided. It is *binding* once an effect that it led to has begun, or the w
 every later pass has to begin with it. Which path a race takes is never checked.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import dataclass, field

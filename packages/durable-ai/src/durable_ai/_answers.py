@@ -1,7 +1,5 @@
 """Calls a model again when its recorded response has made the workflow fail."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from contextlib import contextmanager
 from typing import Never

@@ -4,8 +4,6 @@ A record names a class, but nothing is imported or called because of that: the c
 already, and hold data.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 from collections.abc import Iterator, Mapping

@@ -4,15 +4,13 @@ replayed.
 The changes are part of the step's own record, so a crash cannot separate them from its result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from asyncio.tasks import sleep
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from contextlib import ExitStack, contextmanager, suppress
-from typing import Any, Never, NotRequired, TypeAlias, TypedDict, TypeVar  # noqa: TID251 # a record is what an adapter made
+from typing import Any, Never, NotRequired, TypedDict  # noqa: TID251 # a record is what an adapter made
 
 from durable_ai._exact import is_scalar
 from durable_ai._snapshots import (
@@ -32,8 +30,6 @@ from durable_flow.runtime.events import log
 from durable_flow.runtime.hooks.attempt import internal_step
 from durable_flow.runtime.run import Run
 
-T = TypeVar("T")
-
 # turns of the event loop in which the other calls of a model's response reach their steps
 _TURNS_TO_BEGIN = 3
 _SECONDS_TO_BEGIN = 1.0  # how long those steps get to be replayed, or to begin
@@ -47,10 +43,10 @@ class Changes(TypedDict):
     beside: NotRequired[str]  # where steps ran at the same time: the key of the first one
 
 
-AllChanges: TypeAlias = dict[str, Changes]
+type AllChanges = dict[str, Changes]
 
 
-async def watched_step(
+async def watched_step[T](
     run: Run[Never],
     key: str,
     step_function: Callable[[], Awaitable[T]],

@@ -5,8 +5,6 @@ A value that JSON has stands for itself. Any other is a list that begins with a 
 `["tuple", [1, 2]]`.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from base64 import b64decode, b64encode

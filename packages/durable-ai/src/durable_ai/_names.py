@@ -5,8 +5,6 @@ run of which agent, at which turn; the calls of a tool have the id that the mode
 is recorded with its response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import Counter
@@ -15,7 +13,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import timedelta
 from secrets import token_hex
-from typing import Never, TypeAlias, TypedDict, cast
+from typing import Never, TypedDict, cast
 from weakref import WeakKeyDictionary, ref
 
 from durable_core.errors import Misconfigured
@@ -23,7 +21,7 @@ from durable_flow.runtime.events import log
 from durable_flow.runtime.run import Run
 from durable_flow.runtime.run.current import running
 
-Task: TypeAlias = "asyncio.Task[object]"
+type Task = asyncio.Task[object]
 
 
 class StepOptions(TypedDict, total=False):

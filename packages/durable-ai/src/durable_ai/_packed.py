@@ -5,8 +5,6 @@ LangGraph's own form turns a tuple into a list, and a time zone into an offset. 
 the exact form beside it.
 """
 
-from __future__ import annotations
-
 import sys
 from base64 import b64decode, b64encode
 from collections import deque

@@ -11,9 +11,7 @@ runs, because it may count for later calls. Tests: `test_approvals.py`.
 `waits=False`, a *note* stands for the question: a step without a result.
 """
 
-from __future__ import annotations
-
-from typing import Literal, Never, TypeAlias
+from typing import Literal, Never
 
 from durable_ai._names import names_of
 from durable_ai._questions import ASKED
@@ -22,7 +20,7 @@ from durable_flow.runtime.hooks.attempt import internal_step
 from durable_flow.runtime.run import Run
 from durable_flow.runtime.run.current import history_of, is_recorded
 
-Note: TypeAlias = Literal["needed", "waived", "denied"]
+type Note = Literal["needed", "waived", "denied"]
 
 
 def was_asked(run: Run[Never], call: str, kind: Literal["approval", "result"] = "approval") -> bool:

@@ -4,8 +4,6 @@ The exception keeps its type, so that fallbacks, retry policies and `except` cla
 outside a workflow.
 """
 
-from __future__ import annotations
-
 import math
 import time
 import traceback

@@ -1,7 +1,5 @@
 """Human in the loop: each question of an agent is recorded, and the workflow awaits its answer."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from asyncio.tasks import sleep

@@ -1,7 +1,5 @@
 """Finds what has changed inside an object, as JSON, and makes the same changes to another one."""
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import json
@@ -9,7 +7,7 @@ from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any, Literal, NotRequired, TypeAlias, TypedDict  # noqa: TID251 # a context holds anything
+from typing import Any, Literal, NotRequired, TypedDict  # noqa: TID251 # a context holds anything
 
 from durable_ai._classes import (
     attributes_of,
@@ -29,7 +27,7 @@ _FRAMEWORKS = frozenset(
     {"agents", "openai", "pydantic", "pydantic_ai", "langgraph", "langchain_core"}
 )
 
-Shape: TypeAlias = Literal["mapping", "sequence", "attributes", "contents", "too long", "opaque"]
+type Shape = Literal["mapping", "sequence", "attributes", "contents", "too long", "opaque"]
 
 
 class Change(TypedDict):

@@ -3,12 +3,10 @@
 # LangGraph's configs have these keys, whatever the type says.
 # pyright: reportTypedDictNotRequiredAccess=false
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, Generic, NamedTuple, NoReturn, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
+from typing import Any, NamedTuple, NoReturn, cast  # noqa: TID251 # their signatures have `Any`
 
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import (
@@ -30,7 +28,6 @@ from durable_core.errors import DurableError, Misconfigured
 
 __all__ = ["DurableSaver", "Overtaken"]
 
-E = TypeVar("E")
 
 # in a config: a checkpoint, and how many others had it as their parent when it was read
 _SEEN = "__durable_seen"
@@ -45,7 +42,7 @@ class Overtaken(DurableError):
     """
 
 
-class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
+class DurableSaver[E](BaseCheckpointSaver[str]):
     """A LangGraph checkpointer that saves threads in a store.
 
     It supports `ainvoke` and `astream`. A crashed run does not resume automatically: for that, call

@@ -13,8 +13,6 @@ Attributes:
     Runner (type): The SDK's own `Runner`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing

@@ -15,14 +15,12 @@ A case of the suite takes each branch here and in the memory store, unless a com
 with "No case" says why not. `test_branches.py` checks that.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import Enum
-from typing import Final, TypeAlias, get_args
+from typing import Final, get_args
 
 from durable_conformance._instants import earlier, later
 from durable_conformance._reference_records import Record, Records
@@ -70,7 +68,7 @@ class Refusal(Enum):
 
 FENCED: Final = Refusal.FENCED
 UNREAD: Final = Refusal.UNREAD
-Answer: TypeAlias = Recorded | Torn | Refusal
+type Answer = Recorded | Torn | Refusal
 """Of a write: what the store holds, or that the key is torn, or why it was refused; the last two
 changed nothing.
 """

@@ -1,7 +1,5 @@
 """The records of one workflow as an immutable value that is cheap to grow."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

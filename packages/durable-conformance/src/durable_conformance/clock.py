@@ -1,7 +1,5 @@
 """The clocks of the memory store: the system's, and one that a test moves by hand."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

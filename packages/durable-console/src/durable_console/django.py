@@ -1,7 +1,5 @@
 """The web console in a Django project, behind the staff login. It works under WSGI and ASGI."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable

@@ -6,12 +6,10 @@
     iteration has separate idempotency keys.
 """
 
-from typing import Generic
-
-from durable_core.contract import T_co, Value
+from durable_core.contract import Value
 
 
-class Again(Value, Generic[T_co]):
+class Again[T](Value):
     """Return this from a workflow to begin again, under the same id and with another input.
 
     This is continue-as-new. The records of the current iteration are removed, so an endless loop
@@ -39,10 +37,10 @@ class Again(Value, Generic[T_co]):
         ```
     """
 
-    value: T_co
+    value: T
 
 
-class AgainWithCopy(Again[T_co]):
+class AgainWithCopy[T](Again[T]):
     """An `Again` with values that the store has accepted before, which no size limit may refuse."""
 
 

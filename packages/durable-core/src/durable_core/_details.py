@@ -3,16 +3,15 @@
 from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import dataclass
-from typing import TypeAlias, TypeVar, cast
+from typing import cast
 
 from durable_core._exceptions import NotEncodable, TooLarge
 from durable_core._values.plain_form import conversion, is_dict, plain
 from durable_core.backend.sizes import warn_once
-from durable_core.contract import Failed, HasDetails, T
+from durable_core.contract import Failed, HasDetails
 from durable_core.parsing import Parser, check_parser, parsed
 
-Details: TypeAlias = Mapping[str, object] | None
-H = TypeVar("H")
+type Details = Mapping[str, object] | None
 
 
 @dataclass(frozen=True)
@@ -21,7 +20,7 @@ class _Carried:
 
     details: Mapping[str, object]
 
-    def read(self, failure: HasDetails, parse: Parser[T]) -> T:
+    def read[T](self, failure: HasDetails, parse: Parser[T]) -> T:
         """Implements `details_as`."""
         details = self.details
         if "refused" in details:
@@ -73,7 +72,7 @@ def details_of(failure: object) -> Details:
     return None if carried is None else carried.details
 
 
-def attach_details(failure: H, details: object) -> H:
+def attach_details[H](failure: H, details: object) -> H:
     """Attaches `details` to the failure if they are a dict, and returns the failure."""
     if is_dict(details):
         ended: object = failure  # mypy does not narrow a type variable
@@ -84,7 +83,7 @@ def attach_details(failure: H, details: object) -> H:
     return failure
 
 
-def give_details(failure: H, given: object) -> H:
+def give_details[H](failure: H, given: object) -> H:
     """Implements `with_details`."""
     if not isinstance(failure, HasDetails):
         raise TypeError(f"a {type(failure).__name__} has no details: subclass `DetailedError`")

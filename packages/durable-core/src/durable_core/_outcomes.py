@@ -2,19 +2,18 @@
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import Generic, TypeAlias
 
-from durable_core.contract import T, T_co, Value, Wait
+from durable_core.contract import Value, Wait
 
 
-class Completed(Value, Generic[T_co]):
+class Completed[T](Value):
     """The workflow is finished.
 
     Attributes:
         value: The workflow function's result, as read back from the store.
     """
 
-    value: T_co
+    value: T
 
 
 class Sleeping(Value):
@@ -45,7 +44,7 @@ class Blocked(Value):
     listening: tuple[str, ...]
 
 
-Outcome: TypeAlias = Completed[T] | Sleeping | Blocked
+type Outcome[T] = Completed[T] | Sleeping | Blocked
 """How a pass ended."""
 
 

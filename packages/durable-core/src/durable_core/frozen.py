@@ -11,11 +11,6 @@ from functools import partial, wraps
 from itertools import pairwise
 from traceback import walk_tb
 from types import TracebackType
-from typing import Generic, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 def add_note(error: BaseException, note: str) -> None:
@@ -46,7 +41,7 @@ def _pass_on(
     return False
 
 
-class Transparent(Generic[T]):
+class Transparent[T]:
     """Acts as the given context manager, but does not replace a frozen exception."""
 
     def __init__(self, manager: contextlib.AbstractContextManager[T]) -> None:
@@ -70,7 +65,7 @@ class Transparent(Generic[T]):
         return _pass_on(frozen, error, trace)
 
 
-class AsyncTransparent(Generic[T]):
+class AsyncTransparent[T]:
     """Works like `Transparent`, for `async with`."""
 
     def __init__(self, manager: contextlib.AbstractAsyncContextManager[T]) -> None:
@@ -94,14 +89,14 @@ class AsyncTransparent(Generic[T]):
         return _pass_on(frozen, error, trace)
 
 
-class Decorating(Transparent[T]):
+class Decorating[T](Transparent[T]):
     """Also decorates a function, as in `@eager()`. Each call gets a new manager."""
 
     def __init__(self, make: Callable[[], contextlib.AbstractContextManager[T]]) -> None:
         self._manager = make()
         self._make = make
 
-    def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
+    def __call__[**P, R](self, function: Callable[P, R]) -> Callable[P, R]:
         """Returns the function, with a manager around each call."""
 
         @wraps(function)
@@ -112,7 +107,7 @@ class Decorating(Transparent[T]):
         return surrounded
 
 
-def contextmanager(function: Callable[P, Generator[T]]) -> Callable[P, Decorating[T]]:
+def contextmanager[**P, T](function: Callable[P, Generator[T]]) -> Callable[P, Decorating[T]]:
     """Works like `contextlib.contextmanager`, with `Transparent` around each manager."""
     make = contextlib.contextmanager(function)
 

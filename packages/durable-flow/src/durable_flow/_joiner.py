@@ -1,7 +1,5 @@
 """Makes the clients that write in the application's own transaction."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import cast
 

@@ -1,12 +1,9 @@
 """Reads stored pickles that have fewer fields than their class has now."""
 
 from dataclasses import fields, is_dataclass
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def reads_older_pickles(kind: type[T]) -> type[T]:
+def reads_older_pickles[T](kind: type[T]) -> type[T]:
     """Gives a dataclass with slots the defaults of the fields that were added after a pickle.
 
     Such a pickle has the values by position, so a new field must come last.

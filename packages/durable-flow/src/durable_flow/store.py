@@ -1,12 +1,10 @@
 """`current_store`: the store of the worker that runs a step."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable
 from concurrent.futures import CancelledError
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from durable_core import Store
 from durable_core.errors import DurableError, Misconfigured
@@ -20,7 +18,6 @@ from durable_flow.runtime._steps.calling import calling_step
 
 __all__ = ["current_store"]
 
-_T = TypeVar("_T")
 
 if TYPE_CHECKING:
 
@@ -107,14 +104,14 @@ class _WorkersLoop(StoreThread):
     def store(self) -> Store:
         return self._store
 
-    def call(
+    def call[T](
         self,
-        function: Callable[[Store], Awaitable[_T]],
+        function: Callable[[Store], Awaitable[T]],
         *,
         only_reads: bool = False,
         waits: bool = False,
-    ) -> _T:
-        async def call() -> _T:
+    ) -> T:
+        async def call() -> T:
             return await function(self._store)
 
         refuse_event_loop(always=True)

@@ -1,7 +1,5 @@
 """`python -m durable_postgres schema`: prints the schema, for a role that may create it."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 

@@ -5,8 +5,6 @@ short timeout would instead shut out a server that is slow to wake. So here the 
 slow one goes on while the next begins, and the first connection wins.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import time
@@ -14,7 +12,7 @@ from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import NamedTuple, Self, TypeAlias, cast
+from typing import NamedTuple, Self, cast
 
 import psycopg
 from psycopg import AsyncConnection, pq
@@ -30,7 +28,7 @@ from psycopg.rows import TupleRow
 from durable_postgres import _sql
 from durable_postgres._driver import Connection, Pool, answers_of, close
 
-_Connect: TypeAlias = Callable[..., Awaitable[Connection]]
+type _Connect = Callable[..., Awaitable[Connection]]
 
 # All in seconds. The first two apply unless the user has set `connect_timeout`.
 _POOL_TIMEOUT = 30

@@ -4,8 +4,6 @@ Only psycopg 3 is imported. The other drivers are loaded already if the applicat
 connection of theirs.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

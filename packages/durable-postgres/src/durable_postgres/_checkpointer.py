@@ -1,7 +1,5 @@
 """The records of workflows in Postgres."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping, Sequence

@@ -1,15 +1,13 @@
 """Checks a Citus cluster for `durable doctor`."""
 
-from __future__ import annotations
-
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from durable_postgres._coding import number, text
 from durable_postgres._describe import durability_of_workers
 from durable_postgres._layout import Fetch, Layout, tables
 from durable_postgres._statements import quoted
 
-Finding: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
+type Finding = tuple[Literal["good", "warning", "bad", "unknown"], str]
 
 _SHOWN = 5  # tables that a finding names
 _ELSEWHERE = """

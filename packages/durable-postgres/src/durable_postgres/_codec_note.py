@@ -4,8 +4,6 @@ The functions `durable_start` and so on can write only plain JSON. They refuse u
 noted the default codec, and permanently once a program has noted another codec.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from psycopg.errors import UndefinedFunction

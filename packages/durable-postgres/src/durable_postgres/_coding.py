@@ -1,7 +1,5 @@
 """Converts between Python values and column types."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta

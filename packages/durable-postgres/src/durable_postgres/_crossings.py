@@ -1,7 +1,5 @@
 """Guards what a pass writes to another workflow: see `migrations/0016_crossings.sql`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 

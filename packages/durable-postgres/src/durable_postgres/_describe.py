@@ -1,7 +1,5 @@
 """The store's guarantees under the server's current configuration."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Checks the server's settings for `durable doctor`."""
 
-from __future__ import annotations
-
 from durable_postgres import _crossings, _marks, _sql
 from durable_postgres._citus_diagnosis import Finding, diagnose_citus
 from durable_postgres._connection import ANSWER, Connections

@@ -3,8 +3,6 @@
 The package's upper bounds keep such versions out. This is for installations that override them.
 """
 
-from __future__ import annotations
-
 import inspect
 from functools import cache
 

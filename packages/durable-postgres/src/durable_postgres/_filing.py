@@ -1,7 +1,5 @@
 """The calls of `Filer`: see `migrations/0017_filing.sql`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime

@@ -18,8 +18,6 @@ each other quickly, so dead processes delay a wakeup by that time only once.
 For the wakeup of a cached workflow, its keeper moves to the front. [AFF-FIRST]
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import time

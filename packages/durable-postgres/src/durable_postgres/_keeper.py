@@ -1,7 +1,5 @@
 """This store as the keeper of cached workflows: see `migrations/0013_keepers.sql`."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from datetime import timedelta

@@ -1,21 +1,19 @@
 """How a store's tables are laid out on Citus, as the catalogs tell it, and what is wrong there."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from importlib import resources
-from typing import Literal, TypeAlias, get_args
+from typing import Literal, get_args
 
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_postgres._coding import text
 from durable_postgres._driver import Connection, Rows, fetched
 from durable_postgres._statements import quoted
 
-LayoutName: TypeAlias = Literal["plain", "citus"]
-Fetch: TypeAlias = Callable[[str, Sequence[object]], Awaitable[Rows]]
+LayoutName = Literal["plain", "citus"]
+type Fetch = Callable[[str, Sequence[object]], Awaitable[Rows]]
 
 _READ_ONLY = ("workflow_schema", "workflow_layout")
 KIND = """

@@ -4,8 +4,6 @@ Why not a cursor: it costs as much as the server needs for a record. So the stat
 workflow waits for go without one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

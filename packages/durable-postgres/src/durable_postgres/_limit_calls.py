@@ -5,8 +5,6 @@ by side, a burst would join the wait list in the order of its retries, and keep 
 the steps that hold a slot. Sent one by one, it would admit one workflow for each round trip.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from asyncio.tasks import sleep

@@ -1,7 +1,5 @@
 """Names the records that a pass builds on: see `migrations/0015_lost_writes.sql`."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from itertools import starmap

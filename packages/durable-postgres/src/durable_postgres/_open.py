@@ -1,7 +1,5 @@
 """A store from a URL, with a pool of its own."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Remembers the position in the queue from which each running pass was taken."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Reads how workflows ended, and waits for that with few statements."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Self
 

@@ -1,7 +1,5 @@
 """Deletes the workflows that finished longer ago than a retention period."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Refuses a server or a schema that would lose or leak workflows."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from durable_core.backend import risks

@@ -1,7 +1,5 @@
 """Lists the roles that may use the store, for `durable doctor`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from durable_postgres._citus_diagnosis import Finding

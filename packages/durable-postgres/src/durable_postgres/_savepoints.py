@@ -4,18 +4,13 @@ An error aborts a transaction, and Postgres answers its COMMIT with a rollback a
 that has not seen the error would report success.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, nullcontext, suppress
-from typing import TypeVar
 
 from durable_core.backend.drivers import abandon
 from durable_postgres._borrowed import Borrowed, sqlstate_of
 from durable_postgres._connection import ANSWER
-
-T = TypeVar("T")
 
 ABORTED = "25P02"  # the SQLSTATE of each statement after an error
 
@@ -23,7 +18,7 @@ ABORTED = "25P02"  # the SQLSTATE of each statement after an error
 _locks: dict[int, tuple[asyncio.Lock, int]] = {}
 
 
-async def in_savepoint(
+async def in_savepoint[T](
     connection: object, borrowed: Borrowed, work: Callable[[], Awaitable[T]]
 ) -> T:
     """Awaits `work`, and undoes it if it raises or is cancelled.

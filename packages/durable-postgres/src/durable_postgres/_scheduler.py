@@ -1,7 +1,5 @@
 """The wakeups of workflows in Postgres."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from durable_core.contract import Delivery, Description, Scheduler

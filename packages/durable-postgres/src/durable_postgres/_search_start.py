@@ -7,8 +7,6 @@ expired leases. So the worker also searches from the start: each second, after a
 and when it was notified of work and finds none. See `workflow_begin_v4`.
 """
 
-from __future__ import annotations
-
 import time
 from datetime import datetime
 

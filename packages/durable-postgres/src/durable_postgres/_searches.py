@@ -4,8 +4,6 @@ Busy queues each get a few of a worker's slots. With a statement for each queue,
 took 1.75 times the CPU of one on a single queue, in `conformance.benchmarks.queues`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import deque

@@ -1,7 +1,5 @@
 """Names what holds back vacuum, for `durable doctor`."""
 
-from __future__ import annotations
-
 from durable_postgres import _sql
 from durable_postgres._citus_diagnosis import Finding
 from durable_postgres._coding import number, text

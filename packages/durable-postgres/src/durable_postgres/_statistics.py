@@ -1,7 +1,5 @@
 """Keeps the planner's statistics in step with a burst: see `workflow_analyze_v1`."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Reads what opening a store has to know of its schema, in two round trips."""
 
-from __future__ import annotations
-
 from typing import LiteralString, NamedTuple, cast
 
 from psycopg import AsyncClientCursor

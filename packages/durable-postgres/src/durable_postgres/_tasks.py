@@ -1,16 +1,11 @@
 """Starts the tasks that finish their work when their caller is cancelled."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AsyncExitStack
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def start_now(work: Coroutine[object, object, T]) -> asyncio.Task[T]:
+def start_now[T](work: Coroutine[object, object, T]) -> asyncio.Task[T]:
     """Starts a task, which runs up to its first wait before this returns.
 
     So a statement is on its way to the server while the event loop runs what was ready before.
@@ -18,12 +13,12 @@ def start_now(work: Coroutine[object, object, T]) -> asyncio.Task[T]:
     return asyncio.Task(work, loop=asyncio.get_running_loop(), eager_start=True)
 
 
-def shielded(task: asyncio.Task[T]) -> asyncio.Future[T]:
+def shielded[T](task: asyncio.Task[T]) -> asyncio.Future[T]:
     """Is `asyncio.shield`, but logs no error that comes after the caller has left."""
     return forward(task, task.get_loop().create_future())
 
 
-def forward(task: asyncio.Task[T], reply: asyncio.Future[T]) -> asyncio.Future[T]:
+def forward[T](task: asyncio.Task[T], reply: asyncio.Future[T]) -> asyncio.Future[T]:
     """Returns `reply`, which gets the outcome of a task unless it is cancelled before."""
 
     def settle(_: object) -> None:

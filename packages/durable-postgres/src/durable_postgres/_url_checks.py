@@ -4,8 +4,6 @@ libpq's own errors repeat the URL. And if a password ends early, at an `@` or a 
 rest for a host, a port or a database, which it names in errors and the pool in its log.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Self

@@ -1,7 +1,5 @@
 """Rewrites the URL that an application has for its own driver into one that libpq takes."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from urllib.parse import quote, unquote

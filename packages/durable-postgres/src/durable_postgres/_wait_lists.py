@@ -1,7 +1,5 @@
 """Takes and frees the slots of limits, and keeps the workflows that wait for one in order."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """The largest value that a server accepts. It drops a connection that sends a larger one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Self, cast
 

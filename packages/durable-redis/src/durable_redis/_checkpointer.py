@@ -1,7 +1,5 @@
 """The records of workflows in Redis."""
 
-from __future__ import annotations
-
 import time
 from asyncio.tasks import sleep
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ The store asks by itself. redis-py asks one node after the other, in some versio
 timeout, so that a single silent node would hold up every call.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from asyncio.tasks import sleep
@@ -13,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count
-from typing import TypeAlias, cast
+from typing import cast
 from weakref import WeakKeyDictionary
 
 from redis import exceptions
@@ -31,8 +29,8 @@ _WHILE_SILENT = 0.5  # seconds between two looks for the successor of a silent p
 _ERRORS = (RedisError, RedisClusterException, OSError)
 
 # In a reply of CLUSTER SLOTS: the first and the last slot, the primary, and its replicas.
-_Member: TypeAlias = tuple[bytes | None, int, *tuple[object, ...]]
-_Range: TypeAlias = tuple[int, int, *tuple[_Member, ...]]
+type _Member = tuple[bytes | None, int, *tuple[object, ...]]
+type _Range = tuple[int, int, *tuple[_Member, ...]]
 
 
 class Cluster(Primaries):

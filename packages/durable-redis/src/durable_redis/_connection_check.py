@@ -3,11 +3,9 @@
 A server that has restarted, or has taken over in a failover, is only reached by a new connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from redis.exceptions import ConnectionError as RedisConnectionError
 from redis.exceptions import ResponseError
@@ -26,7 +24,7 @@ class Askable(Protocol):
 
 
 # raises `Misconfigured`, or returns whether its result holds for as long as the connection
-Check: TypeAlias = Callable[[Askable], Awaitable[bool]]
+type Check = Callable[[Askable], Awaitable[bool]]
 
 
 class Refused(RedisConnectionError):

@@ -1,7 +1,5 @@
 """Guards what a pass writes to another workflow: see `lua/include/guard.lua`. [RUN-CROSSING]"""
 
-from __future__ import annotations
-
 from redis.asyncio import RedisCluster
 from redis.exceptions import RedisError
 

@@ -1,9 +1,7 @@
 """The checks of `durable doctor` on a store's servers, each with its remedy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from redis.asyncio.cluster import RedisCluster
 from redis.exceptions import NoPermissionError
@@ -18,7 +16,7 @@ from durable_redis._describe import (
 from durable_redis._schema import Layout
 from durable_redis._server import Server
 
-Finding: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
+type Finding = tuple[Literal["good", "warning", "bad", "unknown"], str]
 
 _NEARLY_FULL = 0.9  # of maxmemory
 _LONGEST_LAG = 3  # seconds since a replica has reported, which it does every second

@@ -1,7 +1,5 @@
 """Records and wakeups of workflows in one Redis, with one script for every transition."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Mapping, Sequence

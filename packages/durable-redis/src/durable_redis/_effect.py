@@ -1,7 +1,5 @@
 """`LuaEffect`: a transactional step in Lua, which Redis commits together with its record."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

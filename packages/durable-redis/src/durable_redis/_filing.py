@@ -1,7 +1,5 @@
 """Encodes the records of a call of `Filer`, as `lua/include/filing.lua` takes them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from durable_core.backend.filing import encode_finished, encode_records

@@ -3,8 +3,6 @@
 `lua/include/footing.lua` checks the marks. The stamp of a mark is the time of its record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import starmap
 

@@ -1,7 +1,5 @@
 """Recognizes data of format 1."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

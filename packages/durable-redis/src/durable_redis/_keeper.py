@@ -1,7 +1,5 @@
 """This store as the keeper of cached workflows: see `lua/include/keepers.lua`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from datetime import timedelta

@@ -3,11 +3,9 @@
 `lua/include/listed.lua` says what a script returns for each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Literal, TypeAlias, cast
+from typing import Literal, cast
 
 from durable_core.backend.microseconds import micros_at
 from durable_core.contract import Listed, State, Wait
@@ -17,7 +15,7 @@ from durable_redis._coding import moment, moment_of_score, number, parts, text
 from durable_redis._connection import Reply
 
 APART = 4_000_000_000_000_000
-Kind: TypeAlias = Literal["value", "message", "time", "child"]
+type Kind = Literal["value", "message", "time", "child"]
 
 
 def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:

@@ -1,11 +1,8 @@
 """Which server has a key, and connections to that server."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Sequence
-from typing import TypeAlias
 
 from redis.asyncio import Redis
 from redis.asyncio.connection import AbstractConnection
@@ -13,7 +10,7 @@ from redis.asyncio.connection import AbstractConnection
 from durable_redis._connection import Route
 
 # runs a call under a name, until the store is closed
-Background: TypeAlias = Callable[[Coroutine[object, object, None], str], asyncio.Task[None]]
+type Background = Callable[[Coroutine[object, object, None], str], asyncio.Task[None]]
 
 ONLY_NODE = ""
 

@@ -1,7 +1,5 @@
 """How readers wait for the entries of streams."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Mapping, Sequence

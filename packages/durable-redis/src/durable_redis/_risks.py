@@ -1,7 +1,5 @@
 """Refuses a server that would lose workflows, before a store's first call and after an outage."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field

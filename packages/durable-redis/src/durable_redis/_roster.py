@@ -1,7 +1,5 @@
 """What workers announce about themselves."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from datetime import datetime, timedelta

@@ -3,8 +3,6 @@
 A limit: timers fire late after the server's clock was set back, so that clock should be slewed.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import ClassVar
 

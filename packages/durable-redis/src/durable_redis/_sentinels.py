@@ -8,15 +8,13 @@ A sentinel announces a failover a few tenths of a second before it promotes a re
 calls wait for the new primary. That narrows the race, but a call in flight can still be lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TypeAlias, cast
+from typing import cast
 from weakref import WeakSet
 
 from redis.asyncio import Redis
@@ -31,7 +29,7 @@ from redis.exceptions import AuthenticationError, NoPermissionError, ResponseErr
 from durable_redis._connection import Reply, Route, SharedConnection, Subscription, flat, packed
 from durable_redis._primaries import ONLY_NODE, Background, Primaries, connection_like
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 
 _INTERVAL = 0.5  # seconds between two questions to a sentinel
 _INTERVAL_IN_SWITCH = 0.05  # the same while calls wait for a failover

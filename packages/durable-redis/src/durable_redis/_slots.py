@@ -3,8 +3,6 @@
 A limit's slots are in one hash slot, and the claims of their holders may be in others.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple

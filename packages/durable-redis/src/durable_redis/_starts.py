@@ -1,7 +1,5 @@
 """Starts with options, as `lua/include/start.lua` takes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,16 +1,11 @@
 """Awaits work that goes on when its caller is cancelled."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-async def shielded(work: asyncio.Future[T]) -> T:
+async def shielded[T](work: asyncio.Future[T]) -> T:
     """Is `asyncio.shield`, but logs no error that comes after the caller has left."""
     if not work.done():
         try:

@@ -4,8 +4,6 @@ No message repeats a part of the URL that could belong to a password. An error i
 `except` for that of a library, because even a suppressed context would keep its text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ scripts. `enter` alone keeps the limit. No wakeup is lost, because a waiter join
 the slots, and a holder leaves before it looks at the list.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from typing import NamedTuple

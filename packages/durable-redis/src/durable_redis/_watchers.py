@@ -1,11 +1,8 @@
 """How callers wait for results, at a cost that does not depend on how many of them wait."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeAlias
 
 from redis.exceptions import RedisClusterException, RedisError
 
@@ -15,7 +12,7 @@ from durable_redis._connection import Argument
 from durable_redis._schema import Layout
 from durable_redis._server import Server
 
-Result: TypeAlias = Finished[object] | Failed | None
+type Result = Finished[object] | Failed | None
 
 _POLL = 1.0  # seconds after which a poll finds the ends that nobody has announced
 _PAUSE = 0.02  # seconds after a poll that found only the ends that other processes watch

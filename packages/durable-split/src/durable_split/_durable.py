@@ -3,8 +3,6 @@
 They cannot share a commit, so it writes in a fixed order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from asyncio.tasks import sleep
@@ -12,7 +10,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Final, Generic, TypeVar
+from typing import Final, Never
 
 from durable_core import keys
 from durable_core.backend.format1 import accepts_former_name
@@ -21,7 +19,6 @@ from durable_core.contract import (
     Delivery,
     Description,
     Durable,
-    E_contra,
     Entry,
     Failed,
     Finished,
@@ -39,8 +36,6 @@ from durable_core.history.sealing import reveals
 from durable_split._footing import check_footing
 from durable_split._readable import load_readable
 
-E = TypeVar("E")
-
 _ZERO = timedelta(0)
 _WORDS: Final[Sequence[Word]] = ("no", "unknown", "yes")
 # seconds between two polls of a watch
@@ -57,7 +52,7 @@ class _SplitTurn(Turn):
 
 
 @reveals
-class SplitDurable(Generic[E_contra]):
+class SplitDurable[E = Never]:
     """Any two stores as one.
 
     Each transition is several writes, in the order of DUR-SPLIT-ORDER. After a crash, repeat the
@@ -119,7 +114,7 @@ class SplitDurable(Generic[E_contra]):
 
     def __init__(
         self,
-        checkpointer: Checkpointer[E_contra],
+        checkpointer: Checkpointer[E],
         scheduler: Scheduler,
         *,
         monotonic: Callable[[], float] = time.monotonic,
@@ -136,7 +131,7 @@ class SplitDurable(Generic[E_contra]):
         return f"SplitDurable({self._checkpointer!r}, {self._scheduler!r})"
 
     @property
-    def checkpointer(self) -> Checkpointer[E_contra]:
+    def checkpointer(self) -> Checkpointer[E]:
         """The half that keeps records."""
         return self._checkpointer
 
@@ -496,5 +491,5 @@ def _weaker(one: Word, other: Word) -> Word:
     return one if _WORDS.index(one) <= _WORDS.index(other) else other
 
 
-def _held_to_protocol(split: SplitDurable[E]) -> Durable[E]:  # pyright: ignore[reportUnusedFunction]
+def _held_to_protocol[E](split: SplitDurable[E]) -> Durable[E]:  # pyright: ignore[reportUnusedFunction]
     return split

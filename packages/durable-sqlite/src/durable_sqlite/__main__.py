@@ -1,7 +1,5 @@
 """`python -m durable_sqlite`: for applications that manage the schema themselves."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sqlite3

@@ -4,8 +4,6 @@ SQLite creates `-wal` and `-shm` files even for a reader. They then belong to th
 the application from writing.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import NamedTuple

@@ -1,15 +1,11 @@
 """The application's connections, of sqlite3 or aiosqlite, behind one interface."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Awaitable, Callable
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_core.backend.drivers import driver_connection, is_of_orm, name_of_type, package_of
 from durable_core.errors import Misconfigured
-
-T = TypeVar("T")
 
 
 class Borrowed:
@@ -37,7 +33,7 @@ class Borrowed:
         """Returns the connection on which the application has its transaction."""
         return cls(await driver_connection(connection), of_orm=is_of_orm(connection))
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """Calls a function in the connection's thread."""
         if self._in_its_thread is None:
             return self.with_plain_text(call)
@@ -51,7 +47,7 @@ class Borrowed:
         else:
             await self._in_its_thread(self.connection.close)
 
-    def with_plain_text(self, call: Callable[[], T]) -> T:
+    def with_plain_text[T](self, call: Callable[[], T]) -> T:
         """Calls a function here, while the connection returns text as `str`."""
         factory = self.connection.text_factory
         self.connection.text_factory = str

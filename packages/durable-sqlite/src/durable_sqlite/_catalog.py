@@ -1,7 +1,5 @@
 """What operators use: listings, pausing a queue, and the purge, which works in batches."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Generator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ A notification is a datagram to an abstract Unix socket, so it needs Linux and o
 namespace, and leaves no file behind. It is only a hint: polling finds what it misses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """The records of workflows in a SQLite file."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta

@@ -3,8 +3,6 @@
 A refusal comes before anything is written.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from durable_sqlite import _sql, _wakeups

@@ -4,8 +4,6 @@ The clock is never moved back: a corrected machine's clock looks like one that w
 and following that one would repeat steps.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Literal
 

@@ -1,17 +1,15 @@
 """Converts between Python values and the file's text or bytes, with the codec."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from functools import cache
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core.codec import Coding
 from durable_core.contract import CheckpointCodec, Entry
 
-Stored: TypeAlias = str | bytes
-SqliteCodec: TypeAlias = CheckpointCodec[str] | CheckpointCodec[bytes]
+Stored = str | bytes
+type SqliteCodec = CheckpointCodec[str] | CheckpointCodec[bytes]
 
 _BESIDE_VALUE = 100_000  # bytes left for the other columns of a row
 

@@ -3,15 +3,12 @@
 It is opened on first use, and again after a fork or an error that may have broken it.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from types import TracebackType
-from typing import TypeVar, TypeVarTuple
 
 from durable_core.errors import DurableError
 from durable_sqlite import _access, _lost_log, _schema, _sql
@@ -22,9 +19,6 @@ from durable_sqlite._log_hold import LogHolds, may_still_be_held
 from durable_sqlite._open_files import FileLost, OpenFiles, StoreFile
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Changes, Clock, Tx
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 # after these the connection is opened again
 _SUSPECT = codes("READONLY IOERR CORRUPT CANTOPEN PROTOCOL NOTADB NOMEM")
@@ -91,7 +85,7 @@ class Database:
         """Returns the seconds until an instant of the store's clock. It is thread-safe."""
         return (due - self._clock.read()) / 1e6
 
-    def read(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
+    def read[*Ts, T](self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         """Runs a read and returns its result.
 
         A read of several statements has to take its own snapshot.
@@ -104,7 +98,7 @@ class Database:
                 return unless_busy(self._options.patience, work, tx, *args)
             return self._read_without_locks(tx, work, *args)
 
-    def _read_without_locks(self, tx: Tx, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
+    def _read_without_locks[*Ts, T](self, tx: Tx, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         """Reads, and reads again if a writer may have changed the file during that."""
         deadline = time.monotonic() + self._options.patience
         while time.monotonic() < deadline:

@@ -1,16 +1,14 @@
 """What `durable doctor` reports about SQLite and the file."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from durable_sqlite import _access, _mounts, _schema
 from durable_sqlite._clock_lead import check_clock
 from durable_sqlite._transaction import Tx
 
-Check: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
+type Check = tuple[Literal["good", "warning", "bad", "unknown"], str]
 
 _MEGABYTE = 1_000_000
 _LONG_LOG = 256 * _MEGABYTE  # the store empties it long before, unless a reader prevents that

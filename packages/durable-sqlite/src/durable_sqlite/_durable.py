@@ -1,7 +1,5 @@
 """Records and wakeups of workflows in one SQLite file, with one commit for every transition."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -10,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from copy import copy
 from datetime import datetime, timedelta
-from typing import Literal, Self, TypeVar, TypeVarTuple
+from typing import Literal, Self
 
 from durable_core.backend import filing
 from durable_core.backend.loop_guard import Opened
@@ -100,10 +98,6 @@ from durable_sqlite._queue_name import checked_queue
 from durable_sqlite._retention import Retention
 from durable_sqlite._scheduler import LEASE, SqliteScheduler
 from durable_sqlite._transaction import Tx
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
-
 
 _MINUTE = 60.0
 
@@ -222,7 +216,7 @@ class SqliteDurable(ClientHalf, Opened):
 
     # --------------------------------------------------------------------------------------- client
 
-    async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
+    async def _write[*Ts, T](self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         guarded = _crossings.guarded(self._checkpointer.senders, work)
         return await self._connection.write_for_client(guarded, *args)
 

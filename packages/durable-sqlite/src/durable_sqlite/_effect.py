@@ -1,12 +1,10 @@
 """Transactional steps: `transact` runs a function that gets a cursor in the transaction."""
 
-from __future__ import annotations
-
 import inspect
 import sqlite3
 from collections.abc import Callable, Iterable
 from types import FunctionType
-from typing import TYPE_CHECKING, Never, TypeAlias
+from typing import TYPE_CHECKING, Never
 
 from durable_core.errors import Misconfigured
 
@@ -138,7 +136,7 @@ class EffectCursor(sqlite3.Cursor):
             self.failed = error
 
 
-SqliteEffect: TypeAlias = Callable[[EffectCursor], object]
+SqliteEffect = Callable[[EffectCursor], object]
 """`def effect(cursor): …`: the function of a transactional step.
 
 It runs in the store's thread, and its result is recorded in the same transaction.

@@ -3,10 +3,8 @@
 A refusal comes before anything is written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
@@ -15,7 +13,7 @@ from durable_sqlite._claims import Claim, PassReport
 from durable_sqlite._coding import Stored
 from durable_sqlite._transaction import Tx
 
-Histories: TypeAlias = Mapping[str, Mapping[str, Stored]]
+type Histories = Mapping[str, Mapping[str, Stored]]
 
 
 class Restart(NamedTuple):

@@ -1,7 +1,5 @@
 """Writes in the application's transactions: joined calls, and transactional steps of an ORM."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import sys
@@ -10,7 +8,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
-from typing import TypeVar, TypeVarTuple
 
 from durable_core.backend.drivers import abandon, is_of_orm
 from durable_core.contract import Client, Guest, Pass, Recorded, Starter
@@ -24,9 +21,6 @@ from durable_sqlite._connection import SqliteConnection
 from durable_sqlite._effect import codes
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Tx
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 _WRITES = codes("INSERT UPDATE DELETE")
 
@@ -88,11 +82,13 @@ class SqliteGuest:
         """Raises if this process has lost the log, as the application's connections then have."""
         self._store_file.check_current_database()
 
-    async def write(self, borrowed: Borrowed, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
+    async def write[*Ts, T](
+        self, borrowed: Borrowed, work: Callable[[Tx, *Ts], T], *args: *Ts
+    ) -> T:
         """Writes atomically under the write lock, and leaves the caller's transaction open."""
         return await borrowed.run(lambda: self._write(borrowed, lambda tx: work(tx, *args)))
 
-    def _write(self, borrowed: Borrowed, work: Callable[[Tx], T]) -> T:
+    def _write[T](self, borrowed: Borrowed, work: Callable[[Tx], T]) -> T:
         tx = self._check(borrowed)
         tx.execute(_sql.JOINED)
         try:
@@ -234,7 +230,7 @@ class JoinedClient(ClientHalf):
         check_workflow(workflow)
         return timedelta(microseconds=await self._write(_records.age, workflow))
 
-    async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
+    async def _write[*Ts, T](self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         borrowed = await Borrowed.of(self._connection)
         await borrowed.run(borrowed.need_transaction)
         self._guest.check_files()

@@ -5,8 +5,6 @@ for work passes it on. If the one that got it hangs or dies, the others find the
 So that this costs little more for many than for one, each further listener polls less often.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import zlib

@@ -3,8 +3,6 @@
 `migrations/0004_keepers.sql` describes the tables. A file without them has no keepers.
 """
 
-from __future__ import annotations
-
 import os
 import zlib
 from typing import NamedTuple

@@ -11,8 +11,6 @@ socket, as if on their way to another process. Descriptors of our own would not 
 one ends all locks that SQLite has on its file in this process.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sqlite3

@@ -4,8 +4,6 @@ The last connection of a process copies its log over the database when it closes
 files at the log's path. A read-only connection cannot do that, so one of those is made the last.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """What Linux's table of mounts says about the place of the file."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

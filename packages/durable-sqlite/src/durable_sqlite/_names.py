@@ -1,7 +1,5 @@
 """Counts the workflows by name and queue."""
 
-from __future__ import annotations
-
 from durable_core.backend.microseconds import moment
 from durable_core.backend.names import Tally
 from durable_core.contract import NameSeen

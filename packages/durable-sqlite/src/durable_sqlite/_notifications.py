@@ -1,7 +1,5 @@
 """Detects the commits of other processes without querying the database."""
 
-from __future__ import annotations
-
 import os
 import time
 

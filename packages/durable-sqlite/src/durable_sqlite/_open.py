@@ -1,7 +1,5 @@
 """A store from a URL."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from durable_core.backend.settings import check_expanded

@@ -7,20 +7,18 @@ would then go on writing to a log that nobody else sees.
 So nothing here opens one of these files.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sqlite3
 import sys
 from contextlib import suppress
-from typing import NamedTuple, NoReturn, TypeAlias
+from typing import NamedTuple, NoReturn
 
 from durable_sqlite import _access
 
 log = logging.getLogger("durable_sqlite")
 
-_Identity: TypeAlias = tuple[int, int]  # the device and the inode
+type _Identity = tuple[int, int]  # the device and the inode
 
 # On a FAT disk, other systems may give an empty file a new number when it grows, as the log does.
 _WATCHES_LOG = sys.platform == "linux"

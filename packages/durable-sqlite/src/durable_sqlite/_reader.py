@@ -1,24 +1,20 @@
 """Hands reads to a thread. Those of one iteration of the event loop are batched."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias, TypeVar, cast
+from typing import cast
 
 from durable_sqlite._database import Database
 from durable_sqlite._thread import FileThread, copy_error
 from durable_sqlite._transaction import Tx
 
-T = TypeVar("T")
-
-ReadMany: TypeAlias = Callable[[Tx, Sequence[str]], Mapping[str, T]]
-_Future: TypeAlias = asyncio.Future[object]
-_Read: TypeAlias = tuple[_Future, Callable[[Tx], object]]
-_Lookup: TypeAlias = tuple[_Future, str]
-_Answer: TypeAlias = tuple[_Future, Callable[[], None]]
+type ReadMany[T] = Callable[[Tx, Sequence[str]], Mapping[str, T]]
+type _Future = asyncio.Future[object]
+type _Read = tuple[_Future, Callable[[Tx], object]]
+type _Lookup = tuple[_Future, str]
+type _Answer = tuple[_Future, Callable[[], None]]
 
 
 class Reader:
@@ -37,7 +33,7 @@ class Reader:
     def __repr__(self) -> str:
         return f"<Reader {self._database.path!r}>"
 
-    def read(self, work: Callable[[Tx], T], *, is_short: bool = False) -> asyncio.Future[T]:
+    def read[T](self, work: Callable[[Tx], T], *, is_short: bool = False) -> asyncio.Future[T]:
         """Queues a read. One that is not short has a batch of its own, and is sent immediately."""
         future: _Future = self._loop.create_future()
         if is_short:
@@ -48,7 +44,7 @@ class Reader:
             self._thread.call(partial(self._run, [(future, work)], {}))
         return cast("asyncio.Future[T]", future)
 
-    def look_up(self, work: ReadMany[T], workflow: str) -> asyncio.Future[T | None]:
+    def look_up[T](self, work: ReadMany[T], workflow: str) -> asyncio.Future[T | None]:
         """Queues a read of one workflow. `work` is called once, for all workflows of the batch."""
         future: _Future = self._loop.create_future()
         self._send_soon()

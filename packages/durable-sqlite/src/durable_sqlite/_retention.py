@@ -1,7 +1,5 @@
 """Deleting the workflows that finished longer ago than a retention period, and ended slots."""
 
-from __future__ import annotations
-
 import time
 from datetime import timedelta
 

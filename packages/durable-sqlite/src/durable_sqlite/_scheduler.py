@@ -1,7 +1,5 @@
 """The wakeups of workflows in a SQLite file."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from durable_core.backend.microseconds import micros, micros_at

@@ -6,8 +6,6 @@ each restart takes it a page further.
 Clauses: [DUR-RESTART-ONCE] [CKP-APPEND-ABOVE]
 """
 
-from __future__ import annotations
-
 from durable_sqlite import _sql
 from durable_sqlite._transaction import Tx
 

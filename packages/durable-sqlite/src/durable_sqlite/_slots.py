@@ -1,16 +1,12 @@
 """Concurrency and rate limits across processes, inside an open transaction."""
 
-from __future__ import annotations
-
-from typing import TypeAlias
-
 from durable_core.backend.microseconds import micros
 from durable_core.contract import KeptSlot, Pass, Slot
 from durable_core.errors import Fenced
 from durable_sqlite import _claims, _sql
 from durable_sqlite._transaction import Tx
 
-Cursor: TypeAlias = tuple[str, int, str, int, str]  # the key of a slot
+type Cursor = tuple[str, int, str, int, str]  # the key of a slot
 
 BEFORE_ALL: Cursor = ("", 0, "", 0, "")
 _PAGE = 1_000  # slots that one statement looks at

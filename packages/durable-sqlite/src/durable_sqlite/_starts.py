@@ -1,7 +1,5 @@
 """Starts with options, inside an open transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What workflows publish, inside an open transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from durable_core.errors import Fenced

@@ -1,7 +1,5 @@
 """The tags of a workflow, inside an open transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from durable_core.contract import Pass

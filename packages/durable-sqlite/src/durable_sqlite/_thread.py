@@ -1,7 +1,5 @@
 """A thread that works on the file, so that the event loop never waits for a disk or a lock."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import sqlite3

@@ -1,7 +1,5 @@
 """The open transaction that every operation gets, and the store's clock."""
 
-from __future__ import annotations
-
 import sqlite3
 import sys
 import time

@@ -1,7 +1,5 @@
 """The wait lists of limits, inside an open transaction. Times are microseconds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A commit of this store wakes only the watchers of the workflows that it changed.
 another connection, one query checks all watched workflows.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The file's only write lock, which the store shares with the application's connections."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3

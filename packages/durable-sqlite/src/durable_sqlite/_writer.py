@@ -1,14 +1,12 @@
 """Group commit: every write goes through here, and concurrent writes share a transaction."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Generic, TypeVar, cast
+from typing import cast
 
 from durable_core.errors import DurableError, Interruption
 from durable_sqlite import _claims
@@ -18,8 +16,6 @@ from durable_sqlite._idle_workers import IdleWorkers
 from durable_sqlite._notifications import LogWatcher
 from durable_sqlite._thread import FileThread, Handover, copy_error
 from durable_sqlite._transaction import Changes, Tx
-
-T_co = TypeVar("T_co", covariant=True)
 
 _ASKED = attrgetter("asked")
 _GROUP = 256  # calls in one transaction at most
@@ -31,7 +27,7 @@ _LATE = 0.1  # seconds after which a call counts as having waited
 _TURNS = 3  # of the event loop, from a step's result until the workflow calls the next step
 
 
-class Job(Generic[T_co]):
+class Job[T]:
     """A call that writes, and its result.
 
     `work` refuses before it writes, so other calls in the transaction are not affected.
@@ -40,15 +36,15 @@ class Job(Generic[T_co]):
     undoes the call if its caller was cancelled before it got the result.
     """
 
-    value: T_co | None = None
+    value: T | None = None
     error: BaseException | None = None
     done: bool = False
 
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        work: Callable[[Tx], T_co | None],
-        undo: Callable[[Tx, T_co], object] | None = None,
+        work: Callable[[Tx], T | None],
+        undo: Callable[[Tx, T], object] | None = None,
         context: contextvars.Context | None = None,
     ) -> None:
         self.work, self.undo, self.context = work, undo, context
@@ -75,17 +71,17 @@ class Job(Generic[T_co]):
         """Discards the result, because its transaction was rolled back."""
         self.value, self.error, self.done = None, None, False
 
-    def answer(self) -> T_co:
+    def answer(self) -> T:
         """Returns the result, or raises the error."""
         if self.error is not None:
             try:
                 raise self.error
             finally:
                 self.error = None  # it holds this frame, which holds it
-        return cast("T_co", self.value)  # None only where the call returned it
+        return cast("T", self.value)  # None only where the call returned it
 
 
-class ClientJob(Job[T_co]):
+class ClientJob[T](Job[T]):
     """A client's write, which is dropped if its caller has left while it waited for the lock.
 
     Another process may have started the id anew meanwhile, and a `delete` would remove that run.
@@ -99,7 +95,7 @@ class ClientJob(Job[T_co]):
             super().make(tx)
 
 
-class Wait(Job[T_co]):
+class Wait[T](Job[T]):
     """A call that waits while `work` returns `None`, until the monotonic time `deadline`.
 
     `next_due` is a read that returns when there may be something: an instant of the store's clock,
@@ -109,10 +105,10 @@ class Wait(Job[T_co]):
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        work: Callable[[Tx], T_co | None],
-        undo: Callable[[Tx, T_co], object] | None,
+        work: Callable[[Tx], T | None],
+        undo: Callable[[Tx, T], object] | None,
         next_due: Callable[[Tx], int | None],
-        nothing: T_co,
+        nothing: T,
         deadline: float,
         queue: str,
     ) -> None:

@@ -1,7 +1,5 @@
 """SQLite as the source of `durable copy`."""
 
-from __future__ import annotations
-
 import json
 import os
 import sqlite3
@@ -16,7 +14,7 @@ from contextlib import (
 )
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core.backend.microseconds import micros_at
 from durable_core.errors import SchemaMismatch
@@ -27,8 +25,8 @@ from durable_sqlite._schema import VERSION
 ROWS_VERSION = 1
 """The version of the rows, which `durable copy` compares with its own."""
 
-_Row: TypeAlias = tuple[object, ...]
-_Batch: TypeAlias = tuple[str, list[_Row], bool]
+type _Row = tuple[object, ...]
+type _Batch = tuple[str, list[_Row], bool]
 
 _MOST_ROWS, _MOST_SIZE = 5_000, 4_000_000  # of a batch
 

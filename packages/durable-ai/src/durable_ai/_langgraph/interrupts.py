@@ -10,8 +10,6 @@ Tests: `test_approvals_of_graphs.py`.
 # What LangGraph exports is typed in part.
 # pyright: reportMissingTypeStubs=false, reportTypedDictNotRequiredAccess=false, reportUnknownMemberType=false
 
-from __future__ import annotations
-
 import inspect
 import re
 import threading
@@ -22,7 +20,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from types import FrameType
-from typing import Any, TypeAlias, TypeVar, cast  # noqa: TID251 # a record is what a step put there
+from typing import Any, cast  # noqa: TID251 # a record is what a step put there
 
 from langchain_core.runnables import RunnableConfig
 from langchain_core.runnables.config import patch_config
@@ -37,14 +35,12 @@ from durable_ai._exact import is_plain
 from durable_ai._langgraph.sameness import Comparison, Shape, shape_of
 from durable_ai._packed import packed, unpacked
 
-T = TypeVar("T")
-
 _LIBRARIES = ("langchain", "langgraph", "durable_ai", "functools", "contextlib")
 _RUNNERS = ("asyncio", "concurrent", "threading")
 _RANDOM_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}|[0-9a-f]{16}")
 
 # What was asked without an answer, and in which branch, by the number of answers taken until then.
-Observed: TypeAlias = dict[int, tuple[Shape, Shape]]
+type Observed = dict[int, tuple[Shape, Shape]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +144,7 @@ class Interrupts:
         )
         return patch_config(config, configurable={CONFIG_KEY_SCRATCHPAD: scratchpad})
 
-    async def run(
+    async def run[T](
         self, work: Callable[[], Awaitable[T]], call: str | None = None
     ) -> tuple[T, list[int]]:
         """Runs a node or a call, and returns its result with the answers that it has taken.

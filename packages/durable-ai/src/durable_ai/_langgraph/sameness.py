@@ -7,20 +7,18 @@ immediately, and times that have moved as far as the clock. The second rule is f
 too coarse for the first. In a text each word is a part. Tests: `test_approvals_of_graphs.py`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time
 from functools import partial
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_ai._classes import attributes_of, is_data
 
 # A question as it is compared: each leaf is its text.
-Shape: TypeAlias = "str | list[Shape] | dict[str, Shape]"
+type Shape = str | list[Shape] | dict[str, Shape]
 
 _DATE = r"\d{4}-\d\d-\d\d"
 _TIME = r"\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:?\d\d)?"

@@ -7,8 +7,6 @@ outputs of the calls that have ended. Test: `test_each_approved_tool_runs_once`.
 
 # pyright: reportMissingTypeStubs=false, reportUnknownMemberType=false, reportPrivateUsage=false
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The options of a durable run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from datetime import timedelta

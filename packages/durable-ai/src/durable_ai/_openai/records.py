@@ -5,8 +5,6 @@ metadata in a place where the SDK ignores it: the exact form of the result, and 
 changed in the context.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any, cast  # noqa: TID251 # their signatures have `Any`

@@ -1,7 +1,5 @@
 """How a model's response is recorded, with the events of its stream."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator
 from contextlib import suppress

@@ -2,8 +2,6 @@
 steps.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 from collections import Counter
@@ -13,7 +11,7 @@ from contextvars import ContextVar
 from dataclasses import fields, replace
 from functools import partial, wraps
 from inspect import isawaitable
-from typing import Any, Never, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
+from typing import Any, Never, cast  # noqa: TID251 # their signatures have `Any`
 
 from agents import (
     Agent,
@@ -85,9 +83,6 @@ from durable_flow.runtime import tell
 from durable_flow.runtime.hooks.attempt import internal_step
 from durable_flow.runtime.run import Run
 from durable_flow.runtime.run.current import current_run
-
-T = TypeVar("T")
-GuardrailT = TypeVar("GuardrailT", InputGuardrail[Any], OutputGuardrail[Any])
 
 
 def begin(
@@ -213,7 +208,7 @@ class AgentRun:
         with names_of(self.run).step(f"{self.name}/{name}") as key:
             return await self.run.step(key, _same, record, returns=object, retry=None)
 
-    async def _step_in_context(
+    async def _step_in_context[T](
         self,
         name: str,
         step_function: Callable[[], Awaitable[T]],
@@ -255,7 +250,7 @@ class AgentRun:
         self.place = f"{self.name}/{self._turn}"
         return record
 
-    async def _traced(
+    async def _traced[T](
         self, key: str, step_function: Callable[[], Awaitable[T]], call: object = None
     ) -> T:
         """Runs a step function.
@@ -501,7 +496,9 @@ class AgentRun:
 
         return replace(handoff, on_invoke_handoff=on_invoke_handoff)
 
-    def _guardrail(self, guardrail: GuardrailT) -> GuardrailT:
+    def _guardrail[GuardrailT: (InputGuardrail[Any], OutputGuardrail[Any])](
+        self, guardrail: GuardrailT
+    ) -> GuardrailT:
         async def function(context: Any, agent: Any, subject: Any) -> GuardrailFunctionOutput:
             async def step_function() -> GuardrailFunctionOutput:
                 with guardrail_span(guardrail.get_name()) as span:

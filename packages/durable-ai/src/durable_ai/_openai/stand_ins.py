@@ -1,10 +1,8 @@
 """Proxies for the application's objects, and access to the originals."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import fields, replace
-from typing import Any, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
+from typing import Any, cast  # noqa: TID251 # their signatures have `Any`
 
 from agents import (
     Agent,
@@ -14,8 +12,6 @@ from agents import (
     RunState,
     StreamEvent,
 )
-
-T = TypeVar("T")
 
 
 class _Like:
@@ -40,17 +36,17 @@ class _Like:
     __class__ = property(lambda self: type(self._original))  # pyright: ignore
 
 
-def like(original: T, **methods: object) -> T:
+def like[T](original: T, **methods: object) -> T:
     """Returns a proxy that has these methods in place of the original's."""
     return cast(T, _Like(original, methods))
 
 
-def without_proxy(one: T) -> T:
+def without_proxy[T](one: T) -> T:
     """Returns the application's object for a proxy, which a clone may have brought along."""
     return original_of(one) if type(one) is _Like else one
 
 
-def original_of(one: T) -> T:
+def original_of[T](one: T) -> T:
     """Returns the application's own agent or configuration for a copy."""
     return cast("T", getattr(one, "_original", one))
 

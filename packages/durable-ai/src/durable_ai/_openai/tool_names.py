@@ -6,8 +6,6 @@ has had it. After `Again` or in the next request of an entity there is no earlie
 counts if a module has that tool.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection, Iterator
 from types import ModuleType

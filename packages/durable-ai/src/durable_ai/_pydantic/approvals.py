@@ -5,11 +5,9 @@ A policy may be a toolset, a hook, a validator or the tool itself, and each of t
 one that has run is approved before a handler sees it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import Any, Literal, Never, TypeAlias, cast  # noqa: TID251 # their signatures have `Any`
+from typing import Any, Literal, Never, cast  # noqa: TID251 # their signatures have `Any`
 
 from pydantic_ai import (
     ApprovalRequired,
@@ -30,8 +28,8 @@ from durable_flow.runtime.history.reader import Reader
 from durable_flow.runtime.run import Run
 from durable_flow.runtime.run.current import history_of
 
-Handlers: TypeAlias = Callable[[DeferredToolRequests], Awaitable[DeferredToolResults | None]]
-Kind: TypeAlias = Literal["approval", "result"]
+type Handlers = Callable[[DeferredToolRequests], Awaitable[DeferredToolResults | None]]
+type Kind = Literal["approval", "result"]
 
 UNASKED = "unasked"  # in the metadata of a tool's record: no handler was asked about the call
 

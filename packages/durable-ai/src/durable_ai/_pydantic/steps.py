@@ -2,15 +2,13 @@
 leaves out.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
-from typing import Any, Generic, Literal, Never, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
+from typing import Any, Literal, Never, cast  # noqa: TID251 # their signatures have `Any`
 from weakref import WeakValueDictionary
 
 from pydantic_ai import RunContext, ToolsetTool
@@ -44,10 +42,6 @@ from durable_flow.runtime import tell
 from durable_flow.runtime.events import log
 from durable_flow.runtime.run import Run
 from durable_flow.runtime.run.current import current_run
-
-ParamsT = TypeVar("ParamsT")
-WireT = TypeVar("WireT")
-ResultT = TypeVar("ResultT")
 
 
 class AgentRun:
@@ -114,7 +108,7 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
             ),
         )
 
-    def bind(
+    def bind[ParamsT, WireT, ResultT](
         self, operation: DurableOperation[ParamsT, WireT, ResultT]
     ) -> BoundDurableOperation[ParamsT, WireT, ResultT]:
         """Returns what calls the operation."""
@@ -212,7 +206,7 @@ _RUN_APPLICATION_CODE = (
 )
 
 
-class _ExactCodec(Generic[ResultT]):
+class _ExactCodec[ResultT]:
     """Adds the exact form of each field that the framework's JSON would change, such as the model
     that a tool returns.
     """

@@ -1,7 +1,5 @@
 """Checks a history of concurrent calls for linearizability against the reference machine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Runs random programs of several clients on one workflow, and records their calls."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

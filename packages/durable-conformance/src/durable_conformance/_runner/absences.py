@@ -1,7 +1,5 @@
 """What a store does not have, so that a test of it which has not run is no risk."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Keeps the log free of the losses that the suite causes itself."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Generator
 from contextlib import contextmanager

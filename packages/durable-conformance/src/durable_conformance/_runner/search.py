@@ -1,7 +1,5 @@
 """Runs random programs until one fails, and reports its shortest form."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable

@@ -7,19 +7,17 @@ rules for every method are tested across protocols. The word "trusted" is only f
 held every required clause.
 """
 
-from __future__ import annotations
-
 import textwrap
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Result
 from durable_conformance._store_clauses import Clause, level_of, store_clauses
 from durable_core.contract import LEVELS, OwnClock
 
-Standing: TypeAlias = Literal[
+type Standing = Literal[
     "failed", "closed", "gap", "unselected", "unproven", "partial", "held", "skipped", "moot"
 ]
 """What a test says of a store.

@@ -1,10 +1,8 @@
 """How one run of a case's body has ended."""
 
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
-Verdict: TypeAlias = Literal[
-    "held", "broken", "error", "gap", "closed", "not covered", "not applicable"
-]
+type Verdict = Literal["held", "broken", "error", "gap", "closed", "not covered", "not applicable"]
 
 
 class Judged(NamedTuple):

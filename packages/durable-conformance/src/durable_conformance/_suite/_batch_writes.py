@@ -3,8 +3,6 @@
 A caller who gets no answer from them knows neither the workflow nor the current receipt.
 """
 
-from __future__ import annotations
-
 import time
 from asyncio.tasks import sleep
 from collections.abc import (

@@ -1,13 +1,10 @@
 """The conditions, checks and measurements that several modules of the suite share."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
-from typing import TypeVar
 
 from durable_conformance._support.context import LONG, Bench
 from durable_conformance._support.expect import Broken, NotApplicable, answers, holds, same
@@ -16,8 +13,6 @@ from durable_conformance.harness import Hook
 from durable_core.contract import Description, Pass, Recorded, Turn
 from durable_core.errors import NotEncodable
 
-T = TypeVar("T")
-R = TypeVar("R")
 SECOND = timedelta(seconds=1)
 ALMOST_A_DAY = timedelta(hours=23, minutes=59)
 _CONCURRENCY = 10
@@ -84,14 +79,14 @@ async def unchanged(bench: Bench, workflow: str, what: str) -> AsyncGenerator[No
     holds(after == before, f"the records and their times after {what}: {before}", after)
 
 
-async def together(*calls: Coroutine[object, object, T]) -> Sequence[T]:
+async def together[T](*calls: Coroutine[object, object, T]) -> Sequence[T]:
     """Awaits all calls concurrently, and returns their results."""
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(call) for call in calls]
     return [task.result() for task in tasks]
 
 
-async def for_each(items: Iterable[T], call: Callable[[T], Awaitable[R]]) -> list[R]:
+async def for_each[T, R](items: Iterable[T], call: Callable[[T], Awaitable[R]]) -> list[R]:
     """Calls a function for each item, a few concurrently, and returns the results in order."""
     results: dict[int, R] = {}
     numbered = enumerate(items)

@@ -1,7 +1,5 @@
 """Says in which states each call is interrupted, and which rivals it meets there."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 

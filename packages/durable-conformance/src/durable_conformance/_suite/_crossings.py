@@ -1,10 +1,7 @@
 """The calls that a guard covers, and the passes on whose behalf they are made."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
-from typing import TypeAlias
 
 from durable_conformance._models.programs.model import find, has_method
 from durable_conformance._suite._common import above, begun, for_each, superseded
@@ -16,7 +13,7 @@ from durable_core.backend.crossings import Sender, on_behalf_of
 from durable_core.contract import Durable, Footed, Guarded, Pass, Start, Turn, offers
 from durable_core.errors import Fenced
 
-_Change: TypeAlias = Callable[[Stage, Turn], Awaitable[object]]
+type _Change = Callable[[Stage, Turn], Awaitable[object]]
 
 _ARGUMENTS: Mapping[str, Callable[[str], tuple[object, ...]]] = {
     "arrive": lambda workflow: (workflow, "k", 1),

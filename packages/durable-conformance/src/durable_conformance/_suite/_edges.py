@@ -4,8 +4,6 @@ A *row* has the values of one kind, and a *probe* takes a row through some metho
 `test_edges.py` watches the calls, and fails for a parameter that gets no such values.
 """
 
-from __future__ import annotations
-
 import string
 from collections import Counter
 from collections.abc import (
@@ -16,7 +14,6 @@ from collections.abc import (
 )
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
-from typing import Generic, TypeAlias, TypeVar
 
 from durable_conformance._suite._common import (
     SECOND,
@@ -38,9 +35,8 @@ from durable_core.keys import (
     MAX_TAG_BYTES,
 )
 
-T = TypeVar("T")
-Names: TypeAlias = Sequence[str]
-Probe: TypeAlias = Callable[[Bench, T], Awaitable[None]]
+Names = Sequence[str]
+type Probe[T] = Callable[[Bench, T], Awaitable[None]]
 
 FULL_PAGE = 1_000  # the largest `limit` whose callers take a shorter page for the last
 LARGE_CALL = 30  # a call on much data may take so many times as long as an ordinary one
@@ -66,7 +62,7 @@ _ZONES = (UTC, timezone(-timedelta(hours=9, minutes=30)), timezone(timedelta(hou
 
 
 @dataclass(frozen=True)
-class Row(Generic[T]):
+class Row[T]:
     """The values of one kind, and the clause that promises them."""
 
     name: str
@@ -84,7 +80,7 @@ TIMERS = Row("timers", "ANY-RANGE", [*DURATIONS.values, CENTURY])
 INSTANTS = Row("instants", "ANY-RANGE", [datetime(2107, 1, 1, tzinfo=zone) for zone in _ZONES])
 
 
-def probes(
+def probes[T](
     *rows: Row[T], of: type | None = None, when: Applies | None = None
 ) -> Callable[[Probe[T]], Probe[T]]:
     """Makes a case of a probe for each row. The options are those of `shows`."""
@@ -105,12 +101,12 @@ def probes(
     return register
 
 
-def sample(items: Sequence[T]) -> Sequence[T]:
+def sample[T](items: Sequence[T]) -> Sequence[T]:
     """Returns all of few items, and of many only the first and the last ones."""
     return items if len(items) < FULL_PAGE else [*items[:3], *items[-2:]]
 
 
-def every_tenth(items: Sequence[T]) -> Sequence[T]:
+def every_tenth[T](items: Sequence[T]) -> Sequence[T]:
     """Returns all of few items, and of many so many that some are beyond a page in any order."""
     return items if len(items) < FULL_PAGE else [*items[:-1:10], items[-1]]
 
@@ -133,7 +129,7 @@ def ids(page: Iterable[Listed]) -> list[str]:
     return [one.workflow for one in page]
 
 
-async def all_pages(read: Callable[[T | None], Awaitable[Sequence[T]]], limit: int) -> list[T]:
+async def all_pages[T](read: Callable[[T | None], Awaitable[Sequence[T]]], limit: int) -> list[T]:
     """Reads up to the first short page, as callers do. `read` gets the last entry so far."""
     found: list[T] = []
     while len(found) < 3 * OVER_A_PAGE:  # a wrong cursor may never end
@@ -144,7 +140,9 @@ async def all_pages(read: Callable[[T | None], Awaitable[Sequence[T]]], limit: i
     return found
 
 
-async def in_batches(write: Callable[[Sequence[T]], Awaitable[object]], items: Sequence[T]) -> None:
+async def in_batches[T](
+    write: Callable[[Sequence[T]], Awaitable[object]], items: Sequence[T]
+) -> None:
     """Writes all items in one call or, if the store refuses so many, ten at a time."""
     try:
         with allowing(good_time.get() * LARGE_CALL):

@@ -1,11 +1,8 @@
 """Repeats a large call, and interrupts it later each time, until it has returned."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias
 
 from durable_conformance._suite._edges import LARGE_CALL
 from durable_conformance._suite._later_writes import write_after_a_kill
@@ -15,8 +12,8 @@ from durable_conformance._support.expect import answers
 from durable_conformance._support.processes import Died
 from durable_core.contract import Durable
 
-Call: TypeAlias = Callable[[Durable[object]], Awaitable[object]]
-Interruptions: TypeAlias = Callable[[Bench, Call, str, str], AsyncGenerator[str]]
+type Call = Callable[[Durable[object]], Awaitable[object]]
+type Interruptions = Callable[[Bench, Call, str, str], AsyncGenerator[str]]
 """Takes a call, its name and its workflow, and yields what has happened to it each time."""
 
 _FIRST_KILL = 0.0005  # seconds after the call has begun

@@ -1,11 +1,8 @@
 """The writes that take a collection, with as many items as the engine sends."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeAlias, TypeVar
 
 from durable_conformance._models.programs.model import find, has_method
 from durable_conformance._models.programs.table import FILINGS
@@ -18,8 +15,6 @@ from durable_conformance._support.expect import Broken, leaves
 from durable_core.contract import Durable, Turn, Wait
 from durable_core.keys import INPUT, MAX_TAGS, MOST_SHOWN, OUTCOME
 
-T = TypeVar("T")
-
 MOST_STARTS = 500  # that a client sends in one call
 _MOST_FILED = 120  # more than an entity files at once
 _HEAVY = 24  # large values, which make a request of over 2 MB
@@ -27,7 +22,7 @@ _SAMPLE = 12
 _FEW = 10  # items, which every store takes
 
 
-def sample_of(items: Sequence[T]) -> list[T]:
+def sample_of[T](items: Sequence[T]) -> list[T]:
     """Returns the first item, the last, and some that are spread between them."""
     return [*items[: -1 : max(1, len(items) // _SAMPLE)], items[-1]]
 
@@ -77,7 +72,7 @@ class Batch:
     filed: Sequence[str] = ()
 
 
-Prepare: TypeAlias = Callable[[], Awaitable[Batch]]
+type Prepare = Callable[[], Awaitable[Batch]]
 
 
 async def filing(

@@ -1,12 +1,9 @@
 """Finds the waits of a call, and interrupts it at one of them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 
 from durable_conformance._models.programs.examples import Own
 from durable_conformance._suite._lossy_connection import Line, Unanswered, line
@@ -15,8 +12,6 @@ from durable_conformance._suite._subjects import HUGE, OWN_VALUE, Subject, sized
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import Broken, answers
 from durable_conformance._support.suspensions import Intruder, Waits
-
-T = TypeVar("T")
 
 _SIMPLEST = ("checkpointer.load", "scheduler.given_up")
 _SECONDS = 5  # of a case in a quick run
@@ -44,7 +39,7 @@ class Path:
     is_simulated: bool = False
     is_short: bool = False
 
-    def some(self, bench: Bench, items: Sequence[T]) -> Sequence[T]:
+    def some[T](self, bench: Bench, items: Sequence[T]) -> Sequence[T]:
         """Returns all items, or one for a plain path. The seed chooses it."""
         is_sampled = self.is_plain and bool(items) and not bench.long
         return [bench.random.choice(items)] if is_sampled else items

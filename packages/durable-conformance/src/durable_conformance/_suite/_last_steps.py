@@ -1,7 +1,5 @@
 """A `finish_with` that a test disturbs. A store may decline it, so no control says its effect."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """A few writes that show whether an earlier call has left a connection or a lock in a bad state."""
 
-from __future__ import annotations
-
 from durable_conformance._suite._outage import eventually
 from durable_conformance._support.context import LONG, Bench
 from durable_conformance._support.expect import Broken, answers, same

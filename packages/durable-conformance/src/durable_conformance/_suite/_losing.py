@@ -1,7 +1,5 @@
 """Makes the server lose the end of a history while a call is in flight, and judges the pass."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace

@@ -1,10 +1,8 @@
 """Loses each reply of a call in turn. With transactions, the reply that matters is the last."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import Broken, NotApplicable, NotShown, answers
@@ -12,8 +10,6 @@ from durable_conformance._support.suspensions import MOST_WAITS, act_at
 from durable_conformance.harness import Wire
 from durable_core.contract import Durable
 from durable_core.parsing import signature_of
-
-T = TypeVar("T")
 
 
 class Unanswered(Exception):
@@ -49,7 +45,7 @@ class Line:
             if not self.has_lost:
                 return
 
-    async def lossy(self, call: Awaitable[T], what: str, position: int = 0) -> T:
+    async def lossy[T](self, call: Awaitable[T], what: str, position: int = 0) -> T:
         """Makes a call that the store must repeat if its first reply is lost.
 
         Raises: `Unanswered`, for a later position, or if the store need not repeat.
@@ -68,7 +64,7 @@ class Line:
             raise NotShown(f"no reply was lost during {what}")
         return answer
 
-    async def attempt(self, call: Awaitable[T], what: str, position: int) -> T:
+    async def attempt[T](self, call: Awaitable[T], what: str, position: int) -> T:
         """Makes a call, and loses the first reply after so many requests, or else waits.
 
         Raises: `Unanswered`.

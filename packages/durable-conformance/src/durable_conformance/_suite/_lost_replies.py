@@ -1,7 +1,5 @@
 """Has writes of the table lose each of their replies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

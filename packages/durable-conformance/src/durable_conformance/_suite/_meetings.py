@@ -1,7 +1,5 @@
 """Holds a call at its waits for one rival after another, and leaves out what shows nothing new."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial

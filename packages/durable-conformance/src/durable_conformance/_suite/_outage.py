@@ -1,7 +1,5 @@
 """Makes calls while the harness kills or stalls the server."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from asyncio.tasks import sleep
@@ -15,7 +13,7 @@ from contextlib import (
 )
 from datetime import timedelta
 from functools import partial
-from typing import Literal, TypeAlias, TypeVar
+from typing import Literal
 
 from durable_conformance._suite._common import (
     SECOND,
@@ -33,8 +31,7 @@ from durable_core.errors import (
     Fenced,
 )
 
-T = TypeVar("T")
-Outage: TypeAlias = Literal["kill", "stall"]
+Outage = Literal["kill", "stall"]
 
 EARLY_WAVES = 3  # of calls that are in flight when the outage begins
 _LONGEST_STALL = 0.4  # of the harness's patience: by default longer than a timeout of ten seconds
@@ -150,7 +147,7 @@ async def _kill(bench: Bench, when_down: Callable[[], None]) -> None:
         group.create_task(notice())
 
 
-async def eventually(bench: Bench, call: Callable[[], Awaitable[T]], promised: str) -> T:
+async def eventually[T](bench: Bench, call: Callable[[], Awaitable[T]], promised: str) -> T:
     """Repeats a call until it raises no error of the store, within the harness's patience."""
     until = time.monotonic() + bench.harness.patience.total_seconds()
     while True:

@@ -1,13 +1,10 @@
 """Runs one call on a workflow of its own, and reads what has become of that workflow."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from itertools import pairwise
-from typing import TypeAlias
 
 from durable_conformance._models.programs.asking import REFUSALS
 from durable_conformance._models.programs.calls import Dynamic
@@ -22,7 +19,7 @@ from durable_conformance._support.suspensions import rest
 from durable_core.contract import Delivery, Durable, Pass, Turn
 from durable_core.keys import INBOX, INPUT, OUTCOME
 
-Outcome: TypeAlias = dict[str, object]
+type Outcome = dict[str, object]
 """The answers of a play and the state that it leaves, by part."""
 
 OTHER_DATA = "other data that it writes"  # such as a stream, tags or slots

@@ -1,7 +1,5 @@
 """Prepares each kind of heartbeat, on the store object that has taken the work."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial

@@ -3,11 +3,8 @@
 A beginning gives the rival its turn. It ends with `NOTHING` if its take finds nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from durable_conformance._models.programs.examples import AT_ONCE
 from durable_conformance._suite._plays import Play
@@ -15,10 +12,10 @@ from durable_conformance._support.context import LONG, NOW
 from durable_core.contract import Turn, Wait
 from durable_core.keys import INBOX, INPUT
 
-Moves: TypeAlias = AsyncGenerator[object]
+type Moves = AsyncGenerator[object]
 """The answer to each call of a rival."""
-Rival: TypeAlias = Callable[[Play], Moves]
-Ending: TypeAlias = Callable[[Play, Turn], Moves]
+type Rival = Callable[[Play], Moves]
+type Ending = Callable[[Play, Turn], Moves]
 
 NOTHING = "nothing to take"
 _ATTEMPT = 9  # which no call of the table sets

@@ -4,8 +4,6 @@ A rival yields the answer to each of its calls, and ends with `NOTHING` if a tak
 nothing. Whole turns are in `_rival_turns`.
 """
 
-from __future__ import annotations
-
 from durable_conformance._models.programs.table import BRIEF
 from durable_conformance._suite._plays import Play
 from durable_conformance._suite._rival_turns import (

@@ -1,12 +1,10 @@
 """Prepares a workflow for an example of the table, and reads what the call has changed."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
-from typing import TypeAlias, TypeVar, cast
+from typing import cast
 
 from durable_conformance._models.programs.examples import AT_ONCE, Own, Scene
 from durable_conformance._models.programs.table import BRIEF
@@ -15,8 +13,6 @@ from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.progress import note_milestone
 from durable_core import contract
 from durable_core.contract import Delivery, Durable, KeptSlot, Pass, Slot, Start, Turn, Wait, offers
-
-T = TypeVar("T")
 
 FILLER = "filler "  # begins the keys of a long history
 _LONG_HISTORY = 1_100  # records: more than a page of most databases
@@ -56,7 +52,7 @@ class Target:
         """The instance's checkpointer."""
         return self.durable.checkpointer
 
-    def as_a(self, protocol: Callable[..., T]) -> T:
+    def as_a[T](self, protocol: Callable[..., T]) -> T:
         """Returns the part of the instance that has an optional protocol."""
         of_records = protocol in (contract.Streams, contract.Places)
         return cast("T", self.records if of_records else self.durable)  # see `has_method`
@@ -101,7 +97,7 @@ _ARGUMENTS: Mapping[Own, Callable[[Target], object]] = {
     Own.BATCH: _batch,
 }
 
-Action: TypeAlias = Callable[[Target], Awaitable[object]]
+type Action = Callable[[Target], Awaitable[object]]
 
 
 async def _fill(on: Target) -> None:

@@ -5,8 +5,6 @@ that it does not know is also compared with the orders on the store itself, with
 are calls one at a time, which the random programs hold to the contract.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Turns each example and variant of the table into a call that a test can interrupt."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Judges a disturbed write by two controls: a workflow without the write, and one with it."""
 
-from __future__ import annotations
-
 from collections.abc import (
     Mapping,
     Sequence,

@@ -1,7 +1,5 @@
 """Turns the examples of the table of calls into writes that a test can disturb."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial

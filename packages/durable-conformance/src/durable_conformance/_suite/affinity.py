@@ -1,7 +1,5 @@
 """A wakeup is left to its keeper, until the grace ends or the keeper is full or has stopped."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Sequence

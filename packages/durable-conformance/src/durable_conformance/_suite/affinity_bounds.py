@@ -1,7 +1,5 @@
 """What a keeper must not affect: other wakeups, the order, the counts and a paused queue."""
 
-from __future__ import annotations
-
 from durable_conformance._suite._common import for_each, require
 from durable_conformance._suite._keepers import (
     GRACE,

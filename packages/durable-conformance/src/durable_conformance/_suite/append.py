@@ -1,7 +1,5 @@
 """append: the inbox, its keys and its order."""
 
-from __future__ import annotations
-
 import re
 
 from durable_conformance._suite._common import free, interleaves, together

@@ -1,7 +1,5 @@
 """Signals and messages that are refused unless the workflow waits, other queues, and priority."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """The retention period in a busy store, where many workflows expire together."""
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """ANY-VALID for arguments of a wrong type, and for filters and tags that no store takes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """begin: which workflows a worker gets, and when."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from datetime import timedelta

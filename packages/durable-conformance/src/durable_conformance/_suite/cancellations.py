@@ -1,7 +1,5 @@
 """Every call is cancelled at each turn of the event loop, and must not harm any other."""
 
-from __future__ import annotations
-
 import time
 from asyncio.tasks import sleep
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -10,7 +8,6 @@ from datetime import timedelta
 from enum import IntEnum
 from functools import partial
 from itertools import product
-from typing import TypeVar
 
 from durable_conformance._models.programs.examples import AT_ONCE
 from durable_conformance._models.programs.table import BRIEF
@@ -36,8 +33,6 @@ from durable_conformance._support.expect import answers, checking, holds, same
 from durable_conformance._support.progress import note_milestone
 from durable_core.contract import CountEstimator, Durable, Finisher, QueueEstimator, offers
 
-T = TypeVar("T")
-
 _SHORT_WAIT = timedelta(milliseconds=10)
 _PATIENCES = 3  # for so many times the harness's `patience`, a quick run goes on to later turns
 
@@ -54,7 +49,7 @@ class _Position(IntEnum):
         return f"while the {self.name.lower()} of three concurrent calls was {cancellation}"
 
 
-def _rounds(
+def _rounds[T](
     bench: Bench,
     calls: Iterable[T],
     series_of: Callable[[T], Iterator[Cancellation]] = lambda _: cancellations(),
@@ -75,7 +70,7 @@ def _one_by_one(bench: Bench, names: Iterable[str]) -> Iterator[tuple[str, Cance
         yield from due.items()
 
 
-def _rounds_at_positions(
+def _rounds_at_positions[T](
     bench: Bench, plans: Iterable[tuple[T, _Position]]
 ) -> Iterator[dict[tuple[T, _Position], Cancellation]]:
     """As `_rounds`, for calls with their positions."""

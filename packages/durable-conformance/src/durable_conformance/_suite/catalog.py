@@ -1,7 +1,5 @@
 """The catalog: listing workflows, and purging finished ones."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from datetime import timedelta

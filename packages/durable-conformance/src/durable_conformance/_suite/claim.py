@@ -1,7 +1,5 @@
 """claim: one pass at a time, with tokens that always increase."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

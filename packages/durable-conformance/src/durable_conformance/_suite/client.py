@@ -1,7 +1,5 @@
 """What a client does: arrive, deliver, delete."""
 
-from __future__ import annotations
-
 from durable_conformance._suite._common import (
     SECOND,
     lapse,

@@ -1,7 +1,5 @@
 """Records and wakeups of one datastore: both or neither."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Coroutine

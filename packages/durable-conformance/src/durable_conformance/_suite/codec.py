@@ -1,7 +1,5 @@
 """The codec, as the store applies it."""
 
-from __future__ import annotations
-
 import collections
 import datetime
 import decimal

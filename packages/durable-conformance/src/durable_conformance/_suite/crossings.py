@@ -1,7 +1,5 @@
 """Guarded: what a pass writes to another workflow is fenced as its own records are."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """describe: the store has the abilities that it declares, and no others."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from durable_conformance._suite._common import joins, lists, never_transacts, splits, transacts

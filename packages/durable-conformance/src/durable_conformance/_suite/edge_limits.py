@@ -1,7 +1,5 @@
 """Names that look alike, and more than a page, in slots and wait lists."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from durable_conformance._suite._common import (

@@ -1,7 +1,5 @@
 """Counts, durations and instants at their edges, and the clock of the store."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

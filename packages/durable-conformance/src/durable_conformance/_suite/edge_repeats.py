@@ -1,7 +1,5 @@
 """Counts and durations that are reached by repetition, where a queue may have a limit."""
 
-from __future__ import annotations
-
 from durable_conformance._suite._common import (
     require,
     started,

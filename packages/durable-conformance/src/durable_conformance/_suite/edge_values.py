@@ -1,7 +1,5 @@
 """Large values, unusual values and dicts, through every write and every read."""
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 from collections.abc import (
     Sequence,

@@ -1,7 +1,5 @@
 """How a turn continues and ends: renew, finish, pause, fail, hand_back."""
 
-from __future__ import annotations
-
 from durable_conformance._suite._common import (
     SECOND,
     begun,

@@ -1,10 +1,7 @@
 """An entity may forget the ids of its messages after a day, and no other workflow does with it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import TypeAlias
 
 from durable_conformance._suite._common import ALMOST_A_DAY
 from durable_conformance._support.case import shows
@@ -14,7 +11,7 @@ from durable_conformance._support.protocols import can_file
 from durable_core.contract import Filer, Start, Starter, Turn
 from durable_core.keys import ENTITY_TURN, INPUT
 
-_Restart: TypeAlias = Callable[[Bench, Turn, str], Awaitable[None]]
+type _Restart = Callable[[Bench, Turn, str], Awaitable[None]]
 """Ends an entity's turn, after the message with a key."""
 
 _TURN = f"{ENTITY_TURN}1"

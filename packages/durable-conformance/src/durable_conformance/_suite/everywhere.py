@@ -1,7 +1,5 @@
 """Cases for every method: thread and event loop affinity, timeouts, and input validation."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -11,7 +9,6 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
-from typing import TypeAlias
 
 from durable_conformance._suite._common import free, lists, unchanged
 from durable_conformance._support.case import shows
@@ -29,7 +26,7 @@ from durable_core.contract import Durable, Failed, Turn, Wait
 from durable_core.errors import Fenced, Misconfigured, ReservedKey
 from durable_core.keys import MAX_DURATION, storable
 
-Call: TypeAlias = Callable[[], Coroutine[object, object, object]]
+type Call = Callable[[], Coroutine[object, object, object]]
 
 BAD_NAMES = ("", "a\0b", "\udc80", "x" * 1_001, "\u00e9" * 501)
 ODD_NAMES = (

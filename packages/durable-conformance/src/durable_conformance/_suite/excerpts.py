@@ -1,7 +1,5 @@
 """Excerpts: some records of a history, without the rest."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """`Finisher`: a step's result and the outcome share a commit."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping

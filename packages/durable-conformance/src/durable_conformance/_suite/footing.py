@@ -1,7 +1,5 @@
 """Footed: a pass is fenced once the server has lost a record that it has seen, and only then."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import asynccontextmanager, suppress
 

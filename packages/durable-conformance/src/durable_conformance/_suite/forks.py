@@ -1,7 +1,5 @@
 """A process forks beside its open store, and the child opens a store of its own."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Mapping
 

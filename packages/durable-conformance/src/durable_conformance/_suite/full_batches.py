@@ -3,8 +3,6 @@
 A database limits the size of a transaction, which invites a store to divide such a write.
 """
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import aclosing, suppress

@@ -1,7 +1,5 @@
 """`start_many` with as many starts as a client sends: each is whole, and the first one wins."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import aclosing
 from dataclasses import replace

@@ -1,12 +1,9 @@
 """Host and Guest: the store on a blocking connection of the application."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import TypeVar
 
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
@@ -15,8 +12,6 @@ from durable_conformance.harness import BlockingApplication
 from durable_core.contract import Host, Pass, Recorded, SingleWriter, WorkflowLocks
 from durable_core.errors import Misconfigured
 
-T = TypeVar("T")
-
 
 def host_of(bench: Bench) -> Host:
     """Returns the store, which these cases get only if it is a `Host`."""
@@ -24,7 +19,7 @@ def host_of(bench: Bench) -> Host:
     return bench.durable
 
 
-async def in_plain_thread(coroutine: Coroutine[object, None, T]) -> T:
+async def in_plain_thread[T](coroutine: Coroutine[object, None, T]) -> T:
     """Runs a coroutine in a thread without an event loop, and asks that it does not suspend."""
 
     def run() -> T:

@@ -1,10 +1,7 @@
 """A turn runs for more than two leases, on each kind of heartbeat."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import TypeAlias
 
 from durable_conformance._models.programs.model import has_method
 from durable_conformance._suite._common import free, held, require, started
@@ -14,7 +11,7 @@ from durable_conformance._support.expect import Broken, answers, same
 from durable_core.contract import Durable, Pass, Places, Slot, Turn, Wait, WaitList
 from durable_core.errors import Fenced
 
-_Heartbeat: TypeAlias = Callable[[Durable[object], Turn], Awaitable[Turn | None]]
+type _Heartbeat = Callable[[Durable[object], Turn], Awaitable[Turn | None]]
 
 _BEATS = 9
 _MANY_BEATS = 100

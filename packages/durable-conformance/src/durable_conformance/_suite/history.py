@@ -1,7 +1,5 @@
 """history and discard: the records with their times and writers, and their deletion."""
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 from datetime import timedelta
 

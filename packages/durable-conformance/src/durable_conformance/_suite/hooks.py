@@ -1,10 +1,7 @@
 """The small optional protocols, each of which tells the engine one thing or saves it a read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
-from typing import TypeVar
 
 from durable_conformance._models.programs.model import find, has_method
 from durable_conformance._reference import STATES
@@ -20,12 +17,10 @@ from durable_core.contract import Finished, Host, offers
 from durable_core.errors import NotEncodable
 from durable_core.keys import INPUT
 
-T = TypeVar("T")
-
 _ROUNDING = timedelta(milliseconds=2)
 
 
-def _as_a(protocol: Callable[..., T], part: object, name: str = "store") -> T:
+def _as_a[T](protocol: Callable[..., T], part: object, name: str = "store") -> T:
     """Returns a part of the store, or ends the case as not applicable."""
     if not offers(part, protocol):
         raise NotApplicable(f"the {name} does not offer {protocol.__name__}")

@@ -1,7 +1,5 @@
 """Two clients write to one workflow, each in turn between any two requests of the other."""
 
-from __future__ import annotations
-
 import itertools
 from asyncio.tasks import sleep
 from collections.abc import (
@@ -13,7 +11,6 @@ from contextlib import (
     suppress,
 )
 from functools import partial
-from typing import TypeAlias
 
 from durable_conformance._suite._common import (
     begun,
@@ -38,7 +35,7 @@ from durable_core.errors import (
     Fenced,
 )
 
-Race: TypeAlias = Callable[[Call, Call], Awaitable[None]]
+type Race = Callable[[Call, Call], Awaitable[None]]
 """Makes two calls in one certain interleaving."""
 
 _HEAD_STARTS = (-4, -2, -1, 0, 0, 1, 2, 4)  # rounds of the event loop

@@ -1,7 +1,5 @@
 """Each call of the table meets a rival or loses its connection, at each of its waits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

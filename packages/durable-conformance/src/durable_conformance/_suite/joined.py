@@ -1,7 +1,5 @@
 """joined: the client half inside the application's own transaction."""
 
-from __future__ import annotations
-
 import asyncio
 
 from durable_conformance._suite._common import joins

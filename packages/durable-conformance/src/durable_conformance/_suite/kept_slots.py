@@ -1,7 +1,5 @@
 """KeptSlots: reading the slots that were taken with `keep`, and ending them early."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 

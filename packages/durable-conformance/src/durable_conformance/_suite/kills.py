@@ -1,7 +1,5 @@
 """A process is killed in the middle of each write of the table, and others go on."""
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ Filling a workflow takes long. So one workflow is used, and the call is interrup
 until it has changed something. By then it must have changed everything.
 """
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """A store may keep a large value in another way. It must still lose, be fenced, and be whole."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """load: what is read, in which order, and by whom."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Footed: the server loses its latest writes at each wait of each call, and for each turn."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The workflows of all queues by their names, and what workers announce about themselves."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from itertools import product

@@ -4,8 +4,6 @@ The write may wait for the commit, the message may get its place and its time at
 commit may fail. A commit that also fails without a rival is an error.
 """
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The opener behind a store's URL, through which applications and the CLI pass their options."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from dataclasses import replace

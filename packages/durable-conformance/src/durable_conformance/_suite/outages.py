@@ -1,7 +1,5 @@
 """Every read and every write goes through an outage, and through a long time of rest."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from datetime import timedelta

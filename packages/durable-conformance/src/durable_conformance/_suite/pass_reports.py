@@ -1,7 +1,5 @@
 """What a pass reports when it ends: its waits, its failure and the last message it has read."""
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 
 from durable_conformance._suite._common import (

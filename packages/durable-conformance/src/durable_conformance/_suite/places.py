@@ -1,7 +1,5 @@
 """Places: concurrency and rate limits across all processes."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from durable_conformance._suite._common import begun, lists, superseded, together

@@ -1,7 +1,5 @@
 """WaitList: a workflow that waits for a slot keeps its position in the queue."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 

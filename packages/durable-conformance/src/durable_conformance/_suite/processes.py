@@ -1,7 +1,5 @@
 """Cases that need a second process: one that is killed, is stopped, or has a wrong clock."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Sequence

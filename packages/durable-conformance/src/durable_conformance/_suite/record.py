@@ -1,7 +1,5 @@
 """record: who may write, who wins, and what a write leaves alone."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping

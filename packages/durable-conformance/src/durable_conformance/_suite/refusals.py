@@ -1,7 +1,5 @@
 """Calls that are refused or find nothing, more often than a pool has connections."""
 
-from __future__ import annotations
-
 from contextlib import (
     suppress,
 )

@@ -1,7 +1,5 @@
 """Each write races `delete` and `sweep`, and must end as it does before or after them."""
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """restart: the same id with another input, and nothing of the old iteration but unread messages."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 

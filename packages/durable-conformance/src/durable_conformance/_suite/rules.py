@@ -1,7 +1,5 @@
 """Cases for every method: the store's clock, idempotency, signatures and reserved keys."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The scheduler: when a workflow may run."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """A split store: the order of its writes, and that a repeated call repairs a crash."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import cast

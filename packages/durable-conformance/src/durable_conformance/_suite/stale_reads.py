@@ -1,7 +1,5 @@
 """A store acts on what it has read earlier: for another caller, or to delete what has expired."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from durable_conformance._models.programs.model import has_method

@@ -1,7 +1,5 @@
 """The newest workflows of a name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Starter: starts with options, and a message that starts its workflow."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from durable_conformance._suite._common import (

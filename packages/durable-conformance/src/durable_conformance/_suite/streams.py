@@ -1,7 +1,5 @@
 """Streams: what a workflow publishes while it runs."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """supply: a value from outside any pass."""
 
-from __future__ import annotations
-
 from durable_conformance._suite._common import firsts, free, held, interleaves, together, transacts
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, Bench

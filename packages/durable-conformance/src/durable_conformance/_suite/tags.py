@@ -1,7 +1,5 @@
 """Tags, and the search by tag and by part of an id."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import timedelta
 

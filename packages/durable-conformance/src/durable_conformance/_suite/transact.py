@@ -1,7 +1,5 @@
 """transact: an effect and its record, together or not at all."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 

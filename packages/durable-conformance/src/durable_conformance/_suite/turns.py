@@ -1,7 +1,5 @@
 """The fencing of a superseded turn, and the result of a workflow."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """The catalog's views: counts, recent, due and ended workflows, and workers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from datetime import datetime, timedelta
 

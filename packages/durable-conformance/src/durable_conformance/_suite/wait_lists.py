@@ -1,7 +1,5 @@
 """WaitList: slots in the order of arrival, and wakeups for those who wait."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from functools import partial

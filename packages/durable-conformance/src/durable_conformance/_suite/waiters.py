@@ -1,14 +1,11 @@
 """Each method that takes `wait` has 200 callers at once."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from durable_conformance._suite._common import begun, for_each, require, started
 from durable_conformance._suite._edges import exactly, turns_of
@@ -18,14 +15,12 @@ from durable_conformance._support.expect import Broken, NotApplicable, answers, 
 from durable_core.contract import Durable, Finished, Turn, Watchable, Watcher, offers
 from durable_core.keys import INPUT
 
-T = TypeVar("T")
-
 _CALLERS = 200
 _TIMES = 6  # as long may a call take, since all callers may poll through one connection
 
 
 @asynccontextmanager
-async def _waiting(
+async def _waiting[T](
     bench: Bench, method: str, calls: Sequence[Callable[[], Awaitable[T | None]]]
 ) -> AsyncGenerator[list[asyncio.Task[T]]]:
     """Has each call wait until it finds something. Meanwhile the same instance must work."""

@@ -1,7 +1,5 @@
 """Lost replies: the store's client repeats the call, gets the same result, and writes once."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -4,17 +4,14 @@ The loop's turns are counted, and not the caller's waits: a caller may wait only
 of the store that makes many requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from typing import TypeAlias
 
 from durable_conformance._support.expect import holds
 from durable_conformance._support.loop_turns import between_turns, let_brief_tasks_end
 
-_Call: TypeAlias = Callable[[], Awaitable[object]]
+type _Call = Callable[[], Awaitable[object]]
 
 _MOST_TURNS = 400  # of one call: a call that polls has any number
 _MISSES = 2  # end a series. One does not, because an early reply saves a call some turns

@@ -1,10 +1,8 @@
 """`Case`, a test of one clause, and the decorator that registers a function as one."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from durable_conformance._store_clauses import Clause, clause
 from durable_conformance.harness import Hook
@@ -13,8 +11,8 @@ from durable_core.contract import Description
 if TYPE_CHECKING:
     from durable_conformance._support.context import Bench
 
-Body: TypeAlias = Callable[["Bench"], Awaitable[None]]
-Applies: TypeAlias = Callable[[Description], bool]
+type Body = Callable[["Bench"], Awaitable[None]]
+type Applies = Callable[[Description], bool]
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,5 @@
 """`Bench`, the argument of a case: a fresh store, unused ids, a clock and other clients."""
 
-from __future__ import annotations
-
 import random
 import time
 from asyncio.tasks import sleep
@@ -9,7 +7,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
-from typing import NoReturn, TypeVar, cast
+from typing import NoReturn, cast
 
 from durable_conformance._support.expect import Broken, NotApplicable, NotShown, answers, holds
 from durable_conformance._support.processes import Process
@@ -29,8 +27,6 @@ from durable_core.contract import (
     Streams,
     Turn,
 )
-
-T = TypeVar("T")
 
 LONG = timedelta(hours=1)
 NOW = timedelta(0)
@@ -116,7 +112,7 @@ class Bench:
             f"{self.checkpointer!r} has not",
         )
 
-    def as_a(self, protocol: type[T], store: object = None) -> T:
+    def as_a[T](self, protocol: type[T], store: object = None) -> T:
         """Returns an instance, by default the first, as the optional protocol of the case."""
         store = self.durable if store is None else store
         if isinstance(store, protocol):

@@ -1,19 +1,14 @@
 """The assertions of cases. A failure carries what was promised and what was seen."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import timedelta
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_conformance._support.progress import allowing, note_late, note_progress, ticking
 from durable_core.errors import Fenced, shortened
-
-T = TypeVar("T")
-X = TypeVar("X", bound=BaseException)
 
 _AT_A_GLANCE = 60  # characters, among which a reader finds the difference
 
@@ -140,7 +135,7 @@ class NotApplicable(Exception):
         self.left_out = left_out
 
 
-async def raises(call: Awaitable[object], kind: type[X], what: str) -> X:
+async def raises[X: BaseException](call: Awaitable[object], kind: type[X], what: str) -> X:
     """Asks for an exception, and gives it."""
     try:
         answer = await call
@@ -160,7 +155,7 @@ async def fenced(call: Awaitable[object], what: str) -> Fenced:
     return await raises(call, Fenced, what)
 
 
-async def answers(call: Awaitable[T], what: str, *, times: int = 1) -> T:
+async def answers[T](call: Awaitable[T], what: str, *, times: int = 1) -> T:
     """Asks for any answer in good time. An exception or a timeout is reported instead.
 
     `times` is for a call that may take so many times as long as one.

@@ -3,12 +3,9 @@
 import asyncio
 from collections.abc import Coroutine
 from contextvars import Context
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-async def interruptible(call: Coroutine[object, object, T], context: Context | None = None) -> T:
+async def interruptible[T](call: Coroutine[object, object, T], context: Context | None = None) -> T:
     """Runs a call in a task of its own, for an `asyncio.Runner`.
 
     On Ctrl+C the runner cancels its main task, and raises `KeyboardInterrupt` only if that task

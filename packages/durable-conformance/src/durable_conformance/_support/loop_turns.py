@@ -5,8 +5,6 @@ turns would depend on the server's speed. So this one rests after a turn that ha
 and resumes with the next `call_soon`, through which each task and each future wakes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Generator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Copies a store's answer into plain containers, so that it can be sent to another process."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import fields, is_dataclass, replace
 from typing import cast

@@ -1,7 +1,5 @@
 """Tells a case that is slow from one that is stuck, so that a busy machine fails none."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Generator

@@ -1,7 +1,5 @@
 """The program of a subprocess: it opens a case's datastore, and serves its parent's calls."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import importlib

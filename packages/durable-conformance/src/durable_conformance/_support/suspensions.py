@@ -1,17 +1,14 @@
 """Acts at one of the waits of a call, and so between any two of its requests."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 import types
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextvars import ContextVar, copy_context
-from typing import Generic, TypeAlias, TypeVar, cast
+from typing import cast
 
-T = TypeVar("T")
-_Factory: TypeAlias = "Callable[..., asyncio.Future[object]]"
+type _Factory = Callable[..., asyncio.Future[object]]
 
 MOST_WAITS = 48  # of one call: a call that polls has any number
 _HOLD = 0.02  # seconds after which a held call resumes, since the other may need its lock
@@ -26,7 +23,7 @@ def _new_task(loop: object, work: object, **options: object) -> asyncio.Future[o
     return cast("_Factory", asyncio.Task)(work, loop=loop, **options)
 
 
-class _Stepper(Generic[T]):
+class _Stepper[T]:
     """Awaits a call, and acts when that suspends for a certain time, counted from zero."""
 
     def __init__(self, call: Awaitable[T], wait: int) -> None:
@@ -79,7 +76,7 @@ class Waits:
         self.longest = 0.0
 
     @types.coroutine
-    def follow(
+    def follow[T](
         self, call: Awaitable[T], after_each: Callable[[], Awaitable[object]] | None = None
     ) -> Generator[object, None, T]:
         """Awaits a call, and a function after each wait. What that raises is raised in the call."""
@@ -103,7 +100,7 @@ class Waits:
             except BaseException as raised:
                 thrown = raised
 
-    async def follow_with_tasks(
+    async def follow_with_tasks[T](
         self, call: Awaitable[T], after_each: Callable[[], Awaitable[object]]
     ) -> T:
         """Follows a call, and also the tasks that it starts, which other calls may share."""
@@ -217,7 +214,7 @@ async def rest(seconds: float) -> None:
         intruder.steps += 1
 
 
-async def act_at(wait: int, call: Awaitable[T], act: Callable[[], object]) -> T:
+async def act_at[T](wait: int, call: Awaitable[T], act: Callable[[], object]) -> T:
     """Awaits a call, and calls a function when one of its waits begins, if it gets there."""
     return await _Stepper(call, wait).run(before=act)
 

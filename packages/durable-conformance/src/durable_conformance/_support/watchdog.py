@@ -1,7 +1,5 @@
 """Interrupts a case whose store blocks the event loop, which no timeout of asyncio can do."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import signal

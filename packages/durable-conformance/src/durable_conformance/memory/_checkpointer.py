@@ -1,7 +1,5 @@
 """The memory store's checkpointer: records, claims, effects and streams."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -17,7 +15,6 @@ from durable_core.contract import (
     CheckpointCodec,
     Checkpointer,
     Description,
-    Encoded,
     Entry,
     Excerpts,
     KeptSlot,
@@ -61,7 +58,7 @@ class MemoryCheckpointer:
         memory: What it shares with other instances.
     """
 
-    def __init__(
+    def __init__[Encoded](
         self,
         memory: Memory | None = None,
         *,

@@ -2,19 +2,16 @@
 
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import TypeAlias
 
 from durable_conformance import _reference as reference
 from durable_conformance._reference import FENCED, Claim, Refusal, Said, State
 from durable_core.contract import Pass, Turn, Wait
 
-Histories: TypeAlias = Mapping[str, Mapping[str, object]]
-Filed: TypeAlias = tuple[list[State], bool | Refusal]
+type Histories = Mapping[str, Mapping[str, object]]
+type Filed = tuple[list[State], bool | Refusal]
 """The states afterwards, in the order in which they were given, and the answer."""
 
 _NO_TOKEN = 0  # no pass has it

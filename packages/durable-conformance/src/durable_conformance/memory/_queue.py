@@ -1,7 +1,5 @@
 """The memory store's queue: which workflow is due next, and who sleeps until one is."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from datetime import datetime, timedelta

@@ -1,16 +1,13 @@
 """The slots under one name, in the memory store."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator, Sequence
 from datetime import datetime
-from typing import TypeAlias
 
 from durable_conformance._reference import Place
 from durable_core.contract import KeptSlot
 
-_Owner: TypeAlias = tuple[str, int, str]  # the workflow, the token of its pass, and the step
+type _Owner = tuple[str, int, str]  # the workflow, the token of its pass, and the step
 
 
 def _owner_of(place: Place) -> _Owner:

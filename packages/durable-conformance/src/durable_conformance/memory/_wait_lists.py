@@ -1,7 +1,5 @@
 """The wait list of one limit, in the memory store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta

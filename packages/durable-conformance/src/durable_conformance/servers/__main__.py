@@ -1,7 +1,5 @@
 """Prints which servers tests would use, and from where; exits with 1 if a named one is missing."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """Starts a Citus cluster for tests: a coordinator and its worker nodes, all on 127.0.0.1."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Starts a Redis Cluster for tests, without redis-cli."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 For Linux, and only for root.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

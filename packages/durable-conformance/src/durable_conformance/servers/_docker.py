@@ -3,8 +3,6 @@
 They use the host's network, so that a cluster's nodes find one another.
 """
 
-from __future__ import annotations
-
 import importlib
 import importlib.metadata
 import socket

@@ -1,7 +1,5 @@
 """Isolates one test on a shared server, with an empty database or an unused key prefix."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Generator
 from contextlib import contextmanager, suppress

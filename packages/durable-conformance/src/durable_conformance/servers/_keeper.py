@@ -11,8 +11,6 @@ of strings; each is answered by one line that begins with `ok` or `error`.
 It imports as little as it can: every test run waits for it to start.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import fcntl

@@ -1,7 +1,5 @@
 """One connection through the proxy: what it carries, counts and loses."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from asyncio.tasks import sleep

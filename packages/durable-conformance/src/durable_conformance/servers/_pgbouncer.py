@@ -1,7 +1,5 @@
 """Starts a PgBouncer for tests, in front of a Postgres."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Generator, Mapping

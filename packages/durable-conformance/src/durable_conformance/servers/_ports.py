@@ -1,7 +1,5 @@
 """Ports of the loopback interface that a server can be given."""
 
-from __future__ import annotations
-
 import secrets
 import socket
 

@@ -3,8 +3,6 @@
 Never as root: as nobody, from a copy of a data folder that is made once.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import secrets

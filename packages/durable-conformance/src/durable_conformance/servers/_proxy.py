@@ -5,8 +5,6 @@ alike. It knows no protocol: a request is what a client sends on one connection 
 answers, a round trip is a request and its answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading
@@ -14,7 +12,6 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import timedelta
 from types import TracebackType
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from durable_conformance.servers._link import LONGEST, Injection, Link, ProxyState, Streams
@@ -31,8 +28,6 @@ _NOTHING = timedelta(0)
 _PORT_TRIES = 20
 # how long a call into the proxy's loop may take before something is badly wrong
 _ANSWER_SECONDS = 60.0
-
-_T = TypeVar("_T")
 
 
 class Fault:
@@ -236,9 +231,9 @@ class Proxy:
         self._within(lambda: self._state.injections.append(injection))
         return Fault(injection)
 
-    def _within(self, change: Callable[[], _T]) -> _T:
+    def _within[T](self, change: Callable[[], T]) -> T:
         """Runs a change in the proxy's own loop, and waits for it."""
-        done: Future[_T] = Future()
+        done: Future[T] = Future()
 
         def run() -> None:
             try:

@@ -1,7 +1,5 @@
 """Statements on Postgres, through psycopg, which is imported only for them."""
 
-from __future__ import annotations
-
 import math
 import selectors
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Starts Redis or Valkey for tests: alone, with a replica, or watched by sentinels."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Generator, Mapping
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """Just enough of Redis' protocol to check readiness and to set up replicas and clusters."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from types import TracebackType

@@ -1,14 +1,12 @@
 """The base class of a dedicated test server, which can be killed, stopped and paused."""
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 from urllib.parse import urlsplit
 
 from durable_conformance.servers._find import Kind
@@ -179,10 +177,7 @@ class Server(ABC):
             time.sleep(_LOOK_SECONDS)
 
 
-AnyServer = TypeVar("AnyServer", bound=Server)
-
-
-def start_on_free_port(make: Callable[[int], AnyServer]) -> AnyServer:
+def start_on_free_port[AnyServer: Server](make: Callable[[int], AnyServer]) -> AnyServer:
     """Makes and starts a server; tries another port if somebody else took the free one."""
     for left in reversed(range(_PORT_TRIES)):
         server = make(free_port())

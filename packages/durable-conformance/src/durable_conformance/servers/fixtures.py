@@ -6,11 +6,8 @@ Where a server is missing, its tests fail and say what to install. They are skip
 `DURABLE_TEST_ALLOW_MISSING` names the kind, as in `DURABLE_TEST_ALLOW_MISSING=redis,pgbouncer`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from typing import TypeVar
 
 import pytest
 
@@ -32,11 +29,9 @@ __all__ = [
     "shared_valkey_cluster",
 ]
 
-_T = TypeVar("_T")
-
 
 @contextmanager
-def or_say_so(server: AbstractContextManager[_T]) -> Generator[_T]:
+def or_say_so[T](server: AbstractContextManager[T]) -> Generator[T]:
     """Enters a server, for fixtures of your own.
 
     A missing server fails the test, or skips it where that was asked for.

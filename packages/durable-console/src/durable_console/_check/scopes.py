@@ -1,14 +1,11 @@
 """Modules, classes and functions, and where their variables get their values."""
 
-from __future__ import annotations
-
 import ast
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 from pathlib import Path
-from typing import TypeAlias
 
 from durable_console._check.syntax import (
     COMPREHENSIONS,
@@ -27,7 +24,7 @@ from durable_console._check.syntax import (
 
 _MOST_BINDINGS = 20  # for each use of a variable, or a long function would take quadratic time
 _BRANCHING = (ast.If, ast.match_case, ast.ExceptHandler, *LOOPS, *TRIES)
-Body: TypeAlias = ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
+type Body = ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 
 
 class Scope:

@@ -1,7 +1,5 @@
 """`durable retry` for one held workflow."""
 
-from __future__ import annotations
-
 import click
 
 from durable_console._cli.confirming import ask

@@ -1,7 +1,5 @@
 """What the commands do only to a job: withdraw it, or run a cancelled one again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import click

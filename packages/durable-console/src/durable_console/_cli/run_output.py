@@ -1,7 +1,5 @@
 """Prints a run for `durable show`."""
 
-from __future__ import annotations
-
 import click
 
 from durable_console._cli import workflow_text

@@ -1,7 +1,5 @@
 """The commands that run until they are stopped: `durable console` and `durable worker`."""
 
-from __future__ import annotations
-
 import html
 import logging
 import re

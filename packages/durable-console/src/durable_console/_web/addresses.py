@@ -1,7 +1,5 @@
 """Where an item is shown. Addresses are relative, because the console may be mounted anywhere."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from urllib.parse import quote, urlencode
 

@@ -1,12 +1,10 @@
 """Asks the application's `admit` function about a request. Whatever goes wrong is a refusal."""
 
-from __future__ import annotations
-
 import inspect
 import logging
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from typing import TypeAlias, get_type_hints
+from typing import get_type_hints
 
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
@@ -14,7 +12,7 @@ from starlette.requests import Request
 
 from durable_core.parsing import signature_of
 
-Admit: TypeAlias = Callable[[Request], bool | Awaitable[bool]]
+type Admit = Callable[[Request], bool | Awaitable[bool]]
 
 _log = logging.getLogger("durable_console")
 

@@ -1,7 +1,5 @@
 """The audit log: one line for each write through the web console, with who made it."""
 
-from __future__ import annotations
-
 import logging
 
 from starlette.datastructures import FormData

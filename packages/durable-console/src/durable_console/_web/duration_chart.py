@@ -1,7 +1,5 @@
 """The chart of a name's runs: a bar for each, as high as it took long."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from itertools import count

@@ -4,8 +4,6 @@ It offers a form again only if that can succeed: after an error about a typed fi
 failure of the console or its store. Otherwise it shows what was typed as text.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Collection
 

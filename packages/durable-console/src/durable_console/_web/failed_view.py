@@ -1,7 +1,5 @@
 """The view of the page Failed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC
 from itertools import zip_longest

@@ -1,7 +1,5 @@
 """Access control: by host name, token and `admit`, and no form from another site."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Mapping

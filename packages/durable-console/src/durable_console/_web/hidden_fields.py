@@ -4,8 +4,6 @@ A browser submits every line break as CR LF. So a value with a control character
 percent-encoded, under a marked name.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote, unquote
 

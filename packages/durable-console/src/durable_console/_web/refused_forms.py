@@ -1,7 +1,5 @@
 """Repeats a form that was refused, so that nothing has to be typed again."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple

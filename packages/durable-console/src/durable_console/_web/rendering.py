@@ -1,7 +1,5 @@
 """Turns what a view has read into a page, within the frame that all pages share."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 import re

@@ -4,8 +4,6 @@ The page refreshes itself, so no address says what a form has done. A schedule's
 request for as long as that waits, and then its result.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from datetime import UTC

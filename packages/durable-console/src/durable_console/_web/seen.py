@@ -4,8 +4,6 @@ A form has the hidden field `seen`, which describes its item as far as that matt
 A script that posts without it acts on whatever is there.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Reads the form that starts a workflow."""
 
-from __future__ import annotations
-
 from datetime import UTC
 
 from starlette.datastructures import FormData

@@ -1,7 +1,5 @@
 """Receives each form that is posted, and passes it to its handler."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from starlette.requests import Request

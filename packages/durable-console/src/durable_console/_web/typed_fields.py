@@ -1,7 +1,5 @@
 """Marks the refusals that are about what a person has typed, and that other text may cure."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from contextlib import contextmanager
 

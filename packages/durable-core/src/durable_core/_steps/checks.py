@@ -20,7 +20,6 @@ from durable_core._values.step_functions import (
     is_plain_def,
 )
 from durable_core._values.storable import check_storable
-from durable_core.contract import T
 from durable_core.errors import GiveUp, Misconfigured, shortened
 from durable_core.parsing import Parser, as_declared, check_parser, returned_by
 
@@ -144,7 +143,7 @@ def final_member(
     return next((one for one in members if isinstance(one, GiveUp)), members[0])
 
 
-def result_as_declared(function: object, value: T) -> T:
+def result_as_declared[T](function: object, value: T) -> T:
     """Is `as_declared` for the result of a workflow function without `@workflow`."""
     if type(value) in SCALARS or type(function) is not FunctionType:
         return value

@@ -11,16 +11,14 @@ store would refuse the set. Test: `test_a_transaction_may_return_such_a_value`.
 import inspect
 from collections.abc import Awaitable
 from functools import wraps
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_core._values.declared import needs_conversion
 from durable_core._values.readers import OrNone
 from durable_core.parsing import as_declared
 
-E = TypeVar("E")
 
-
-def returning_declared(effect: E, parse: object) -> E:
+def returning_declared[E](effect: E, parse: object) -> E:
     """Returns the operation, or a function of the same kind that returns the stored form."""
     declared = parse.parse if isinstance(parse, OrNone) else parse
     if not callable(effect) or not needs_conversion(declared):

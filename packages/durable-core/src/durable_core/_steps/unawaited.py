@@ -14,15 +14,13 @@ from collections.abc import Callable, Coroutine, Generator
 from functools import wraps
 from inspect import CORO_CREATED, currentframe, getcoroutinelocals, getcoroutinestate
 from operator import attrgetter
-from typing import Protocol, TypeAlias, TypeVar, cast
+from typing import Protocol, cast
 
 from durable_core import keys
 from durable_core._values.subclasses import as_name
 from durable_core.errors import Misconfigured
 
-Method = TypeVar("Method", bound=Callable[..., Coroutine[object, object, object]])
-
-NotAwaited: TypeAlias = "dict[str, Unawaited]"
+type NotAwaited = dict[str, Unawaited]
 """The calls that were made and have not begun, by their keys."""
 
 
@@ -97,7 +95,9 @@ class _Run(Protocol):
     _not_awaited: NotAwaited
 
 
-def must_be_awaited(method: Method) -> Method:
+def must_be_awaited[Method: Callable[..., Coroutine[object, object, object]]](
+    method: Method,
+) -> Method:
     """Makes a method of `Run` return an `Unawaited`."""
 
     @wraps(method)

@@ -7,7 +7,7 @@ are no input. Nor is a default of `None` that the field's type does not allow.
 
 from collections.abc import Mapping, Sequence
 from types import NoneType
-from typing import TYPE_CHECKING, Literal, TypeAlias, cast, get_args, get_origin
+from typing import TYPE_CHECKING, Literal, cast, get_args, get_origin
 
 from durable_core._values.classes import (
     add_part_annotations,
@@ -27,7 +27,7 @@ from durable_core._values.plain_form import is_dict, is_list
 if TYPE_CHECKING:
     from pydantic import BaseModel
 
-KeyPath: TypeAlias = Sequence[str | int]
+type KeyPath = Sequence[str | int]
 
 
 def config_of(kind: type[object]) -> Mapping[str, object]:

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from datetime import date, datetime, time
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple, ParamSpec, TypeGuard, TypeVar, cast, get_args
+from typing import TYPE_CHECKING, NamedTuple, TypeGuard, cast, get_args
 
 from durable_core._values.hints import (
     class_of,
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from pydantic import BaseModel
     from pydantic.fields import FieldInfo
 
-T = TypeVar("T")
-P = ParamSpec("P")
 
 SCALARS: frozenset[object] = frozenset({str, int, float, bool, type(None)})
 
@@ -38,13 +36,13 @@ class Field(NamedTuple):
     is_kept: bool = True  # false if the class says that the field is no part of the value
 
 
-def cached_by_class(function: Callable[[type[object]], T]) -> Callable[[type[object]], T]:
+def cached_by_class[T](function: Callable[[type[object]], T]) -> Callable[[type[object]], T]:
     """Caches what a function finds out about a class."""
     # mypy takes no class for hashable
     return cast("Callable[[type[object]], T]", lru_cache(maxsize=1024)(function))
 
 
-def cached_by_annotation(function: Callable[P, T]) -> Callable[P, T]:
+def cached_by_annotation[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Caches what a function finds out about an annotation, if that has a hash."""
     cached = cast("Callable[P, T]", lru_cache(maxsize=1024)(function))  # with the same parameters
 

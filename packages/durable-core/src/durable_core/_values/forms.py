@@ -1,9 +1,9 @@
 """What the readers of all types have in common."""
 
 from collections.abc import Callable, Mapping
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
-Reader: TypeAlias = Callable[[object], object]
+type Reader = Callable[[object], object]
 
 
 class Form(NamedTuple):

@@ -20,9 +20,9 @@ A custom codec may pickle these classes. So the class names, this module's path 
 
 import json
 from collections.abc import Callable, Iterator, Mapping
-from typing import TypeAlias, TypedDict, cast
+from typing import TypedDict, cast
 
-_Path: TypeAlias = tuple[str | int, ...]
+type _Path = tuple[str | int, ...]
 
 _MARKER, _MARKER_COMPRESSED = b"\xd5n", b"\xd5z"
 _COMPRESS_FROM = 150  # bytes

@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from functools import partial
 from operator import is_
 from types import MemberDescriptorType
-from typing import NamedTuple, NoReturn, TypeAlias
+from typing import NamedTuple, NoReturn
 
 from durable_core._exceptions import NotEncodable
 from durable_core._values import classes
@@ -35,7 +35,7 @@ from durable_core._values.plain_form import (
 )
 from durable_core._values.redaction import Mismatch
 
-Choice: TypeAlias = tuple[Reader, object]
+type Choice = tuple[Reader, object]
 """The reader of the member that a union has chosen, and the value that it has read."""
 
 _NOT_ENCODABLE = object()

@@ -9,16 +9,16 @@ Clauses: [RUN-VALUE-UNSTORABLE]
 import dataclasses
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from typing import TypeAlias, cast, get_args
+from typing import cast, get_args
 
 from durable_core._exceptions import INSTEAD, Misconfigured
 from durable_core._values import classes, hints
 from durable_core._values.declared_forms import is_path_class
 from durable_core._values.readers import OrNone, field_types, form_of, is_type
 
-_Schema: TypeAlias = Mapping[str, object]  # a part of pydantic's core schema
-_Seen: TypeAlias = tuple[object, ...]  # the types around a part: a class may contain itself
-_Found: TypeAlias = list[tuple[object, str]]  # types, which may have no hash, and their obstacles
+type _Schema = Mapping[str, object]  # a part of pydantic's core schema
+type _Seen = tuple[object, ...]  # the types around a part: a class may contain itself
+type _Found = list[tuple[object, str]]  # types, which may have no hash, and their obstacles
 
 _OF_JSON = (str, int, float, bool, type(None), list, dict)
 

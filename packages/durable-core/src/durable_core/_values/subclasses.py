@@ -7,12 +7,9 @@ import sys
 from datetime import date, datetime, timedelta
 from enum import Enum
 from types import MemberDescriptorType
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_core._values.classes import cached_by_class, fields_of, is_stored_as_text, real_class
-
-Name = TypeVar("Name", bound=str | None)
-Queue = TypeVar("Queue")
 
 # A datetime is listed because it is a subclass of date.
 _BASES: frozenset[object] = frozenset(
@@ -31,12 +28,12 @@ def as_base(value: object) -> object:
     return _copy_as(base, value)
 
 
-def as_name(name: Name) -> Name:
+def as_name[Name: str | None](name: Name) -> Name:
     """Returns an id or a key as the exact `str` that stores take. They refuse any other result."""
     return name if type(name) is str else cast("Name", as_base(name))  # a str stays a str
 
 
-def as_queue(queue: Queue) -> Queue:
+def as_queue[Queue](queue: Queue) -> Queue:
     """Is `as_name` for a queue, which a member of a string enum may name too."""
     if queue is None or type(queue) is str:
         return queue

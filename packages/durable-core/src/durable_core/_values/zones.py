@@ -1,11 +1,9 @@
 """Stores and restores the time zone of a datetime, of which ISO 8601 keeps only the offset."""
 
 from datetime import datetime, time, tzinfo
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_core._values.notes import metadata_of, with_metadata
-
-Moment = TypeVar("Moment", bound=datetime | time)
 
 
 def is_zone_class(kind: type[object]) -> bool:
@@ -34,7 +32,7 @@ def with_zone(moment: datetime | time, stored: object) -> object:
     return stored if name is None else with_metadata(stored, {"zone": name})
 
 
-def restore_zone(moment: Moment, stored: object) -> Moment:
+def restore_zone[Moment: datetime | time](moment: Moment, stored: object) -> Moment:
     """Returns a moment that was read, in the zone that its metadata names."""
     name = metadata_of(stored).get("zone")
     if name is None:

@@ -14,10 +14,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
-from typing import Generic, Protocol, TypeVar, cast
+from typing import Protocol, cast
 from weakref import ref
-
-T = TypeVar("T")
 
 _MOST = 16  # transactions of one caller
 # A task inherits the transactions of its parent, which may await it or go on to its commit. Seconds
@@ -26,7 +24,7 @@ _GRACE, _PAUSE = 1.0, 0.02
 
 
 @dataclass(frozen=True, slots=True)
-class _Noted(Generic[T]):
+class _Noted[T]:
     transaction: T
     task: ref[asyncio.Task[object]] | None
 
@@ -40,7 +38,7 @@ class _Noted(Generic[T]):
         return owner is not _current_task() and owner.get_loop() is asyncio.get_running_loop()
 
 
-class OpenTransactions(Generic[T]):
+class OpenTransactions[T]:
     """For each thread and task, the transactions open there. Make this a module global.
 
     Args:

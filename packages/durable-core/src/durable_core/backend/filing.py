@@ -3,14 +3,13 @@
 from collections.abc import Callable, Mapping
 
 from durable_core import keys
-from durable_core.contract import Encoded
 
 __all__ = ["encode_finished", "encode_records"]
 
 _OF_START_OR_END = (keys.INPUT, keys.LIFE, keys.STARTED, keys.PARENT, keys.CANCEL, keys.OUTCOME)
 
 
-def encode_records(
+def encode_records[Encoded](
     workflow: str,
     records: Mapping[str, object],
     encode: Callable[[str, str, object], Encoded],
@@ -36,7 +35,7 @@ def encode_records(
     return _encode_history(workflow, records, encode)
 
 
-def encode_finished(
+def encode_finished[Encoded](
     workflow: str,
     finished: Mapping[str, Mapping[str, object]],
     encode: Callable[[str, str, object], Encoded],
@@ -53,7 +52,7 @@ def encode_finished(
     return {other: _encode_history(other, history, encode) for other, history in finished.items()}
 
 
-def _encode_history(
+def _encode_history[Encoded](
     workflow: str, records: Mapping[str, object], encode: Callable[[str, str, object], Encoded]
 ) -> dict[str, Encoded]:
     for key in records:

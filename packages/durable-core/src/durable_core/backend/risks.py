@@ -11,13 +11,13 @@ release may know it, and the variable has to stay through a rollback.
 import os
 import re
 from collections.abc import Iterator
-from typing import Literal, TypeAlias, get_args
+from typing import Literal, get_args
 
 from durable_core._exceptions import Misconfigured
 from durable_core._log import is_first, log
 from durable_core.backend._reading import waived
 
-Risk: TypeAlias = Literal[
+Risk = Literal[
     "async-commit",
     "evictions",
     "file-mount",

@@ -15,8 +15,6 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 
-from durable_core.contract import T
-
 __all__ = ["call_in_background", "submit_in_background"]
 
 _IDLE = 0.1  # seconds after which the starter ends; the exit of the process waits for that
@@ -83,7 +81,7 @@ def call_in_background(
     _starter.put(call)
 
 
-def submit_in_background(submit: Callable[[], Future[T]]) -> Future[T]:
+def submit_in_background[T](submit: Callable[[], Future[T]]) -> Future[T]:
     """Makes a call of an executor's `submit` in another thread, and returns a future for it."""
     outer: Future[T] = Future()
 
@@ -97,13 +95,13 @@ def submit_in_background(submit: Callable[[], Future[T]]) -> Future[T]:
     return outer
 
 
-def _pass_on_cancellation(inner: list[Future[T]], outer: Future[T]) -> None:
+def _pass_on_cancellation[T](inner: list[Future[T]], outer: Future[T]) -> None:
     future = inner.pop()  # a future keeps its callbacks, so the two would be a reference cycle
     if outer.cancelled():
         future.cancel()
 
 
-def _copy_outcome(outer: Future[T], inner: Future[T]) -> None:
+def _copy_outcome[T](outer: Future[T], inner: Future[T]) -> None:
     if inner.cancelled():
         outer.cancel()
     elif (error := inner.exception()) is not None:
@@ -113,6 +111,6 @@ def _copy_outcome(outer: Future[T], inner: Future[T]) -> None:
             outer.set_result(inner.result())
 
 
-def _fail(future: Future[T], error: BaseException) -> None:
+def _fail[T](future: Future[T], error: BaseException) -> None:
     with suppress(InvalidStateError):  # it is cancelled
         future.set_exception(error)

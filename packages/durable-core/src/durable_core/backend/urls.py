@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Mapping, Sequence
-from typing import Protocol, TypeAlias, cast
+from typing import Protocol, cast
 
 from durable_core._exceptions import Misconfigured
 from durable_core.backend._schemes import ENTRY_POINTS, STORES
@@ -43,7 +43,7 @@ class _AlchemyUrl(Protocol):
     def normalized_query(self) -> Mapping[str, Sequence[str]]: ...
 
 
-StoreUrl: TypeAlias = str | os.PathLike[str] | _PydanticUrl | _AlchemyUrl
+type StoreUrl = str | os.PathLike[str] | _PydanticUrl | _AlchemyUrl
 """A store's URL: text, a path, a URL of pydantic such as `PostgresDsn`, or SQLAlchemy's `URL`."""
 
 

@@ -13,7 +13,6 @@ from durable_core.contract._features.queues import QueueViews
 from durable_core.contract._speed.catalog import StartOrder, TakenCatalog
 from durable_core.contract._speed.reads import StartReporter, ValueSearch, Watchable
 from durable_core.contract._speed.workers import Affinity, Filer, Finisher, Pipelined
-from durable_core.contract._values import T
 
 _NOT_FORWARDED = (
     Watchable,
@@ -31,7 +30,7 @@ _NOT_FORWARDED = (
 )
 
 
-def offers(store: object, protocol: Callable[..., T], /) -> TypeIs[T]:
+def offers[T](store: object, protocol: Callable[..., T], /) -> TypeIs[T]:
     """Returns whether a store, a part of one or a codec has the members of a protocol.
 
     `offers` also finds members that a wrapper forwards with `__getattr__`, unless the protocol says

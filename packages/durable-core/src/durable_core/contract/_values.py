@@ -4,34 +4,23 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import (
-    TYPE_CHECKING,
-    Generic,
     Literal,
     Never,
-    TypeAlias,
     TypeVar,
     dataclass_transform,
 )
 
-T = TypeVar("T")
+# For the annotations of stores and applications, which import them
 E = TypeVar("E")
 """The type of the transactional step functions that a store takes."""
-T_co = TypeVar("T_co", covariant=True)
 Encoded = TypeVar("Encoded")
 """What a codec turns a value into, such as `str` or `bytes`."""
-if TYPE_CHECKING:
-    from typing import TypeVar as DefaultedTypeVar
+E_contra = TypeVar("E_contra", contravariant=True, default=Never)
+"""`E`, for a class that only takes such functions."""
 
-    E_contra = DefaultedTypeVar("E_contra", contravariant=True, default=Never)
-    """`E`, for a class that only takes such functions."""
-else:  # a default says something to type checkers only, while a class has no other parameter
-    E_contra = TypeVar("E_contra", contravariant=True)
-
-Word: TypeAlias = Literal["yes", "no", "unknown"]
+Word = Literal["yes", "no", "unknown"]
 """Whether a store gives a guarantee."""
-State: TypeAlias = Literal[
-    "due", "running", "retrying", "sleeping", "waiting", "failed", "finished"
-]
+State = Literal["due", "running", "retrying", "sleeping", "waiting", "failed", "finished"]
 """The state of a workflow, as an operator sees it."""
 
 
@@ -124,7 +113,7 @@ class Recorded(Value):
     first: bool
 
 
-class Entry(Value, Generic[T_co]):
+class Entry[T](Value):
     """A message in a workflow's inbox, as `run.receive` returns it or an `Inbox` handles it.
 
     Attributes:
@@ -133,7 +122,7 @@ class Entry(Value, Generic[T_co]):
     """
 
     key: str
-    value: T_co
+    value: T
 
 
 class Written(Value):
@@ -164,20 +153,20 @@ class Torn(Value):
     reason: str
 
 
-class Finished(Value, Generic[T_co]):
+class Finished[T](Value):
     """The workflow has finished successfully. `result` returns this, or `Failed`.
 
     Attributes:
         value: What the workflow function has returned.
     """
 
-    value: T_co
+    value: T
 
 
 class HasDetails:
     """A failure that may carry data: `Failed`, `StepFailed`, `GiveUp` or `DetailedError`."""
 
-    def details_as(self, parse: Callable[..., T], /) -> T | None:
+    def details_as[T](self, parse: Callable[..., T], /) -> T | None:
         """Returns the details as this type, or `None` if the failure has none.
 
         Args:
@@ -328,7 +317,7 @@ class Failure(Value):
     trace: str = ""
 
 
-class Published(Value, Generic[T_co]):
+class Published[T](Value):
     """One entry of a workflow's stream.
 
     Attributes:
@@ -343,7 +332,7 @@ class Published(Value, Generic[T_co]):
     at: datetime
     step: str
     token: int
-    value: T_co
+    value: T
 
 
 class Minute(Value):

@@ -3,11 +3,8 @@
 import inspect
 import re
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from durable_core.errors import Misconfigured
-
-T = TypeVar("T")
 
 _COMMENTS = r"(\s|--[^\n]*|/\*.*?\*/)*+"  # tracing tools add them
 _CHECK_ALL = re.compile(
@@ -44,7 +41,7 @@ def sparing_the_guard(statement: str) -> str:
     return _CHECK_OTHERS if _CHECK_ALL.fullmatch(statement) else statement
 
 
-def run_here(awaitable: Awaitable[T]) -> T:
+def run_here[T](awaitable: Awaitable[T]) -> T:
     """Runs a coroutine of the store in the caller's thread, and returns its result.
 
     On a blocking connection the coroutine never suspends. [GST-ANYWHERE]

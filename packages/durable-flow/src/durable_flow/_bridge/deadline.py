@@ -5,11 +5,8 @@ from contextlib import AbstractContextManager
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TypeVar
 
 from durable_flow._bridge.os_threads import Outcome
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +35,7 @@ def may_be_cut_off() -> bool:
     return _deadline in copy_context()
 
 
-def result_of(outcome: Outcome[T], *, yields: bool) -> T:
+def result_of[T](outcome: Outcome[T], *, yields: bool) -> T:
     """Is `Outcome.result`, up to the deadline. Raises: `CallTimedOut`."""
     deadline = _deadline.get(None)
     if deadline is not None:

@@ -10,11 +10,9 @@ import threading
 from collections.abc import Callable
 from functools import partial
 from importlib import import_module
-from typing import Generic, TypeVar, cast
+from typing import cast
 
 from durable_core.errors import Misconfigured
-
-T = TypeVar("T")
 
 _LONG_WAIT = 3600.0  # seconds; gevent takes a wait without a timeout for a deadlock
 
@@ -65,7 +63,7 @@ def _unpatched(name: str) -> Callable[..., object]:
     return function
 
 
-class Outcome(Generic[T]):
+class Outcome[T]:
     """A future that one thread sets once, and that threads and greenlets wait for.
 
     `concurrent.futures.Future` would share a patched lock between two threads. This class needs no

@@ -3,14 +3,11 @@
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_core import Store
 from durable_core.engines.values import as_queue
 from durable_core.simulation import Simulator
-
-S = TypeVar("S")
-T = TypeVar("T")
 
 
 class _ThisThread(threading.local):
@@ -29,7 +26,7 @@ def simulated_store(simulator: Simulator, options: Mapping[str, object]) -> Stor
     )  # as for `open`
 
 
-def call_in_new_loop(function: Callable[[S], Awaitable[T]], store: S) -> T:
+def call_in_new_loop[S, T](function: Callable[[S], Awaitable[T]], store: S) -> T:
     """Makes a call to a store in memory, in the caller's thread."""
 
     async def call() -> T:
@@ -38,7 +35,7 @@ def call_in_new_loop(function: Callable[[S], Awaitable[T]], store: S) -> T:
     return asyncio.run(call())
 
 
-def call_and_wait(function: Callable[[S], Awaitable[T]], store: S) -> T:
+def call_and_wait[S, T](function: Callable[[S], Awaitable[T]], store: S) -> T:
     """Is `call_in_new_loop` for a call that may wait for a workflow."""
     if (serve_during := this_thread.serve_during) is None:
         return call_in_new_loop(function, store)

@@ -12,7 +12,7 @@ A fork copies the record only together with the end of its step.
 """
 
 from dataclasses import dataclass
-from typing import Literal, TypeAlias, assert_never
+from typing import Literal, assert_never
 
 from durable_core import keys
 from durable_flow.runtime.history import History
@@ -23,7 +23,7 @@ from durable_flow.runtime.history._sagas import BLOCKED as BLOCKED
 from durable_flow.runtime.history._sagas import has_succeeded
 lazy from durable_flow.runtime.history.reader._inspection import Inspection
 
-Answer: TypeAlias = Literal["pending", "succeeded", "refused", "given up"]
+type Answer = Literal["pending", "succeeded", "refused", "given up"]
 
 
 @dataclass(frozen=True)

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from typing import Final, NotRequired, TypeAlias, TypedDict, cast
+from typing import Final, NotRequired, TypedDict, cast
 
 from durable_core import keys
 from durable_flow.runtime.history import History
@@ -33,7 +33,7 @@ class Details(TypedDict):
     attempt: int
 
 
-Report: TypeAlias = HandlerInput[Details]
+type Report = HandlerInput[Details]
 
 
 def read_report(workflow: str, given: object) -> Report | None:

@@ -4,7 +4,6 @@ import math
 from asyncio import gather  # noqa: TID251  # a task group would wrap the store's error
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeAlias
 
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed, Torn, Written
@@ -17,7 +16,7 @@ from durable_flow.runtime.history._child_ids import is_group
 from durable_flow.runtime.history._entities import role_of
 from durable_flow.runtime.history._traces import is_about_unparsed, is_give_up
 
-Progress: TypeAlias = Callable[[int], object]
+type Progress = Callable[[int], object]
 
 _AT_ONCE = 20
 

@@ -7,7 +7,7 @@ and the search goes on after it.
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
-from typing import Literal, TypeAlias
+from typing import Literal
 from weakref import WeakKeyDictionary
 
 from durable_core import EffectTorn, NotParsed, OutcomeUnknown
@@ -24,7 +24,7 @@ from durable_flow.runtime.history._children import end_key
 from durable_flow.runtime.history._handlers import handlers_in
 from durable_flow.runtime.history._revivals import NEEDS_REVIVE
 
-Cause: TypeAlias = Literal[
+type Cause = Literal[
     "lost attempt",
     "unknown outcome",
     "torn step",

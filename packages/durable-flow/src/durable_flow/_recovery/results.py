@@ -1,6 +1,6 @@
 """Which calls take a result from an operator: cut-off steps, a `Saga.finish`, ended children."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from durable_core.contract import Torn
 from durable_flow._recovery.families import Families
@@ -8,7 +8,7 @@ from durable_flow._recovery.hazards import find_hazards
 from durable_flow._recovery.members import Member
 from durable_flow.runtime.history._child_ids import is_group
 
-NoResult: TypeAlias = Literal[
+type NoResult = Literal[
     "has result",
     "group",
     "child ended",

@@ -1,7 +1,5 @@
 """Reads the attempts of steps that have no result: the failed, interrupted and lost ones."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

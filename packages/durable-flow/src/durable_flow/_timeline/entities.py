@@ -1,7 +1,5 @@
 """What the records of an entity's line and of its requests show to an operator."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Shows signals as the answers of the waits that have taken them."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Mapping, Sequence

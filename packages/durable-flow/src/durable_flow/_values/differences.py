@@ -3,13 +3,13 @@
 from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import Field
 from datetime import datetime, timezone
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core.engines.values import Path, fields_of
 from durable_flow._values.parts import SEQUENCES, is_instance, parts_of
 from durable_flow.runtime._values.known_keys import stored_keys
 
-Read: TypeAlias = Callable[[], Mapping[str, object]]
+type Read = Callable[[], Mapping[str, object]]
 """Parses a stored input anew, and returns its values by name."""
 
 

@@ -1,7 +1,5 @@
 """Calls that wait for the application's commit, also in a `TestCase`, which never commits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

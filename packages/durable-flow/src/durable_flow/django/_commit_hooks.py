@@ -4,8 +4,6 @@ It tells the transactions around a hook from those that the hook has begun, and 
 from dropping the later hooks.
 """
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from functools import partial
 from typing import TYPE_CHECKING

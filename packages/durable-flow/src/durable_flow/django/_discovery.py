@@ -7,7 +7,7 @@ from importlib import import_module
 from importlib.metadata import distributions, packages_distributions
 from pathlib import Path
 from types import ModuleType
-from typing import Never, TypeAlias
+from typing import Never
 
 from django.apps import apps
 from django.conf import settings
@@ -25,7 +25,7 @@ from durable_flow.runtime.events import log
 from durable_flow.worker._targets import perform_lazy_imports, workflows_in
 from durable_flow.workflows import Workflow
 
-AnyWorkflow: TypeAlias = Workflow[Never, object]
+type AnyWorkflow = Workflow[Never, object]
 
 _TASKS = "durable_flow.django.tasks"
 _INSTALLED = frozenset({"site-packages", "dist-packages"})

@@ -1,7 +1,5 @@
 """Refuses writes to a database that the commit of a step does not cover."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager

@@ -4,8 +4,6 @@ Opening needs a connection. Inside a transaction opening would wait for one of t
 connections, all of which the first requests or steps of the process may hold.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Keeps the store usable while Django's test runner creates, copies and drops databases."""
 
-from __future__ import annotations
-
 import inspect
 import multiprocessing
 import traceback

@@ -4,8 +4,6 @@ A separate commit would outlast the test, or wait for the test's lock. No worker
 sees the test's runs, so the runs stay open and need no counter.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Unpack, cast
 
 from django.db import transaction

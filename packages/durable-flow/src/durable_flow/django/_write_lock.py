@@ -1,7 +1,5 @@
 """Makes the queries of steps wait for SQLite's write lock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING

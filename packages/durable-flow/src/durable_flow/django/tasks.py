@@ -5,8 +5,6 @@ Each task is the workflow `django-task/<id>`, with one step for each attempt.
 
 # pyright: reportMissingModuleSource=false
 
-from __future__ import annotations
-
 import itertools
 import json
 import os
@@ -17,7 +15,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from traceback import format_exception
-from typing import ParamSpec, TypeVar, cast
+from typing import cast
 
 from django.conf import settings
 from django.tasks import DEFAULT_TASK_QUEUE_NAME, task_backends
@@ -52,8 +50,6 @@ lazy from durable_flow.runtime.worker.supervision import is_interrupted_by_stop
 
 __all__ = ["DurableBackend", "run_task"]
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 _PER_PRIORITY = timedelta(minutes=1)  # how much earlier a task is queued for each point
 _MAX_TRACEBACK = 32_000  # characters
@@ -131,7 +127,7 @@ class DurableBackend(BaseTaskBackend):
             options.get("WITHIN", WITHIN), f"TASKS[{alias!r}]['OPTIONS']['WITHIN']"
         )
 
-    def enqueue(
+    def enqueue[**P, R](
         self, task: Task[P, R], args: Sequence[object], kwargs: Mapping[str, object]
     ) -> TaskResult[P, R]:
         """Starts the task's workflow."""

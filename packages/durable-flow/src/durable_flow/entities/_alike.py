@@ -8,12 +8,11 @@ from concurrent.futures import Executor
 from contextlib import suppress
 from random import Random
 from types import FunctionType, MethodType
-from typing import TypeAlias
 
 from durable_core.engines.values import fields_of
 from durable_flow._values.parts import SEQUENCES, is_instance, parts_of, unstored_of
 
-Counterparts: TypeAlias = Mapping[int, object]
+type Counterparts = Mapping[int, object]
 """For the id of an instance in one state, the instance that stands for it in another."""
 
 

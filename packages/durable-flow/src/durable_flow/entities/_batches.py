@@ -21,8 +21,6 @@ request holds up the key, a repeated `ask` raises `NoReply` instead of running i
     the key goes to the end of its queue.
 """
 
-from __future__ import annotations
-
 import math
 from asyncio.tasks import sleep
 from dataclasses import dataclass

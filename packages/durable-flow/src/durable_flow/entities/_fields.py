@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator, Sequence, Sized
 from copy import deepcopy
-from typing import TypeAlias, cast
+from typing import cast
 
-Path: TypeAlias = tuple[str | int, ...]
+type Path = tuple[str | int, ...]
 
 
 def _pairs_in(stored: object, understood: object) -> Iterator[tuple[str | int, object, object]]:

@@ -8,13 +8,12 @@ class Order:
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from copy import deepcopy
-from typing import TypeAlias
 
 from durable_core.engines.values import written_annotations
 from durable_flow.entities._alike import is_alike
 from durable_flow.entities._losses import Loss
 
-Copies: TypeAlias = Mapping[tuple[type, str], object]
+type Copies = Mapping[tuple[type, str], object]
 
 _CONTAINERS = (list, dict, set)
 

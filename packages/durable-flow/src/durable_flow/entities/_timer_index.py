@@ -2,17 +2,15 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields, is_dataclass
-from typing import Generic, TypeVar, cast
+from typing import cast
 
 from durable_flow._history.entities import Message
 from durable_flow.entities._messages import as_text
 
-T = TypeVar("T")
-
 _UNREADABLE = object()
 
 
-class TimerIndex(Generic[T]):
+class TimerIndex[T]:
     """Holds an item for each pair of a time and a stored message.
 
     A deploy can change the stored form of equal messages, and `compare=False` hides a field. So

@@ -13,7 +13,7 @@ one database, but the start of the undo's own workflow does.
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_core.codec import coding_of
 from durable_core.contract import Catalog, Client, Footed, offers
@@ -23,12 +23,10 @@ from durable_flow.runtime._operations.carrying import attempting
 from durable_flow.runtime._steps.calling import CallingStep, calling_step
 from durable_flow.runtime.client import status
 
-T = TypeVar("T")
-
 _SAMPLE = "a message"
 
 
-async def write_for_undo(
+async def write_for_undo[T](
     client: Client, write: Callable[[Client], Coroutine[object, object, T]]
 ) -> T:
     """Returns `write(client)`. In an undo, `write` may get the worker's store instead."""
@@ -69,5 +67,5 @@ def _have_same_codec(store: object, other: object) -> bool:
         return False
 
 
-async def _in_loop(loop: asyncio.AbstractEventLoop, call: Coroutine[object, object, T]) -> T:
+async def _in_loop[T](loop: asyncio.AbstractEventLoop, call: Coroutine[object, object, T]) -> T:
     return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, loop))

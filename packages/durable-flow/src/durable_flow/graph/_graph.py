@@ -1,11 +1,9 @@
 """The nodes of a graph, and their evaluation as steps."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
-from typing import Generic, ParamSpec, TypeAlias, TypeGuard, TypeVar, cast, overload
+from typing import TypeGuard, cast, overload
 
 from durable_core import keys
 from durable_core.contract import Checkpointer, Pass
@@ -15,17 +13,8 @@ from durable_flow.graph._verifying import VerifyingCheckpointer
 from durable_flow.runtime import Run
 from durable_flow.runtime.execution import ALIVE, BUDGET, resume
 
-E = TypeVar("E")
-P = ParamSpec("P")
-T = TypeVar("T")
-A = TypeVar("A")
-B = TypeVar("B")
-C = TypeVar("C")
-D = TypeVar("D")
-T_co = TypeVar("T_co", covariant=True)
 
-
-class Node(Generic[T_co]):
+class Node[T]:
     """A step in a graph. Nothing runs until `compute` or `run_durably` needs the node's value.
 
     Args:
@@ -51,20 +40,20 @@ class Node(Generic[T_co]):
     after: After
 
     @overload
-    def __init__(self, name: str, function: Async[[], T_co], /, *, after: After = ()) -> None: ...
+    def __init__(self, name: str, function: Async[[], T], /, *, after: After = ()) -> None: ...
     @overload
-    def __init__(
-        self, name: str, function: Async[[A], T_co], a: Of[A], /, *, after: After = ()
+    def __init__[A](
+        self, name: str, function: Async[[A], T], a: Of[A], /, *, after: After = ()
     ) -> None: ...
     @overload
-    def __init__(
-        self, name: str, function: Async[[A, B], T_co], a: Of[A], b: Of[B], /, *, after: After = ()
+    def __init__[A, B](
+        self, name: str, function: Async[[A, B], T], a: Of[A], b: Of[B], /, *, after: After = ()
     ) -> None: ...
     @overload
-    def __init__(
+    def __init__[A, B, C](
         self,
         name: str,
-        function: Async[[A, B, C], T_co],
+        function: Async[[A, B, C], T],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -73,10 +62,10 @@ class Node(Generic[T_co]):
         after: After = (),
     ) -> None: ...
     @overload
-    def __init__(
+    def __init__[A, B, C, D](
         self,
         name: str,
-        function: Async[[A, B, C, D], T_co],
+        function: Async[[A, B, C, D], T],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -86,28 +75,26 @@ class Node(Generic[T_co]):
         after: After = (),
     ) -> None: ...
     @overload
-    def __init__(
+    def __init__[A](
         self,
         name: str,
-        function: Callable[[*tuple[A, ...]], Awaitable[T_co]],
+        function: Callable[[*tuple[A, ...]], Awaitable[T]],
         /,
         *arguments: Of[A],
         after: After = (),
     ) -> None: ...
     # The same for a plain function. mypy infers no result from a union of the two.
     @overload
-    def __init__(
-        self, name: str, function: Callable[[], T_co], /, *, after: After = ()
+    def __init__(self, name: str, function: Callable[[], T], /, *, after: After = ()) -> None: ...
+    @overload
+    def __init__[A](
+        self, name: str, function: Callable[[A], T], a: Of[A], /, *, after: After = ()
     ) -> None: ...
     @overload
-    def __init__(
-        self, name: str, function: Callable[[A], T_co], a: Of[A], /, *, after: After = ()
-    ) -> None: ...
-    @overload
-    def __init__(
+    def __init__[A, B](
         self,
         name: str,
-        function: Callable[[A, B], T_co],
+        function: Callable[[A, B], T],
         a: Of[A],
         b: Of[B],
         /,
@@ -115,10 +102,10 @@ class Node(Generic[T_co]):
         after: After = (),
     ) -> None: ...
     @overload
-    def __init__(
+    def __init__[A, B, C](
         self,
         name: str,
-        function: Callable[[A, B, C], T_co],
+        function: Callable[[A, B, C], T],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -127,10 +114,10 @@ class Node(Generic[T_co]):
         after: After = (),
     ) -> None: ...
     @overload
-    def __init__(
+    def __init__[A, B, C, D](
         self,
         name: str,
-        function: Callable[[A, B, C, D], T_co],
+        function: Callable[[A, B, C, D], T],
         a: Of[A],
         b: Of[B],
         c: Of[C],
@@ -140,10 +127,10 @@ class Node(Generic[T_co]):
         after: After = (),
     ) -> None: ...
     @overload
-    def __init__(
+    def __init__[A](
         self,
         name: str,
-        function: Callable[[*tuple[A, ...]], T_co],
+        function: Callable[[*tuple[A, ...]], T],
         /,
         *arguments: Of[A],
         after: After = (),
@@ -165,12 +152,12 @@ class Node(Generic[T_co]):
         return (*(argument for argument in self.arguments if _is_node(argument)), *self.after)
 
 
-Async: TypeAlias = Callable[P, Awaitable[T]]
-Of: TypeAlias = Node[A] | A
-After: TypeAlias = tuple[Node[object], ...]
+type Async[**P, T] = Callable[P, Awaitable[T]]
+type Of[A] = Node[A] | A
+type After = tuple[Node[object], ...]
 
 
-async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
+async def compute[E, T](run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
     """Runs a node and all dependencies, at most `limit` concurrently, and returns the value.
 
     [RUN-GRAPH] Each node runs as a step with the node's name; arguments and result are as for any
@@ -201,7 +188,7 @@ async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
     return await _evaluate(output, step, limit)
 
 
-async def run_durably(
+async def run_durably[T, E](
     output: Node[T],
     checkpointer: Checkpointer[E],
     holder: Pass,
@@ -302,7 +289,7 @@ def _primary_failure(failures: Sequence[BaseException]) -> BaseException:
     return primary
 
 
-async def _evaluate(
+async def _evaluate[T](
     output: Node[T], step: Callable[[Node[object], list[object]], Awaitable[object]], limit: int
 ) -> T:
     """Calls `step` for each node with the values of the node's arguments, in dependency order."""

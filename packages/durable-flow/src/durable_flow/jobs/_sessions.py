@@ -1,7 +1,5 @@
 """For eager mode: follows the transaction of a `Session` of SQLAlchemy."""
 
-from __future__ import annotations
-
 import operator
 import sys
 from collections.abc import Awaitable, Callable

@@ -20,9 +20,9 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from inspect import Parameter
 from types import CodeType, FunctionType, MethodType
-from typing import TypeAlias, cast
+from typing import cast
 
-_Definition: TypeAlias = ast.FunctionDef | ast.AsyncFunctionDef
+_Definition = ast.FunctionDef | ast.AsyncFunctionDef
 
 _BY_POSITION = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 

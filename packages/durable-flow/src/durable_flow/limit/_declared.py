@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from inspect import iscoroutinefunction
-from typing import Never, TypeAlias, cast
+from typing import Never, cast
 
 from durable_core.contract import KeptSlots, offers
 from durable_core.errors import Misconfigured, shortened
@@ -11,8 +11,8 @@ from durable_flow.limit._limit import Limit
 from durable_flow.runtime import Run
 from durable_flow.runtime.events import log
 
-Limits: TypeAlias = Limit | Sequence[Limit | None] | None
-DeclaredLimits: TypeAlias = Limits | Callable[..., Limits]
+type Limits = Limit | Sequence[Limit | None] | None
+type DeclaredLimits = Limits | Callable[..., Limits]
 
 
 def limits_in(given: object) -> list[Limit] | None:

@@ -17,8 +17,6 @@ Reason for RUN-STEP-RATE-CONNECTION: The function has begun, so it cannot go bac
 If steps took their connection first, those that never query would wait for one too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

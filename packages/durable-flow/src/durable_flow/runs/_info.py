@@ -5,14 +5,11 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property, partial
 from types import SimpleNamespace
-from typing import Generic, Literal, TypeAlias, TypeVar, cast
+from typing import Literal, cast
 
 from durable_core.errors import Misconfigured
 
-Input_co = TypeVar("Input_co", covariant=True)
-Result_co = TypeVar("Result_co", covariant=True)
-
-RunStatus: TypeAlias = Literal["open", "succeeded", "failed", "cancelled", "timed_out"]
+RunStatus = Literal["open", "succeeded", "failed", "cancelled", "timed_out"]
 """How a run has ended, or "open". A run has timed out if its own `deadline=` has cancelled it."""
 
 _VALUES = "_values"  # no field, so that `asdict`, `repr` and web frameworks leave the values out
@@ -46,7 +43,7 @@ class Values:
 
 
 @dataclass(frozen=True)
-class RunInfo(Generic[Input_co, Result_co]):
+class RunInfo[Input, Result]:
     """One run of a workflow or job, as `runs` and `describe` return it.
 
     Attributes:
@@ -77,17 +74,17 @@ class RunInfo(Generic[Input_co, Result_co]):
     cursor: str = field(repr=False)
 
     @property
-    def input(self) -> Input_co:
+    def input(self) -> Input:
         """The input as its declared type. For a job, the arguments by name.
 
         Raises:
             Misconfigured: The run came from `runs` without `values=True`.
             NotParsed: The stored input does not fit the type.
         """
-        return cast("Input_co", self._values_for("input").input)  # as the workflow is typed
+        return cast("Input", self._values_for("input").input)  # as the workflow is typed
 
     @property
-    def result(self) -> Result_co | None:
+    def result(self) -> Result | None:
         """The result as its declared type, or `None` unless the run has succeeded.
 
         Raises:
@@ -95,7 +92,7 @@ class RunInfo(Generic[Input_co, Result_co]):
             NotParsed: The stored result does not fit the type.
             NotEncodable: The return value of a job could not be stored.
         """
-        return cast("Result_co | None", self._values_for("result").result)  # as above
+        return cast("Result | None", self._values_for("result").result)  # as above
 
     def _values_for(self, name: str) -> Values:
         values: Values | None = vars(self).get(_VALUES)
@@ -107,4 +104,4 @@ class RunInfo(Generic[Input_co, Result_co]):
         return values
 
 
-AnyRun: TypeAlias = RunInfo[object, object]
+type AnyRun = RunInfo[object, object]

@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Literal, Self, TypeAlias, cast
+from typing import Literal, Self, cast
 
 import durable_flow.runtime
 from durable_core import Failed, Store, keys
@@ -25,7 +25,7 @@ from durable_flow.runtime.client._result import unparsed
 from durable_flow.runtime.history._cancellation import CANCELLED_MENTION
 from durable_flow.runtime.history.tags import TagValue, tags_as_text, tags_in
 
-_Position: TypeAlias = tuple[datetime, str]
+type _Position = tuple[datetime, str]
 
 _AT_ONCE = 10  # runs that are described concurrently
 _BATCH = 1_000  # ids in one call of the store

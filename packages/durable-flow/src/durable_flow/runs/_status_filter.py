@@ -1,12 +1,12 @@
 """The words that `runs(status=)` takes."""
 
-from typing import Literal, TypeAlias, get_args
+from typing import Literal, get_args
 
 from durable_core.contract import State
 from durable_core.errors import shortened
 from durable_flow.runs._info import RunStatus
 
-StatusFilter: TypeAlias = RunStatus | Literal["finished", "unfinished"]
+type StatusFilter = RunStatus | Literal["finished", "unfinished"]
 
 # As in `workflows(state=)` and `--state`
 _GROUPS: dict[StatusFilter, tuple[RunStatus, ...]] = {

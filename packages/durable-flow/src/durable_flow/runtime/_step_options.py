@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 from datetime import timedelta
-from typing import TypeAlias, TypedDict, cast
+from typing import TypedDict, cast
 
 from durable_core import Retry
 from durable_core.engines.steps import checked_policy, exception_types, parser_of
@@ -16,7 +16,7 @@ from durable_flow.runtime.hooks.gate import Limiting
 _LONGEST_TYPE = 1_000  # characters, which each attempt stores
 
 # without one, the step function's return annotation is used
-Returns: TypeAlias = Parser[object] | None
+type Returns = Parser[object] | None
 
 
 class Options(TypedDict, total=False):

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from datetime import timedelta
-from typing import TypeAlias
 
 from durable_core.contract import Value
 from durable_core.engines.failures import log as log
@@ -182,7 +181,7 @@ class Unstalled(Event):
     """One of the stalled steps has ended."""
 
 
-Observer: TypeAlias = Callable[[Event], object]
+type Observer = Callable[[Event], object]
 """A function that receives each event."""
 
 

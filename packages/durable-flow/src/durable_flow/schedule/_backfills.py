@@ -11,7 +11,7 @@ from datetime import datetime, timedelta, timezone
 from itertools import islice
 
 from durable_core import Catalog, Durable
-from durable_core.contract import E, offers
+from durable_core.contract import offers
 from durable_flow._history.ids import run_id
 from durable_flow.schedule._overlap import Span, exists, listed_runs
 from durable_flow.schedule._plan import MOST_COUNTED, Backlog
@@ -48,7 +48,7 @@ class BackfillCount:
         return self.is_capped or self.to_start > 0
 
 
-async def count_runs(
+async def count_runs[E](
     durable: Durable[E], name: str, periods: Sequence[Backlog], *, but: Sequence[Backlog] = ()
 ) -> BackfillCount:
     """Counts the times of some periods, each once, and those that have a run.
@@ -75,7 +75,7 @@ async def count_runs(
     return BackfillCount(len(counted), is_capped, len(existing), first, last)
 
 
-async def count_queued(durable: Durable[E], name: str, queued: Sequence[Span]) -> BackfillCount:
+async def count_queued[E](durable: Durable[E], name: str, queued: Sequence[Span]) -> BackfillCount:
     """Counts the runs that only the backfills among some spans would start."""
     backfills = [one.runs for one in queued if one.is_backfill]
     others = [one.runs for one in queued if not one.is_backfill]
@@ -93,7 +93,7 @@ def describe_stop(dropped: BackfillCount) -> str:
     return f"stopped the backfill, and dropped {number} {runs}, {period}"
 
 
-async def find_offsets(durable: Durable[E], name: str, runs: Backlog) -> tuple[int, ...]:
+async def find_offsets[E](durable: Durable[E], name: str, runs: Backlog) -> tuple[int, ...]:
     """Returns the offsets from UTC, in seconds, that the ids of a period's runs have."""
     if not offers(durable, Catalog):
         return ()
@@ -101,7 +101,7 @@ async def find_offsets(durable: Durable[E], name: str, runs: Backlog) -> tuple[i
     return tuple(sorted(int(offset.total_seconds()) for offset in found if offset is not None))
 
 
-async def has_run_elsewhere(
+async def has_run_elsewhere[E](
     durable: Durable[E], name: str, due: datetime, offsets: Collection[int]
 ) -> bool:
     """Returns whether a time has a run whose id has another offset. [RUN-SCHEDULE-ZONE]"""

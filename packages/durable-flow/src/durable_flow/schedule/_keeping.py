@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from itertools import islice
-from typing import Never, TypeAlias
+from typing import Never
 
 from durable_core import Durable, NotAsked
 from durable_core.contract import Catalog, Listed, offers
@@ -216,7 +216,7 @@ class Unwanted:
         return True
 
 
-Declaration: TypeAlias = Wanted | Unwanted
+type Declaration = Wanted | Unwanted
 
 
 def _rank(plan: Plan) -> tuple[str, timedelta, str]:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from durable_core import Durable, NotParsed
-from durable_core.contract import E, Streams, offers
+from durable_core.contract import Streams, offers
 from durable_flow.runtime import client
 from durable_flow.runtime.history._schedules import memo_id
 from durable_flow.schedule._reading import latest_state
@@ -21,7 +21,7 @@ _LOCKED_FOR = timedelta(seconds=30)  # at most, if the writer dies
 _RESTORED = "was cancelled, and so is created again paused: resume it to start its runs"
 
 
-async def read_memo(durable: Durable[E], workflow: str) -> State | None:
+async def read_memo[E](durable: Durable[E], workflow: str) -> State | None:
     """Returns the memo of the schedule with an id, if there is one."""
     if offers(durable.checkpointer, Streams):
         with suppress(NotParsed):
@@ -30,7 +30,7 @@ async def read_memo(durable: Durable[E], workflow: str) -> State | None:
     return None
 
 
-async def note_cancellation(durable: Durable[E], workflow: str) -> None:
+async def note_cancellation[E](durable: Durable[E], workflow: str) -> None:
     """Makes sure that a cancelled schedule starts nothing once retention has deleted it."""
     checkpointer = durable.checkpointer
     streams: object = checkpointer  # `offers` would narrow `checkpointer` itself

@@ -12,7 +12,7 @@ from typing import Protocol, runtime_checkable
 
 from durable_core import Durable, NotAsked, NotParsed
 from durable_core.codec import plain
-from durable_core.contract import E, Starter, Written
+from durable_core.contract import Starter, Written
 from durable_core.engines.values import without_metadata
 from durable_core.keys import CANCEL, INPUT, OUTCOME
 from durable_core.parsing import parsed
@@ -46,7 +46,7 @@ class Move:
     ahead: timedelta
 
 
-async def make_move(durable: Durable[E], workflow: str, move: Move) -> None:
+async def make_move[E](durable: Durable[E], workflow: str, move: Move) -> None:
     """Moves a schedule, unless it has ended as cancelled."""
     _starter(durable, workflow)  # which refuses before any write
     if isinstance(durable, _Transaction):
@@ -56,7 +56,7 @@ async def make_move(durable: Durable[E], workflow: str, move: Move) -> None:
         await complete_move(durable, workflow)
 
 
-async def _move_in_transaction(durable: Durable[E], workflow: str, move: Move) -> None:
+async def _move_in_transaction[E](durable: Durable[E], workflow: str, move: Move) -> None:
     await durable.deliver(workflow, Change().to_store())  # other senders now wait for the commit
     history = await durable.checkpointer.history(workflow)
     if OUTCOME not in history:
@@ -64,7 +64,7 @@ async def _move_in_transaction(durable: Durable[E], workflow: str, move: Move) -
         await _start_in_queue(durable, workflow, move, history)
 
 
-async def complete_move(durable: Durable[E], workflow: str) -> bool:
+async def complete_move[E](durable: Durable[E], workflow: str) -> bool:
     """Completes the move of a schedule, if any. Returns false if the schedule has ended instead."""
     try:
         history = await durable.checkpointer.history(workflow)
@@ -79,7 +79,7 @@ async def complete_move(durable: Durable[E], workflow: str) -> bool:
     return True
 
 
-async def _start_in_queue(
+async def _start_in_queue[E](
     durable: Durable[E], workflow: str, move: Move, history: Mapping[str, Written]
 ) -> None:
     if INPUT not in history:
@@ -99,7 +99,7 @@ async def _start_in_queue(
     await _starter(durable, workflow).deliver_or_start(start, message, once=move.id)
 
 
-async def send_change(durable: Durable[E], workflow: str, change: Change) -> None:
+async def send_change[E](durable: Durable[E], workflow: str, change: Change) -> None:
     """Sends a message to a schedule, also one that is moving. Raises: `NotAsked`."""
     for _ in range(_MOST_MOVES):
         try:
@@ -121,5 +121,5 @@ def in_queue_of(plan: Plan, state: State) -> State:
     )
 
 
-def _starter(durable: Durable[E], workflow: str) -> Starter:
+def _starter[E](durable: Durable[E], workflow: str) -> Starter:
     return starter_of(durable, f"the move of {workflow} to another queue")

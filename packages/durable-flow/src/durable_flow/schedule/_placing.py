@@ -8,7 +8,7 @@ from datetime import timedelta
 from uuid import uuid4
 
 from durable_core import Durable
-from durable_core.contract import Catalog, E, NamedQueue, Starter, offers
+from durable_core.contract import Catalog, NamedQueue, Starter, offers
 from durable_core.engines.stores import prefers
 from durable_core.keys import INPUT, SCHEDULE
 from durable_flow.runtime import status
@@ -25,7 +25,7 @@ from durable_flow.schedule._reading import latest_state, state_to_resume
 from durable_flow.schedule._state import State
 
 
-async def place_schedule(
+async def place_schedule[E](
     durable: Durable[E], workflow: str, plan: Plan, ahead: timedelta | None
 ) -> None:
     """Makes sure that a schedule exists, in the queue that a plan asks for, and wakes it."""
@@ -55,7 +55,7 @@ async def place_schedule(
     await _create(durable, workflow, state, ahead)
 
 
-async def _has_other_queue(durable: Durable[E], workflow: str, old: Plan, new: Plan) -> bool:
+async def _has_other_queue[E](durable: Durable[E], workflow: str, old: Plan, new: Plan) -> bool:
     """Returns whether `queue=`, or its removal, asks for another queue than the schedule's.
 
     A schedule that has never had `queue=` stays in the queue of the store that has created it.
@@ -66,7 +66,7 @@ async def _has_other_queue(durable: Durable[E], workflow: str, old: Plan, new: P
     return (wanted, former) != (None, None) and not await _is_known_in(durable, workflow, wanted)
 
 
-async def _is_known_in(durable: Durable[E], workflow: str, queue: str | None) -> bool:
+async def _is_known_in[E](durable: Durable[E], workflow: str, queue: str | None) -> bool:
     """Returns whether the catalog has a schedule in a queue, where `None` is the store's."""
     listed = await status(durable, workflow) if offers(durable, Catalog) else None
     if listed is None:
@@ -77,7 +77,7 @@ async def _is_known_in(durable: Durable[E], workflow: str, queue: str | None) ->
     return not offers(scheduler, NamedQueue) or scheduler.queue == queue
 
 
-async def move_schedule(
+async def move_schedule[E](
     durable: Durable[E], workflow: str, plan: Plan, ahead: timedelta | None
 ) -> None:
     """Moves a schedule to the queue that a plan asks for."""
@@ -88,14 +88,14 @@ async def move_schedule(
     await make_move(durable, workflow, Move(str(uuid4()), plan, queue, ahead or timedelta(0)))
 
 
-async def restore_schedule(
+async def restore_schedule[E](
     durable: Durable[E], workflow: str, former: State, ahead: timedelta | None
 ) -> None:
     """Creates a schedule with its pause, its queued runs and those that were due since."""
     await _create(durable, workflow, await state_to_resume(durable, workflow, former), ahead)
 
 
-async def _create(
+async def _create[E](
     durable: Durable[E], workflow: str, state: State, ahead: timedelta | None
 ) -> None:
     """Creates a schedule if missing, and wakes it. Without `ahead` the priority stays."""

@@ -4,10 +4,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from durable_core import Durable, NotParsed
-from durable_core.contract import E, Written
+from durable_core.contract import Written
 from durable_core.keys import INBOX, INPUT, SCHEDULE
 from durable_core.parsing import parsed
 from durable_flow._history.ids import due_time
@@ -15,10 +15,10 @@ from durable_flow.schedule._overlap import Span, find_open_run, joined
 from durable_flow.schedule._plan import Backlog, problem_with, runs_to_start
 from durable_flow.schedule._state import Change, State, unsealed
 
-Request: TypeAlias = Literal["pause", "resume", "trigger", "backfill", "stop"]
+type Request = Literal["pause", "resume", "trigger", "backfill", "stop"]
 
 
-async def latest_state(store: Durable[E], workflow: str) -> State | None:
+async def latest_state[E](store: Durable[E], workflow: str) -> State | None:
     """Returns a schedule's state after the unread changes, or `None` if no state is readable.
 
     It leaves out the runs that the unread messages ask for.
@@ -33,7 +33,7 @@ async def latest_state(store: Durable[E], workflow: str) -> State | None:
     return state
 
 
-async def read_schedule(
+async def read_schedule[E](
     store: Durable[E], workflow: str
 ) -> tuple[State | None, tuple[tuple[Request, datetime], ...]]:
     """Returns the `state_with_all_runs` if that is readable, and the unread requests."""
@@ -88,7 +88,7 @@ def state_with_all_runs(workflow: str, history: Mapping[str, Written], now: date
     return state
 
 
-async def state_to_resume(store: Durable[E], workflow: str, former: State) -> State:
+async def state_to_resume[E](store: Durable[E], workflow: str, former: State) -> State:
     """Returns a state that was seen earlier, with the run that the schedule has started since."""
     name = workflow.removeprefix(SCHEDULE)
     now = await store.scheduler.now()

@@ -11,7 +11,6 @@ that does not know retries has dropped the message.
 from contextlib import suppress
 
 from durable_core import Durable, NotAsked
-from durable_core.contract import E
 from durable_flow.schedule._moving import complete_move, send_change
 from durable_flow.schedule._overlap import Retry, is_running
 from durable_flow.schedule._plan import problem_with
@@ -19,7 +18,7 @@ from durable_flow.schedule._reading import latest_state
 from durable_flow.schedule._state import Change
 
 
-async def ask_for_turn(durable: Durable[E], schedule: str, retry: Retry) -> bool:
+async def ask_for_turn[E](durable: Durable[E], schedule: str, retry: Retry) -> bool:
     """Queues a retried run in its schedule. Returns false if the run does not have to wait."""
     state = await latest_state(durable, schedule)
     if state is None or state.plan.overlap == "allow":
@@ -34,6 +33,6 @@ async def ask_for_turn(durable: Durable[E], schedule: str, retry: Retry) -> bool
     return True
 
 
-async def _has_moved(durable: Durable[E], schedule: str) -> bool:
+async def _has_moved[E](durable: Durable[E], schedule: str) -> bool:
     """Returns whether a schedule has only seemed to be finished."""
     return await complete_move(durable, schedule) and await is_running(durable, schedule)

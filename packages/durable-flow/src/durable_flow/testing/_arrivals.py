@@ -1,7 +1,5 @@
 """Sends an answer while a step runs, for `crash_everywhere(..., during_steps=True)`."""
 
-from __future__ import annotations
-
 import math
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping

@@ -1,14 +1,12 @@
 """Finds what a workflow function changes outside its steps: closures, modules and objects."""
 
-from __future__ import annotations
-
 import functools
 import sys
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import zip_longest
 from types import CodeType, FunctionType, MethodType, ModuleType
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 from unittest.mock import NonCallableMock
 
 _MOST_OBJECTS = 10_000
@@ -27,7 +25,7 @@ _GONE: Final = object()
 # A `MagicMock` counts these as calls, and they are no effects.
 _LOOKS = ("__eq__", "__ne__", "__hash__", "__bool__", "__str__")
 
-Named: TypeAlias = tuple[str, object]
+type Named = tuple[str, object]
 
 
 class Changes:

@@ -1,11 +1,9 @@
 """Collects what each run of a crash test did, and holds the application's rule against it."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar, cast
+from typing import cast
 
 from durable_core.contract import Failed, Finished, HasDetails
 from durable_core.errors import Cancelled, with_details
@@ -15,12 +13,9 @@ from durable_flow.testing._driver import Ending, Stuck
 from durable_flow.testing._entities import replies_in
 from durable_flow.testing._passes import Completed
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-
 
 @dataclass(frozen=True, slots=True)
-class Ended(Generic[T_co]):
+class Ended[T]:
     """One run of a crash test, as the `check` of `crash_everywhere` receives it.
 
     Attributes:
@@ -34,13 +29,13 @@ class Ended(Generic[T_co]):
     """
 
     steps: tuple[str, ...]
-    result: Finished[T_co] | Failed
+    result: Finished[T] | Failed
     arrived_during: Mapping[str, str] = field(
         default_factory=dict[str, str], repr=False, hash=False
     )
 
 
-class Runs(Generic[T]):
+class Runs[T]:
     """The runs of one crash test that came to an end.
 
     Args:
@@ -99,7 +94,7 @@ class Runs(Generic[T]):
         return with_details(failed, first) if isinstance(first, HasDetails) else failed
 
 
-async def _objection_to(ended: Ended[T], check: Callable[[Ended[T]], object]) -> str | None:
+async def _objection_to[T](ended: Ended[T], check: Callable[[Ended[T]], object]) -> str | None:
     try:
         verdict = check(ended)
         if inspect.isawaitable(verdict):

@@ -1,16 +1,14 @@
 """`crash_everywhere`, and what it returns."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from types import MappingProxyType
-from typing import Final, Generic, TypeVar, cast
+from typing import Final, cast
 
 from durable_conformance.memory import MemoryEffect
 from durable_core import keys
-from durable_core.contract import CheckpointCodec, E, Encoded
+from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
 from durable_core.frozen import AsyncTransparent
 from durable_core.parsing import Parser, parsed, returned_by
@@ -25,14 +23,11 @@ from durable_flow.testing._real_store import RealStore, stores_for
 from durable_flow.testing._warnings import warn
 from durable_flow.testing._written import as_written
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-
 _NOTHING: Final[Mapping[str, object]] = MappingProxyType({})
 
 
 @dataclass(frozen=True, slots=True)
-class Survived(Generic[T_co]):
+class Survived[T]:
     """What a workflow returned, the keys of its records in order, and how often it crashed.
 
     `value` is of the type that the workflow's annotation names, as `result` returns it with that
@@ -40,12 +35,12 @@ class Survived(Generic[T_co]):
     counted.
     """
 
-    value: T_co
+    value: T
     keys: tuple[str, ...]
     crashes: int
 
 
-async def crash_everywhere(
+async def crash_everywhere[E, T, Encoded](
     body: Callable[[Run[E]], Awaitable[T]],
     answers: Mapping[str, object] = _NOTHING,
     /,
@@ -199,11 +194,11 @@ async def crash_everywhere(
     raise crashes.ending.error
 
 
-def _as_stored(value: T) -> T:
+def _as_stored[T](value: T) -> T:
     return value
 
 
-def _typed(workflow: str, body: Callable[[Run[MemoryEffect]], Awaitable[T]], value: T) -> T:
+def _typed[T](workflow: str, body: Callable[[Run[MemoryEffect]], Awaitable[T]], value: T) -> T:
     """Returns an outcome as the body's declared type, or as stored if it declares none.
 
     An `Again` is no result, so the declared type does not describe it.

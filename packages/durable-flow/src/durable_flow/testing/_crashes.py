@@ -1,7 +1,5 @@
 """Runs a workflow once through, and once more from every point at which a crash could leave it."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import inspect
@@ -10,7 +8,6 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import datetime
 from functools import partial
 from itertools import zip_longest
-from typing import Generic, TypeVar
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -60,14 +57,12 @@ from durable_flow.testing._variations import (
     VariedEffects,
 )
 
-T = TypeVar("T")
-
 _PATIENCE = 30.0  # seconds of real time for one resumed run, also on a busy machine
 _LATE_EFFECT = 1.0
 _CANCELLATIONS = (Variation.CANCEL_IN_STEP, Variation.CANCEL_BEFORE_RETRY)
 
 
-class Crashes(Generic[T]):
+class Crashes[T]:
     """What a workflow did without a crash, and what was different after each one. [RUN-SETTLE]
 
     `runs` collects the runs for a `check`, if there is one. `warnings` are about asyncio and a
@@ -661,7 +656,7 @@ def _of_keys(found: Sequence[str], expected: Sequence[str]) -> str:
     return "its records differ"
 
 
-def _shown(ending: Ending[T] | None) -> str:
+def _shown[T](ending: Ending[T] | None) -> str:
     return repr(ending.value) if isinstance(ending, Completed) else str(ending)
 
 

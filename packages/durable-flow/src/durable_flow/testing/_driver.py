@@ -1,11 +1,9 @@
 """Runs a workflow to its end in a test: answers its waits, and advances time over its sleeps."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Generic, TypeAlias, TypeVar, cast
+from typing import cast
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable, MemoryEffect
@@ -29,8 +27,7 @@ from durable_flow.testing._passes import ALIVE, Completed, Sleeping, Waiting
 from durable_flow.testing._unused import UnusedAnswers
 from durable_flow.testing._variations import Outage
 
-T = TypeVar("T")
-Body: TypeAlias = Callable[[Run[MemoryEffect]], Awaitable[T]]
+type Body[T] = Callable[[Run[MemoryEffect]], Awaitable[T]]
 
 _LONG = timedelta(days=365)
 _IDLE_PASSES = 100
@@ -73,7 +70,7 @@ class Raised:
         return f"{type(self.error).__name__}({self.error})"
 
 
-Ending: TypeAlias = Completed[T] | Raised
+type Ending[T] = Completed[T] | Raised
 
 
 def answers_with_values(
@@ -108,7 +105,7 @@ def answer_for(key: str, value: object, records: Mapping[str, object]) -> tuple[
     return child_end, child_end_record(ended)
 
 
-class Driver(Generic[T]):
+class Driver[T]:
     """Drives one workflow.
 
     `delivered` says for which keys messages came, and how many records there were then. `together`

@@ -1,7 +1,5 @@
 """Records what the steps of a workflow do without a crash, and repeats it after one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass

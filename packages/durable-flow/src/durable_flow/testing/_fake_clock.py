@@ -1,7 +1,5 @@
 """A fake clock and a chosen random seed, to catch a workflow that reads them directly."""
 
-from __future__ import annotations
-
 import datetime as real
 import functools
 import random
@@ -9,7 +7,7 @@ import time
 from collections.abc import Callable, Generator
 from contextvars import ContextVar
 from types import FunctionType, MethodType, ModuleType
-from typing import Final, TypeAlias
+from typing import Final
 
 from durable_core.frozen import contextmanager
 from durable_flow.testing._patches import shared
@@ -27,7 +25,7 @@ _shift: ContextVar[real.timedelta] = ContextVar("durable_clock_shift", default=r
 # others. A reference would lead the engine's search for shared objects through the whole module.
 _shifted_names: ContextVar[int] = ContextVar("durable_shifted_names", default=0)
 
-_Shift: TypeAlias = Callable[[], real.timedelta]
+type _Shift = Callable[[], real.timedelta]
 
 
 @contextmanager

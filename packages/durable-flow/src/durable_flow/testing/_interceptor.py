@@ -1,13 +1,10 @@
 """Reports every call of a workflow to `Effects`, and lets it run the step functions."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Generator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TypeVar
 from weakref import WeakMethod
 
 from durable_conformance.memory import MemoryEffect
@@ -18,8 +15,6 @@ from durable_flow.runtime.run import Run
 from durable_flow.testing._effects import Branch, Effects
 from durable_flow.testing._io.hook import enter_call, enter_workflow
 from durable_flow.testing._io.origins import add_runner
-
-T = TypeVar("T")
 
 _branch: ContextVar[Branch | None] = ContextVar("durable_branch", default=None)
 _is_in_step: ContextVar[bool] = ContextVar("durable_is_in_step", default=False)
@@ -132,7 +127,7 @@ def _noting_end(effects: Effects, key: str) -> Generator[None]:
         effects.returned.append(key)
 
 
-def in_root_branch(
+def in_root_branch[T](
     body: Callable[[Run[MemoryEffect]], Awaitable[T]],
 ) -> Callable[[Run[MemoryEffect]], Awaitable[T]]:
     """Returns the body, with its task as the branch above every task that it starts."""

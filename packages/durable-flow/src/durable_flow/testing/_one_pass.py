@@ -1,10 +1,8 @@
 """One pass of a workflow, for tests that look at passes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_core.contract import Checkpointer, Durable
 from durable_core.errors import DurableError
@@ -14,11 +12,8 @@ from durable_flow.runtime.run import Run
 from durable_flow.testing._entities import refuse_entity
 from durable_flow.testing._passes import ALIVE, Outcome, resume
 
-E = TypeVar("E")
-T = TypeVar("T")
 
-
-async def one_pass(
+async def one_pass[E, T](
     store: Durable[E] | Checkpointer[E],
     workflow: str,
     body: Callable[[Run[E]], Awaitable[T]],
@@ -36,7 +31,7 @@ async def one_pass(
     return await intercepted_pass(store, workflow, body, None, budget=budget, alive=alive)
 
 
-async def intercepted_pass(
+async def intercepted_pass[E, T](
     store: Durable[E] | Checkpointer[E],
     workflow: str,
     body: Callable[[Run[E]], Awaitable[T]],

@@ -1,12 +1,9 @@
 """One pass of a workflow, and how it ended: for tests that look at passes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TypeAlias, TypeVar
 
 from durable_core.contract import Checkpointer, Durable, Pass, Wait
 from durable_flow.runtime import execution
@@ -23,9 +20,6 @@ from durable_flow.runtime.run import Run
 
 __all__ = ["ALIVE", "Completed", "Outcome", "Sleeping", "Waiting", "folded", "resume"]
 
-E = TypeVar("E")
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Waiting(Blocked):
@@ -40,10 +34,10 @@ class Waiting(Blocked):
     __hash__ = Blocked.__hash__
 
 
-Outcome: TypeAlias = Completed[T] | Sleeping | Waiting
+type Outcome[T] = Completed[T] | Sleeping | Waiting
 
 
-async def resume(
+async def resume[E, T](
     checkpointer: Checkpointer[E],
     holder: Pass,
     body: Callable[[Run[E]], Awaitable[T]],

@@ -4,36 +4,25 @@ The workflow's records stay in memory, where the clock can jump. Each effect com
 store as it would in production, with a record in a scratch workflow that is deleted afterwards.
 """
 
-from __future__ import annotations
-
 import itertools
 import uuid
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
 from functools import partial
-from typing import Never, TypeAlias, cast
+from typing import Never, cast
 
 import durable_core
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable, MemoryEffect
 from durable_core.backend.urls import StoreUrl
-from durable_core.contract import (
-    CheckpointCodec,
-    Client,
-    Durable,
-    Encoded,
-    Guest,
-    Host,
-    Pass,
-    Recorded,
-)
+from durable_core.contract import CheckpointCodec, Client, Durable, Guest, Host, Pass, Recorded
 from durable_core.errors import Misconfigured
 from durable_flow.testing._interceptor import InterceptedTransaction
 from durable_flow.testing._io.origins import allow_io_below
 
-NewStore: TypeAlias = Callable[[ManualClock], MemoryDurable]
-RealStore: TypeAlias = StoreUrl | Durable[Never]
+type NewStore = Callable[[ManualClock], MemoryDurable]
+type RealStore = StoreUrl | Durable[Never]
 
 _LONG = timedelta(days=1)
 
@@ -41,7 +30,7 @@ allow_io_below(__name__)  # it is the test that has asked for the real store
 
 
 @asynccontextmanager
-async def stores_for(
+async def stores_for[Encoded](
     real: RealStore | None, codec: CheckpointCodec[Encoded] | None
 ) -> AsyncGenerator[NewStore]:
     """Yields what makes the memory store for each run of a crash test."""
@@ -103,7 +92,7 @@ class _ForwardingCheckpointer(MemoryCheckpointer):
 
 
 class _ForwardingStore(MemoryDurable):
-    def __init__(
+    def __init__[Encoded](
         self, scratch: _Scratch, clock: ManualClock, codec: CheckpointCodec[Encoded] | None
     ) -> None:
         super().__init__(clock=clock, codec=codec)

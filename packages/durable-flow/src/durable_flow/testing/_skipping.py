@@ -4,7 +4,7 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Protocol, TypeAlias, cast
+from typing import Protocol, cast
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable, MemoryEffect
@@ -18,7 +18,7 @@ from durable_flow.runtime.history.waiters import AWAITED_END, awaited_by
 from durable_flow.runtime.worker._controls import is_postponed
 from durable_flow.testing._entities import asked_line, failed_request_of, is_line, is_request
 
-_Function: TypeAlias = Callable[[Run[MemoryEffect]], Awaitable[object]]
+type _Function = Callable[[Run[MemoryEffect]], Awaitable[object]]
 
 
 class _Job(Protocol):
@@ -28,8 +28,8 @@ class _Job(Protocol):
     def workflow(self) -> _Function: ...
 
 
-_Work: TypeAlias = _Function | _Job
-Functions: TypeAlias = Mapping[str, _Work] | Sequence[_Work] | _Work
+type _Work = _Function | _Job
+type Functions = Mapping[str, _Work] | Sequence[_Work] | _Work
 
 MOST_TIMERS = 10_000
 _PATIENCE = 300.0  # real seconds of work at one instant of the clock

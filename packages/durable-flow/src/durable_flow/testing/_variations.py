@@ -1,7 +1,5 @@
 """Variations of a run: late or early signals, steps that end in reverse, and brief outages."""
 
-from __future__ import annotations
-
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum

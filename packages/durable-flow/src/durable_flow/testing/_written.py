@@ -5,11 +5,11 @@ from typing import cast
 
 from durable_conformance.memory import MemoryDurable
 from durable_core.codec import as_sent
-from durable_core.contract import CheckpointCodec, Encoded, Finished
+from durable_core.contract import CheckpointCodec, Finished
 from durable_flow.testing._driver import Messages
 
 
-def as_written(
+def as_written[Encoded](
     value: object, answers: Mapping[str, object], codec: CheckpointCodec[Encoded] | None
 ) -> tuple[object, Mapping[str, object]]:
     """Returns both with sets, bytes, paths and keys in their stored form. [RUN-VALUE-DECLARED]"""

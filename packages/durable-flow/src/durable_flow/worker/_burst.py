@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
 
-from durable_core.contract import Catalog, Durable, E, offers
+from durable_core.contract import Catalog, Durable, offers
 from durable_flow.runtime.events import log
 from durable_flow.runtime.worker._controls import Loop, ServedQueue
 
@@ -38,7 +38,7 @@ class Burst:
         self._retention = retention  # until the burst has purged
         self._served_at: dict[str | None, float] = {}  # by queue
 
-    async def take_turns(self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> None:
+    async def take_turns[E](self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> None:
         """Returns when the burst is over."""
         for queue in queues:
             await loop.check_at_startup(queue)
@@ -59,7 +59,7 @@ class Burst:
                     async with asyncio.timeout(_PAUSE):
                         await loop.wait_for_one_turn()
 
-    async def _start_due(self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> bool:
+    async def _start_due[E](self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> bool:
         """Offers each queue its share of the free slots, and returns whether any has used it."""
         has_started = False
         for place, queue in enumerate(sorted(queues, key=self._rank)):
@@ -74,12 +74,12 @@ class Burst:
                 has_started = True
         return has_started
 
-    def _rank(self, queue: ServedQueue[E]) -> tuple[int, float]:
+    def _rank[E](self, queue: ServedQueue[E]) -> tuple[int, float]:
         """Clauses: [RUN-QUEUES-FAIR]"""
         return queue.held, self._served_at.get(queue.name, -math.inf)
 
 
-async def _purge(store: Durable[E], retention: timedelta) -> None:
+async def _purge[E](store: Durable[E], retention: timedelta) -> None:
     if not offers(store, Catalog):
         return
     try:

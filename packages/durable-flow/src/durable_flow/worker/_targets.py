@@ -10,7 +10,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, Asyn
 from functools import cache
 from operator import attrgetter
 from types import ModuleType
-from typing import Never, TypeAlias, cast
+from typing import Never, cast
 
 from durable_core import Durable
 from durable_core.errors import Misconfigured, shortened
@@ -25,7 +25,7 @@ from durable_flow.runtime._functions.versions import combine
 from durable_flow.runtime.events import Observer, log
 from durable_flow.workflows import Workflow
 
-WorkflowFunction: TypeAlias = Callable[[Run[Never]], Awaitable[object]]
+type WorkflowFunction = Callable[[Run[Never]], Awaitable[object]]
 
 
 def import_target(target: str) -> object:

@@ -1,7 +1,5 @@
 """Inspects a workflow function: looks through the decorators, and checks the first parameter."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,11 +1,8 @@
 """The name of a workflow function, the keys of its runs, and the ids that they make."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from typing import (
-    TypeAlias,
     cast,
 )
 from uuid import UUID
@@ -17,7 +14,7 @@ from durable_flow.runtime import client
 from durable_flow.runtime.events import log
 lazy from durable_flow._timeline.status import read_status
 
-Key: TypeAlias = int | str | UUID
+Key = int | str | UUID
 """The value that identifies one workflow of a function, such as the primary key of an order."""
 
 

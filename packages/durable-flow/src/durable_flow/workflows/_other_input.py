@@ -12,7 +12,6 @@
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
-from typing import TypeAlias
 
 from durable_core.codec import plain
 from durable_core.contract import Client, JoinedReader, Recorded, offers
@@ -26,7 +25,7 @@ from durable_flow.runtime.client._start import log_other_inputs
 from durable_flow.runtime.history._records import has_begun_again
 from durable_flow.runtime.run.current import current_run
 
-ReadInput: TypeAlias = Callable[[str, object], Mapping[str, object]]
+type ReadInput = Callable[[str, object], Mapping[str, object]]
 """Parses the stored input of a workflow, and returns its values under their names in an error."""
 
 _ALL = 2**31 - 1  # records

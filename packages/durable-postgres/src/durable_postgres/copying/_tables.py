@@ -1,19 +1,16 @@
 """Which table holds each kind of row of `durable copy`, and how each column is converted."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TypeAlias
 
 from durable_core.backend.microseconds import moment
 from durable_postgres._coding import number
 
-Row: TypeAlias = tuple[object, ...]
-Batch: TypeAlias = tuple[str, list[Row], bool]
-Values: TypeAlias = Mapping[str, object]
+type Row = tuple[object, ...]
+type Batch = tuple[str, list[Row], bool]
+type Values = Mapping[str, object]
 
 _MICROS = "(extract(epoch FROM {}) * 1000000)::bigint"
 

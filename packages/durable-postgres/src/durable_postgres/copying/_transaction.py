@@ -1,7 +1,5 @@
 """A long transaction that reads or writes all rows of a store."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

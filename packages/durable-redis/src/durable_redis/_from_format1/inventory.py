@@ -5,8 +5,6 @@ A `RedisDurable` and a scheduler had the tags of today, without escapes: `{names
 `{a:1}` may be a namespace, a partition or a workflow.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

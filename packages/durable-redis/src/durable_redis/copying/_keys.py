@@ -3,8 +3,6 @@
 A kind is a key without its tag, and with `*` for the name of a workflow, a limit or a queue.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import AsyncGenerator
 from contextlib import closing

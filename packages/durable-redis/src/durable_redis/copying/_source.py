@@ -3,13 +3,11 @@
 `lua/include/wakeups.lua`, `places.lua` and `waiters.lua` say what the keys hold.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from itertools import count
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core.errors import SchemaMismatch
 from durable_redis._coding import number, parts, text
@@ -29,8 +27,8 @@ from durable_redis.copying._workflows import (
     score,
 )
 
-Batch: TypeAlias = tuple[str, list[Row], bool]
-_Page: TypeAlias = dict[str, int]  # members of a sorted set, with their scores
+type Batch = tuple[str, list[Row], bool]
+type _Page = dict[str, int]  # members of a sorted set, with their scores
 
 _PAGE = 1_000
 _PAUSED = b"\0p"

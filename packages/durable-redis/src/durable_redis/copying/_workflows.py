@@ -3,12 +3,10 @@
 `lua/include/records.lua` and `claims.lua` say what the fields hold.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core.backend.microseconds import micros_at
 from durable_core.errors import Misconfigured, SchemaMismatch
@@ -18,8 +16,8 @@ from durable_redis._connection import Reply
 from durable_redis._listed import APART, decode_report
 from durable_redis.copying import _keys
 
-Row: TypeAlias = tuple[object, ...]
-Rows: TypeAlias = dict[str, list[Row]]  # by kind
+type Row = tuple[object, ...]
+type Rows = dict[str, list[Row]]  # by kind
 
 _LATEST = micros_at(datetime.max.replace(tzinfo=UTC))
 

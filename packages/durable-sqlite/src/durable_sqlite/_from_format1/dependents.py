@@ -1,7 +1,5 @@
 """The application's indexes, triggers, views and foreign keys on the tables of format 1."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Mapping, Set
 from typing import NamedTuple

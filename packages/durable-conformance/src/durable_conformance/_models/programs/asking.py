@@ -1,7 +1,5 @@
 """Gets the whole answer to a call: all its pages, or its refusal."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import replace

@@ -1,21 +1,19 @@
 """The lines of a random program, and the rows from which they are drawn."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from random import Random
-from typing import Any, Literal, TypeAlias  # noqa: TID251
+from typing import Any, Literal  # noqa: TID251
 
 from durable_conformance._models.programs.examples import Example, Scene
 from durable_conformance._support.expect import sequence
 from durable_core.contract import Start
 
-Dynamic: TypeAlias = Any
+type Dynamic = Any
 """An argument or an answer of a method that is called by its name."""
 
-Pool: TypeAlias = "tuple[object, ...] | Callable[[Draw], object]"
+type Pool = tuple[object, ...] | Callable[[Draw], object]
 """The values to choose from, or a function that builds one."""
 
 DRAWN_IDS = ("a/1", "a/10", "a/A.", "ba/1")

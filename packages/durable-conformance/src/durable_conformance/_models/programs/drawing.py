@@ -1,7 +1,5 @@
 """Draws a program while it runs, so that most of its calls have an effect."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

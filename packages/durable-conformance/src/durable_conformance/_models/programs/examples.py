@@ -1,16 +1,14 @@
 """The fixed calls of a row, which the suite cancels, races and deprives of their replies."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import Enum, auto
-from typing import Literal, TypeAlias
+from typing import Literal
 
 AT_ONCE = timedelta(milliseconds=1)  # a delay that is over when the workflow is observed
 
-Scene: TypeAlias = Literal[
+Scene = Literal[
     "running",
     "filled",
     "released",

@@ -1,7 +1,5 @@
 """Keeps a program from the calls whose effect the contract leaves open. See ANY-TOGETHER."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from durable_conformance import _reference as reference

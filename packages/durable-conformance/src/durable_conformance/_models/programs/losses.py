@@ -1,7 +1,5 @@
 """Lets the server of a program lose a record that a pass has seen. See CKP-FOOTING."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from functools import reduce
 

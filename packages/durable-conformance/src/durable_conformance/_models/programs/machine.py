@@ -1,7 +1,5 @@
 """Makes each call on a store and on the model, and compares the answers."""
 
-from __future__ import annotations
-
 import time
 from asyncio.tasks import sleep
 from collections import defaultdict

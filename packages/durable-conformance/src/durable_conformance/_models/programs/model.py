@@ -1,11 +1,9 @@
 """The memory store as a model, which adopts a store's clock, numbers and choice of turns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from durable_conformance import _reference as reference
 from durable_conformance._models.programs.calls import IDS, Call, Dynamic
@@ -17,8 +15,6 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory
 from durable_core.contract import KeptSlots, Queues, Roster, Tags, WaitList, offers
 from durable_core.keys import LIFE
-
-T = TypeVar("T")
 
 
 class Client(NamedTuple):
@@ -149,7 +145,7 @@ class Model(Memory):
         """Returns the store's choice, if it has one."""
         return self.life if once is None else super().first_life(workflow, once)
 
-    def change(
+    def change[T](
         self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]
     ) -> T:
         """Takes a step, in which a message gets the store's number if that is high enough."""

@@ -1,7 +1,5 @@
 """Checks the order of deliveries, which is wrong only beyond the tolerance of SCH-NEXT-OLDEST."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from itertools import permutations

@@ -1,7 +1,5 @@
 """A program: the body of a case, drawn from a seed or given line by line."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Proposes shorter forms of a program that has failed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace

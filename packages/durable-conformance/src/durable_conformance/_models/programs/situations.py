@@ -1,7 +1,5 @@
 """Says what is special about a write, so that a search can prefer what it has not tried."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple

@@ -6,8 +6,6 @@ that interrupt a call at each of its waits also make its variants, and rivals me
 scenes of `contest` too: those in which a store may take another branch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Reduces an answer to the part that the contract decides, and compares two such parts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Counts, requests and stops the backfills of a schedule for an operator."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, tzinfo
 from typing import TYPE_CHECKING, NamedTuple
 

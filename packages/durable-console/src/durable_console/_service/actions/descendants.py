@@ -1,10 +1,8 @@
 """Finds the descendants that a deletion would leave behind, and deletes a family if asked to."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 import durable_flow.runtime
 from durable_console._service.reading import other_queues
@@ -22,7 +20,7 @@ from durable_flow.runtime import history
 from durable_flow.runtime.history._children import started_by
 from durable_flow.runtime.history._entities import role_of
 
-Children: TypeAlias = Literal["delete", "keep"]
+type Children = Literal["delete", "keep"]
 
 _AT_ONCE = 50  # workflows that are read, or deleted
 

@@ -1,7 +1,5 @@
 """Keeps the commands for workflows from harming an entity. Each check raises `ValueError`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Checks the name of a step to give up. With a misspelt one, the real step would go on."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from difflib import get_close_matches
 

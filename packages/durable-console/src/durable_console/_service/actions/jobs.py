@@ -3,8 +3,6 @@
 The imports are late, because flow's jobs load the engine, and the CLI starts faster without it.
 """
 
-from __future__ import annotations
-
 from durable_console._service.reading.encoded import check_codec
 from durable_core import Store
 

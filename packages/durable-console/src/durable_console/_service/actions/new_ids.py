@@ -4,8 +4,6 @@ The console does not have the application's code. So it refuses a name only if t
 workflow of it, no worker has announced it, and something shows that it is a slip.
 """
 
-from __future__ import annotations
-
 from durable_console._service.actions import entity_guards
 from durable_console._service.fleet.workers import Fleet, read_fleet
 from durable_console._service.reading import other_queues

@@ -1,7 +1,5 @@
 """Triggers a schedule for an operator, who must get exactly the one run that was meant."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 

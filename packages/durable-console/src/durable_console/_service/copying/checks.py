@@ -1,7 +1,5 @@
 """What refuses a copy before anything is written. Each check raises `Misconfigured`."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from durable_console._service.copying.backends import Source, Target

@@ -1,21 +1,18 @@
 """Moves the rows, and verifies both stores before the commit."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import AbstractContextManager, aclosing
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from durable_console._service.copying import checks
 from durable_console._service.copying.backends import Batch, Source, Target
 from durable_core.errors import Misconfigured
 
 # Takes the name of a stage and its number of rows. What it yields takes the size of each batch.
-Progress: TypeAlias = Callable[[str, int], AbstractContextManager[Callable[[int], object]]]
+type Progress = Callable[[str, int], AbstractContextManager[Callable[[int], object]]]
 
 _PATIENCE = 900.0  # seconds between two batches
 

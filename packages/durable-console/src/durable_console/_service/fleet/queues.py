@@ -1,7 +1,5 @@
 """The queues of a store: their backlog, whether a worker serves them, and pausing."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Counts the workflows of all queues by state, also where the store knows only its own queue."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from durable_console._service.reading import estimates, other_queues

@@ -1,7 +1,5 @@
 """Finds the workflows that are being cancelled, and the steps that outlive a cancellation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta

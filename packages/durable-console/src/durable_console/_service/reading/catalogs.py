@@ -1,7 +1,5 @@
 """Says which optional lists of a store agree with its `workflows`."""
 
-from __future__ import annotations
-
 from durable_core.contract import NameCatalog, offers
 
 

@@ -1,7 +1,5 @@
 """Stores with a custom codec: shows sealed texts, and refuses to write with a wrong codec."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Tells the lines and the requests of entities from other workflows, which no list does."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

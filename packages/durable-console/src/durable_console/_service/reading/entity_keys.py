@@ -1,7 +1,5 @@
 """Lists the keys of an entity, a page at a time, with what each is doing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Counts for pages and gauges: estimated where the store says that exact ones are expensive."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

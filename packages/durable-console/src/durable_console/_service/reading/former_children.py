@@ -4,8 +4,6 @@ A restart removes the records that name them. Only each child still names its pa
 has an index for that. So all workflows are searched, but only for a deletion of the children.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from contextlib import suppress

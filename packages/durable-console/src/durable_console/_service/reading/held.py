@@ -4,8 +4,6 @@ No store lists them. They are among the retrying workflows, and among the due an
 while their next attempt waits for a worker or runs. A status shows the hold, so no history is read.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple

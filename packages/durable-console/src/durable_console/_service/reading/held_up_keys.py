@@ -4,8 +4,6 @@ It lists only failed and retrying runs, and reads one record for each name among
 cost nothing, and the constants below bound the rest.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence, Set
 from typing import NamedTuple

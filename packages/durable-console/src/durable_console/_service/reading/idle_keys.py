@@ -3,8 +3,6 @@
 No store counts those, so this reads the first waiting workflows of each name.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from durable_console._service.reading.estimates import Counts

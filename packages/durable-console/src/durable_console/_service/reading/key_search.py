@@ -1,7 +1,5 @@
 """Finds the key of an entity that somebody has typed, or has pasted as an id."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from durable_console._service.reading.entity_keys import KeySeen, read_key

@@ -1,7 +1,5 @@
 """Finds the names that a store has workflows of, in any state."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import NamedTuple
 

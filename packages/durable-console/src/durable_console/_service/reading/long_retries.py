@@ -4,8 +4,6 @@ No store lists when a run began to fail, so that takes its history. The constant
 one search reads, however many runs are retrying and however long they have been.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from datetime import timedelta

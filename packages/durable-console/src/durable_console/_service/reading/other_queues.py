@@ -1,7 +1,5 @@
 """Reads and wakes a workflow in its own queue, whichever queue the store was opened for."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime

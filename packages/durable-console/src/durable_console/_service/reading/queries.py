@@ -1,7 +1,5 @@
 """What the CLI and the web console read from a store: lists, failures, pending signals, limits."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping, Sequence

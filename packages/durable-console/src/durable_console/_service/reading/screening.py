@@ -1,7 +1,5 @@
 """Narrows many workflows down to those whose history is worth reading."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from durable_core import Store, keys

@@ -1,7 +1,5 @@
 """Tells whether a text in a search field is a name, an id or a key."""
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple
 from urllib.parse import parse_qs
 

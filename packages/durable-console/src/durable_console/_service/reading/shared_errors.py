@@ -1,7 +1,5 @@
 """Finds the errors on which many runs are retrying, for the overview and `durable doctor`."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import NamedTuple
 

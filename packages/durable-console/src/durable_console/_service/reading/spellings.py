@@ -5,8 +5,6 @@ finds nothing is repeated with other spellings. The result is an exact filter ag
 page or a bulk action can use.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ An id has `%2F` for a slash in the key, and `%25` for a percent sign. So `reposi
 stand for the key `acme/shop`, or be the id of the request `shop` of the key `acme`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from durable_console._service.reading.entities import read_role

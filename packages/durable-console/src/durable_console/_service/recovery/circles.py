@@ -1,7 +1,5 @@
 """Finds the requests and the workflows that wait for each other. [RUN-ENTITY-CIRCLE]"""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import NamedTuple
 

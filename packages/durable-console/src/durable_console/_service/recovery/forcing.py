@@ -1,7 +1,5 @@
 """What a forced retry repeats, and the requests that make a worker go on in spite of a refusal."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from durable_console._service.reading.encoded import check_codec

@@ -1,7 +1,5 @@
 """The ways on for a held workflow. They depend on the class of its error."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from durable_console._service.reading.held import HeldGroup

@@ -7,14 +7,12 @@ No grace period is needed, because a parent records a child after the start, and
 before its end. It is enough to read the parent once more after the child.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from datetime import datetime
 from enum import Enum, auto
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from durable_console._service.reading import other_queues
 from durable_console._service.reading.screening import may_have_record
@@ -28,9 +26,6 @@ from durable_flow.runtime.history._children import end_key
 from durable_flow.runtime.history._codec_note import is_of_other_codec
 from durable_flow.runtime.history._records import MOST_WAITS
 from durable_flow.runtime.history.reader import Reader
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 _CONCURRENT_READS = 50
 _MOST_READ = 1_000  # whole histories, in each of the two rounds
@@ -87,7 +82,9 @@ async def find_parted(store: Store, workflows: Sequence[Listed]) -> Parted:
     return Parted(found, has_read_all and has_screened_all and has_checked_all)
 
 
-async def _read_each(read: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[tuple[T, R]]:
+async def _read_each[T, R](
+    read: Callable[[T], Awaitable[R]], items: Sequence[T]
+) -> list[tuple[T, R]]:
     """Reads many at a time, and leaves out those whose records the codec cannot decode."""
 
     async def read_one(item: T) -> list[tuple[T, R]]:

@@ -1,7 +1,5 @@
 """What `durable wake` does about the children that a lost write has parted from their parent."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import assert_never

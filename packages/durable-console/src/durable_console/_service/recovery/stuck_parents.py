@@ -4,8 +4,6 @@ One cause is a lost write: see `parted_children`. The other concerns revived par
 hold a parent that looked just before the end of its revived child was stored, and has no wakeup.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress

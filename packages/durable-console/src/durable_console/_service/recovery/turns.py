@@ -1,7 +1,5 @@
 """The advice for a retried run that waits for its turn in its schedule."""
 
-from __future__ import annotations
-
 from durable_console._service.recovery.offers import Action, Recovery
 from durable_console._service.status.activity import awaited_turn
 from durable_core import keys

@@ -1,7 +1,5 @@
 """Shows the inputs of some runs by what differs between them, so that rows can be told apart."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import cast
 

@@ -7,8 +7,6 @@ their enqueue, and merged in. If those are very many, that is done for one part 
 A *place* is a text that sorts by time: a generated key, or what would be one at that time.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -3,8 +3,6 @@
 The imports of flow's workflows are local, because the CLI starts faster without them.
 """
 
-from __future__ import annotations
-
 from durable_console._service.reading.queries import body_of
 from durable_core import NotParsed, Store
 from durable_core.contract import Streams, offers

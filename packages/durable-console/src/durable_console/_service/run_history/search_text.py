@@ -1,7 +1,5 @@
 """Finds a text, as people type or paste it, in the values of a run. It is never a pattern."""
 
-from __future__ import annotations
-
 import json
 import re
 import unicodedata

@@ -5,8 +5,6 @@ in ascending order, so this reads windows of time from the present backwards. It
 that had few runs, and halves one that had more than a page.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Shows a job by its attempts, and without the step and the passes that implement them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime

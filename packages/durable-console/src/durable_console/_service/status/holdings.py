@@ -1,12 +1,9 @@
 """Which limits a workflow holds, and since when."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TypeAlias
 
 from durable_console._service.reading import queries
 from durable_console._service.reading.concurrency import together
@@ -23,7 +20,7 @@ _MOST_LIMITS = 1_000  # that are searched for the slot of a running step
 _MOST_HOLDERS = 500  # workflows that are read for a list of limits
 _AT_ONCE = 10
 
-Holdings: TypeAlias = Mapping[tuple[str, str, str], "Holding"]
+type Holdings = Mapping[tuple[str, str, str], "Holding"]
 """By the name of the limit in the store, the workflow and the step."""
 
 

@@ -1,7 +1,5 @@
 """Reads the last entry of a workflow's stream, which is its state or progress."""
 
-from __future__ import annotations
-
 import logging
 
 from durable_console._service.reading.encoded import ADVICE

@@ -1,7 +1,5 @@
 """Finds the undos that were given up, or were optional and have failed. No state shows them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime

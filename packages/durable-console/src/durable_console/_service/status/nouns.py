@@ -3,11 +3,9 @@
 A store does not mark jobs. A run that has begun shows what it is, and so what its name is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import islice
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from durable_console._service.reading import queries
 from durable_console._service.reading.known_names import known_names
@@ -19,7 +17,7 @@ from durable_flow._timeline.timeline import Timeline, build_timeline
 from durable_flow.runtime.history._handlers import job_name
 from durable_flow.runtime.history.reasons import JOB_STEP, split_reason
 
-Noun: TypeAlias = Literal["job", "workflow"]
+type Noun = Literal["job", "workflow"]
 
 _MOST_NAMES = 24
 _MOST_RUNS = 5  # of a name

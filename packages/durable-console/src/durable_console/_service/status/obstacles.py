@@ -5,11 +5,9 @@ neither its slots nor its functions. So a queue that it may serve is never said 
 nor one in which it works to be full.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from durable_console._service.fleet import queues
 from durable_console._service.fleet.workers import Fleet, WorkerReport, read_fleet
@@ -23,7 +21,7 @@ from durable_core.engines.records import command_line, shell_option
 from durable_flow._history.limits import period_of
 from durable_flow.runtime.history._traces import POSTPONED
 
-Kind: TypeAlias = Literal["paused", "no worker", "unknown name", "full", "limit"]
+type Kind = Literal["paused", "no worker", "unknown name", "full", "limit"]
 
 _MOST_LIMITS = 100
 _RAISE_OR_CANCEL = (

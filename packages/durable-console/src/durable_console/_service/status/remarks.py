@@ -1,7 +1,5 @@
 """What a list says of its workflows beyond their status: obstacles, holds and cancellations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 

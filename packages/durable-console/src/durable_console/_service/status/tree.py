@@ -1,7 +1,5 @@
 """A workflow with all its descendants, and the state of each."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """All that one page of the list shows."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

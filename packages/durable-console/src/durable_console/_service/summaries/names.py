@@ -1,7 +1,5 @@
 """What is backed up or failing: the unfinished workflows, counted by name and queue."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass

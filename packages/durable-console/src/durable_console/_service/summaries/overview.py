@@ -1,7 +1,5 @@
 """All that the overview shows. Each costly view of the store is read once, beside the others."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """What was requested of a schedule and has not happened yet, and why."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime

@@ -5,8 +5,6 @@ ids only in ascending order. So this searches for a time after which a short pag
 A regular run has the local time of the schedule's zone, and a triggered one has UTC.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Lists and controls cron schedules. `durable_flow.schedule` is imported on demand: it is slow."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Finds the common cause of failures whose messages differ in ids and names."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

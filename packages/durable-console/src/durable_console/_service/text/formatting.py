@@ -1,7 +1,5 @@
 """Formats numbers, times and text for the web console and the terminal."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

@@ -1,11 +1,9 @@
 """The box "What you can do" on the page of a run."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from durable_console._service.recovery.cautions import Caution
 from durable_console._service.recovery.offers import Action, first_of_each_kind
@@ -17,7 +15,7 @@ from durable_console._web.presenters.shortlist import Shortlist
 _MOST_OF_KIND = 10  # cautions or actions
 _WHILE_HELD = "Once you have deployed, this spares it the wait. It forces nothing."
 
-Control: TypeAlias = Literal[
+type Control = Literal[
     "other page",
     "supply",
     "retry",

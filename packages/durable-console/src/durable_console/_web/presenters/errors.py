@@ -1,7 +1,5 @@
 """The page of an error."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from durable_console._service.status.referrals import Referral

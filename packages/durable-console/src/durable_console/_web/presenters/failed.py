@@ -1,7 +1,5 @@
 """The page of failures, by cause."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """A run and its descendants, on its own page or on that of its tree."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from durable_console._service.status.remarks import Remarks

@@ -1,7 +1,5 @@
 """What all pages have: the menu, the time, and the functions that their templates call."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial

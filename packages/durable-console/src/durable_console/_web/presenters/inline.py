@@ -1,7 +1,5 @@
 """The elements that stand inside a sentence: links, states and times."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from urllib.parse import quote
 

@@ -1,7 +1,5 @@
 """The page of concurrency and rate limits."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Literal, NamedTuple

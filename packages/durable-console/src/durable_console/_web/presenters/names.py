@@ -1,7 +1,5 @@
 """The table that counts runs by name and queue."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from durable_console._service.reading.known_names import KnownNames

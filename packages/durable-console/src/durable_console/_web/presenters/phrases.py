@@ -1,7 +1,5 @@
 """Says what a run is doing, in a row of a list or under the title of its page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from types import MappingProxyType

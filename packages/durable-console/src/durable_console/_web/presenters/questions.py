@@ -1,7 +1,5 @@
 """The forms that answer a run's wait for a signal."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime

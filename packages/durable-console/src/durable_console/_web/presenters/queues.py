@@ -1,7 +1,5 @@
 """The page of queues."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from durable_console._service.fleet.queues import QueueReport

@@ -1,7 +1,5 @@
 """The page of a name: its latest runs, or those that a search has found."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """The page of schedules."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING

@@ -1,14 +1,9 @@
 """The first items of a list that may be too long for a page."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-class Shortlist(list[T]):
+class Shortlist[T](list[T]):
     """At most so many items. `total` counts all, and may include some that were not read."""
 
     def __init__(self, items: Sequence[T], most: int, total: int | None = None) -> None:

@@ -1,7 +1,5 @@
 """The chart of a run's steps, or of a job's attempts. Positions are in percent of its width."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime

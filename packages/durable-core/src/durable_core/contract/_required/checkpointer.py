@@ -2,21 +2,14 @@
 
 from datetime import timedelta
 from typing import (
+    Never,
     Protocol,
 )
 
-from durable_core.contract._values import (
-    Description,
-    E_contra,
-    Encoded,
-    Entry,
-    Pass,
-    Recorded,
-    Written,
-)
+from durable_core.contract._values import Description, Entry, Pass, Recorded, Written
 
 
-class CheckpointCodec(Protocol[Encoded]):
+class CheckpointCodec[Encoded](Protocol):
     """Converts values to and from the stored form.
 
     [CDC-ROUND] `decode(encode(x))` MUST equal x, type for type at every level, for every value that
@@ -40,7 +33,7 @@ class CheckpointCodec(Protocol[Encoded]):
         ...
 
 
-class Checkpointer(Protocol[E_contra]):
+class Checkpointer[E = Never](Protocol):
     """Keeps a workflow's records, and lets one pass at a time write.
 
     [CKP-KEY-RESERVED] The methods here MUST accept reserved keys (an `inbox:` key only with twenty
@@ -131,7 +124,7 @@ class Checkpointer(Protocol[E_contra]):
         """
         ...
 
-    async def transact(self, holder: Pass, key: str, effect: E_contra, /) -> object:
+    async def transact(self, holder: Pass, key: str, effect: E, /) -> object:
         """Applies an effect and records the result in one commit. Returns the stored record.
 
         An *effect* is the operation of a transactional step. Each store defines the effect's type.

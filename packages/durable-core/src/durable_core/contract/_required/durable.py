@@ -3,21 +3,13 @@
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import (
+    Never,
     Protocol,
 )
 
 from durable_core.contract._required.checkpointer import Checkpointer
 from durable_core.contract._required.scheduler import Scheduler
-from durable_core.contract._values import (
-    Description,
-    E_contra,
-    Entry,
-    Failed,
-    Finished,
-    Recorded,
-    Turn,
-    Wait,
-)
+from durable_core.contract._values import Description, Entry, Failed, Finished, Recorded, Turn, Wait
 
 
 class Client(Protocol):
@@ -100,7 +92,7 @@ class Client(Protocol):
         ...
 
 
-class Durable(Client, Protocol[E_contra]):
+class Durable[E = Never](Client, Protocol):
     """Owns one checkpointer and one scheduler, and has the calls that change both.
 
     [DUR-CO-COMMIT] Where both are one datastore each transition MUST be one commit: no crash, error
@@ -124,7 +116,7 @@ class Durable(Client, Protocol[E_contra]):
     """
 
     @property
-    def checkpointer(self) -> Checkpointer[E_contra]:
+    def checkpointer(self) -> Checkpointer[E]:
         """For authors of stores: the half that keeps records and claims.
 
         Applications can read the raw records of a run with its method `history`.

@@ -1,7 +1,5 @@
 """The branches of a workflow function: the tasks created by the function."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterator
 from contextvars import ContextVar

@@ -1,13 +1,11 @@
 """Hooks for test tools: observe a pass, replace the step functions, or stop the calls."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Generic
 
-from durable_core.contract import E
 from durable_flow.runtime._functions.threads import ReturnedLate
 
 
-class StepInterceptor(Generic[E]):
+class StepInterceptor[E]:
     """Observes the calls of a pass, and decides what the steps do.
 
     For test tools. The defaults change nothing, so override only the methods that you need.

@@ -28,10 +28,10 @@ from datetime import datetime
 from enum import Enum, auto
 from functools import partial
 from itertools import filterfalse
-from typing import Generic, NoReturn, TypeAlias, cast
+from typing import Never, NoReturn, cast
 
 from durable_core import keys
-from durable_core.contract import Durable, E_contra, Recorded, T, Torn, Wait
+from durable_core.contract import Durable, Recorded, Torn, Wait
 from durable_core.engines.failures import mark_step
 from durable_core.engines.records import step_failed
 from durable_core.engines.steps import NotAwaited, Planned
@@ -82,7 +82,7 @@ from durable_flow.runtime._engine.records.revival import (
 from durable_flow.runtime._engine.reuse import Reuse
 from durable_flow.runtime._engine.suspension import Call, Calls, Stopped
 from durable_flow.runtime._failure_report import failed_steps_in
-from durable_flow.runtime._functions.arguments import NOTHING, Ts
+from durable_flow.runtime._functions.arguments import NOTHING
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._functions.step_transaction import attempted
 from durable_flow.runtime._introspection.cleanup_blocks import line_at
@@ -92,11 +92,11 @@ from durable_flow.runtime.history._refusals import Refusal
 from durable_flow.runtime.history._sagas import FIRST_DECISION
 from durable_flow.runtime.hooks.gate import Guard
 
-Work: TypeAlias = Callable[[Call, *Ts], Awaitable[T]]
+type Work[*Ts, T] = Callable[[Call, *Ts], Awaitable[T]]
 
 # How many names had been freed, what was called, its arguments, and from which task. It is a plain
 # tuple because each replayed step makes one, and `sharing` does not look into the engine's classes.
-_Reservation: TypeAlias = tuple[int, object, object, Branch | None]
+type _Reservation = tuple[int, object, object, Branch | None]
 
 
 class Route(Enum):
@@ -106,7 +106,7 @@ class Route(Enum):
     VIA_GATE = auto()  # the workflow is cancelled, so the call has to `wait_at_gate` first
 
 
-class Replay(Generic[E_contra]):
+class Replay[E = Never]:
     """The names that a workflow has used in one pass, and the way from a name to its result."""
 
     dry_run: DryRun | None = None
@@ -116,9 +116,9 @@ class Replay(Generic[E_contra]):
     def __init__(
         self,
         calls: Calls,
-        records: Records[E_contra],
-        durable: Durable[E_contra] | None,
-        interceptor: StepInterceptor[E_contra] | None,
+        records: Records[E],
+        durable: Durable[E] | None,
+        interceptor: StepInterceptor[E] | None,
     ) -> None:
         self.calls = calls
         self.records = records
@@ -448,7 +448,7 @@ class Replay(Generic[E_contra]):
                 self.calls.state.raise_if_over()
             raise
 
-    def read_child_result(self, key: str, returns: Parser[T], stored: object) -> T:
+    def read_child_result[T](self, key: str, returns: Parser[T], stored: object) -> T:
         """Parses a child's result. A job may have finished without one, which no type can read."""
         with self.reading_result(stored):
             if (reason := why_not_stored(stored)) is not None and returns not in (object, ANY):
@@ -500,7 +500,7 @@ class Replay(Generic[E_contra]):
 
     # The record, or the work
 
-    async def call(
+    async def call[T, *Ts](
         self,
         key: str,
         record: str,
@@ -519,7 +519,7 @@ class Replay(Generic[E_contra]):
         result = self.resolve(key, record, route, parse, work, *args)
         return await self.in_order(key, result, is_wait=is_wait)
 
-    async def resolve(
+    async def resolve[T, *Ts](
         self,
         key: str,
         record: str,
@@ -557,7 +557,7 @@ class Replay(Generic[E_contra]):
         self.just_failed.add(key)
         return step_failed(self.workflow, key, record)
 
-    async def execute(self, key: str, record: str, work: Work[*Ts, T], *args: *Ts) -> T:
+    async def execute[*Ts, T](self, key: str, record: str, work: Work[*Ts, T], *args: *Ts) -> T:
         """Does the work of a call. If that writes no `record`, the name is free again."""
         call = self.calls.begin(key)
         try:
@@ -663,7 +663,7 @@ class Replay(Generic[E_contra]):
 
     # The order of parallel calls [RUN-ORDER]
 
-    def in_order(
+    def in_order[T](
         self,
         key: str,
         work: Coroutine[object, object, T],
@@ -676,7 +676,7 @@ class Replay(Generic[E_contra]):
             self.cancellation.shields.waits.add(key)
         return self.with_ticket(self.order.open(key, parts, is_wait=is_wait), key, work)
 
-    async def with_ticket(
+    async def with_ticket[T](
         self, ticket: Ticket | None, key: str, work: Coroutine[object, object, T]
     ) -> T:
         """As `in_order`, for a call that has its ticket.

@@ -11,7 +11,6 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 
 from durable_core.backend.threads import submit_in_background
-from durable_core.contract import T
 
 _submitting: set[object] = set()  # the calls whose `submit` has yet to return, in the background
 if hasattr(os, "register_at_fork"):
@@ -29,7 +28,7 @@ def is_waiting_for_thread(owner: object) -> bool:
     return owner in _submitting
 
 
-def submit_to_new_thread(
+def submit_to_new_thread[T](
     pool: ThreadPoolExecutor, call: Callable[[], T], owner: object = None
 ) -> Future[T]:
     """Submits a call in the background, where it may start a thread. `owner` is its task."""

@@ -14,7 +14,7 @@ import sys
 from collections.abc import Awaitable, Callable, Collection, Generator
 from contextlib import AbstractContextManager, ExitStack
 from contextvars import Context, ContextVar, copy_context
-from typing import TypeAlias, TypeVar, cast
+from typing import cast
 
 from durable_core.errors import Misconfigured, shortened
 from durable_core.frozen import Transparent, contextmanager
@@ -23,9 +23,7 @@ from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._functions.sentry import sentry_scope
 from durable_flow.runtime._operations.carrying import attempting
 
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Awaitable[object]])
-Factory: TypeAlias = Callable[[], AbstractContextManager[object]]
+type Factory = Callable[[], AbstractContextManager[object]]
 
 step_factories: ContextVar[tuple[Factory, ...]] = ContextVar("durable_step_contexts", default=())
 innermost_factories: list[Callable[[tuple[Factory, ...]], AbstractContextManager[object]]] = []
@@ -94,7 +92,7 @@ def _is_factory(given: object) -> bool:
     return True
 
 
-def internal_step(function: F) -> F:
+def internal_step[F: Callable[..., Awaitable[object]]](function: F) -> F:
     """Marks an async step function that runs no code of the application. [RUN-STEP-INTERNAL]
 
     No `step_context` surrounds such a step, and `simulate` injects no fault into it. A context
@@ -137,7 +135,7 @@ def due_contexts() -> tuple[Factory, ...]:
     return factories if isinstance(step, str) and step != _entered_for.get() else ()
 
 
-def call_in_contexts(function: Callable[[], T]) -> T:
+def call_in_contexts[T](function: Callable[[], T]) -> T:
     """Calls a plain step function, in a copy of the step's context variables."""
     try:
         if not (factories := due_contexts()):
@@ -150,7 +148,7 @@ def call_in_contexts(function: Callable[[], T]) -> T:
         raise
 
 
-async def await_in_contexts(function: Callable[[], Awaitable[T]]) -> T:
+async def await_in_contexts[T](function: Callable[[], Awaitable[T]]) -> T:
     """Awaits an async step function, in the step's own task."""
     if not (factories := due_contexts()):
         return await function()

@@ -18,11 +18,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_flow.runtime._functions.idle_threads import has_idle_thread, submit_to_new_thread
-
-R = TypeVar("R")
 
 _LINGER = 0.1  # seconds that a thread waits for the next call
 # Seconds after which a thread returns to the executor in any case. Only there does it learn that
@@ -79,7 +77,7 @@ class StepThreads(ThreadPoolExecutor):
         self._ended: deque[_ThreadCall] = deque()
         self._is_loop_woken = False
 
-    def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
+    def call[R](self, function: Callable[[], R]) -> asyncio.Future[R]:
         """Calls a function in a thread. Cancelling the future does not prevent the call."""
         call = _ThreadCall(function)
         with self._counting:

@@ -25,7 +25,7 @@ from durable_flow.runtime._functions.idle_threads import has_idle_thread, submit
 from durable_flow.runtime._functions.pacing import pacer
 from durable_flow.runtime._functions.step_contexts import await_in_contexts, call_in_contexts
 from durable_flow.runtime._functions.step_threads import StepThreads
-from durable_flow.runtime._functions.wrapped import P, R, call_in_loop
+from durable_flow.runtime._functions.wrapped import call_in_loop
 from durable_flow.runtime._introspection.decorators import starts_event_loop
 from durable_flow.runtime._introspection.uncancellable import until_done
 
@@ -88,7 +88,7 @@ def step_executor(supplied: Executor, /) -> Generator[None]:
         _supplied.reset(token)
 
 
-def as_async(function: Callable[P, object]) -> Callable[P, Awaitable[object]]:
+def as_async[**P](function: Callable[P, object]) -> Callable[P, Awaitable[object]]:
     """Returns an async step function unchanged, and wraps a plain function by `in_thread`."""
     if not is_async(function, starts_event_loop):
         return _threaded(function)
@@ -105,7 +105,7 @@ def is_blocking(function: object) -> bool:
     return is_marked or getattr(function, "__code__", None) is _THREADED_CODE
 
 
-def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
+def in_thread[**P, R](function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
     """Wraps a blocking function in an async one. `run.step` already does this for a plain `def`.
 
     The function runs in one of the worker's threads, so that the event loop stays free for other
@@ -137,7 +137,7 @@ def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
     return threaded
 
 
-def _threaded(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
+def _threaded[**P, R](function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
     """Is `in_thread` for a function that is known to block, without its name and annotations.
 
         await run.step("charge", charge)  # a plain function; the pass is cancelled while it runs
@@ -195,7 +195,7 @@ def _threaded(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
     return threaded
 
 
-def _withdraw(
+def _withdraw[R](
     future: asyncio.Future[R], decided: threading.Lock, context: contextvars.Context
 ) -> None:
     """Cancels a call that has not begun, or that the worker abandons."""
@@ -212,7 +212,7 @@ def _raise_if_returned(function: object, late: object) -> None:
         late.close()
 
 
-def _result_of(future: asyncio.Future[R], timed_out: list[TimeoutError]) -> object:
+def _result_of[R](future: asyncio.Future[R], timed_out: list[TimeoutError]) -> object:
     """Raises a thread's own `TimeoutError`, of which asyncio has made a copy without a traceback.
 
     Test: `test_the_timeout_error_of_a_thread_has_its_traceback`.
@@ -225,7 +225,7 @@ def _result_of(future: asyncio.Future[R], timed_out: list[TimeoutError]) -> obje
         del future  # avoids a reference cycle, as in `threaded`
 
 
-def _submit(call: Callable[[], R]) -> asyncio.Future[R]:
+def _submit[R](call: Callable[[], R]) -> asyncio.Future[R]:
     """Hands a call to the executor of steps, and does not wait for a thread to start."""
     pool = _supplied.get() or executor.get()
     if isinstance(pool, StepThreads):

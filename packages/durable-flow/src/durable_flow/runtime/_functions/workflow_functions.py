@@ -4,18 +4,14 @@ import inspect
 import sys
 from collections.abc import Awaitable, Callable
 from types import FunctionType
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 lazy from uuid import UUID
 
-from durable_core.contract import T, T_co
 from durable_core.engines.steps import NotAwaited
 from durable_core.engines.values import is_async_def, written_annotations
 from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser
 from durable_flow.runtime._introspection.compiled import compiled_function_in
-
-R = TypeVar("R")
-Input_contra = TypeVar("Input_contra", contravariant=True)
 
 _OWN_MODULES = "durable_core.", "durable_flow."
 
@@ -24,7 +20,7 @@ _IS_PLAIN = f"is a plain function: write `async def`, or {_DECORATE}"
 NOT_GIVEN = cast("Parser[object]", object())  # for `returns`, where `None` is a type
 
 
-class TypedWorkflow(Protocol[Input_contra, T_co]):
+class TypedWorkflow[Input, T](Protocol):
     """A workflow function that knows its name and types, as `durable_flow.workflow` makes."""
 
     @property
@@ -33,7 +29,7 @@ class TypedWorkflow(Protocol[Input_contra, T_co]):
         ...
 
     @property
-    def returns(self) -> Callable[[object], T_co]:
+    def returns(self) -> Callable[[object], T]:
         """The parser of the result."""
         ...
 
@@ -41,7 +37,7 @@ class TypedWorkflow(Protocol[Input_contra, T_co]):
         """Returns the id of the workflow with this key."""
         ...
 
-    def check_input(self, workflow: str, value: Input_contra, /) -> object:
+    def check_input(self, workflow: str, value: Input, /) -> object:
         """Refuses an input that the function could not read.
 
         Returns the stored form, or `None` to store the input unchanged.
@@ -129,7 +125,7 @@ def _refuse_compiled(function: object) -> None:
     )
 
 
-def call_workflow_function(
+def call_workflow_function[R, T](
     function: Callable[[R], Awaitable[T]], run: R, workflow: str, not_awaited: NotAwaited
 ) -> Awaitable[T]:
     """Calls a workflow function, and returns the awaitable.

@@ -13,15 +13,11 @@ Tests: `test_step_wrapped.py`.
 """
 
 from collections.abc import Callable
-from typing import ParamSpec, TypeVar
 
 from durable_core.engines.steps import is_nested_loop
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
-
-def call_in_loop(function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+def call_in_loop[**P, R](function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
     """Calls a decorated async function in the running event loop, and returns the awaitable.
 
     Raises:

@@ -31,7 +31,6 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import pairwise
 from types import CodeType, FrameType, TracebackType
-from typing import TypeAlias
 
 from durable_core.engines.failures import entries_of
 from durable_flow.runtime._introspection.blocks import BlockKind, blocks_at, exits_at
@@ -52,8 +51,8 @@ _AWAITING = frozenset(
     {"SEND", "YIELD_VALUE", "RESUME", "PUSH_NULL", "LOAD_CONST", "LOAD_COMMON_CONSTANT"}
 )
 
-Site: TypeAlias = tuple[CodeType, int]  # with an offset; a frame would keep its variables alive
-_Blocks: TypeAlias = Mapping[tuple[CodeType, int], BlockKind]
+type Site = tuple[CodeType, int]  # with an offset; a frame would keep its variables alive
+type _Blocks = Mapping[tuple[CodeType, int], BlockKind]
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,6 @@ from contextlib import contextmanager
 from contextvars import Context
 from types import FunctionType, MethodType
 
-from durable_core.contract import T
 from durable_flow.runtime._introspection.owners import RUNTIME, TOOLS
 
 WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
@@ -182,12 +181,12 @@ def remove_shield_log(future: asyncio.Future[object]) -> None:
         future.remove_done_callback(_SHIELD_LOG)
 
 
-def retrieve_error(task: asyncio.Future[T]) -> BaseException | None:
+def retrieve_error[T](task: asyncio.Future[T]) -> BaseException | None:
     """Returns the exception of a task that has ended, if any, which asyncio then does not log."""
     return None if task.cancelled() else task.exception()
 
 
-def share_with_thread(future: asyncio.Future[T]) -> None:
+def share_with_thread[T](future: asyncio.Future[T]) -> None:
     """Marks a future that a thread will end, so that no search of the heap has to find that out."""
     setattr(future, "_durable_shared", True)  # noqa: B010
 

@@ -17,9 +17,7 @@ from collections.abc import Generator, Iterable, Sequence
 from contextlib import suppress
 from contextvars import Context, ContextVar
 from types import FrameType, FunctionType, TracebackType
-from typing import NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 # These call a function in a thread for a step, whose context variables they have as `context`.
 _CALLERS = {
@@ -67,7 +65,7 @@ def _module_of(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__"))
 
 
-def thread_of(step: Context, attempt: ContextVar[T]) -> tuple[list[Line], Context | None]:
+def thread_of[T](step: Context, attempt: ContextVar[T]) -> tuple[list[Line], Context | None]:
     """Returns the stack and the context variables of a thread that runs for an attempt, if any.
 
     The threads are searched, so that a step that ends in time pays nothing.

@@ -1,7 +1,5 @@
 """What a task waits for, and where the task stands: the basis for suspending a pass."""
 
-from __future__ import annotations
-
 import asyncio
 import dis
 import gc
@@ -19,7 +17,7 @@ from types import (
     GeneratorType,
     MethodType,
 )
-from typing import TypeAlias, cast
+from typing import cast
 from weakref import getweakrefs, ref
 
 from durable_flow.runtime._introspection.futures import pending_in
@@ -31,9 +29,9 @@ from durable_flow.runtime._introspection.owners import (
     owner_of,
 )
 
-Task: TypeAlias = asyncio.Task[object]
-_Iterating: TypeAlias = "GeneratorType[object, object, object]"
-_Running: TypeAlias = "CoroutineType[object, object, object] | AsyncGeneratorType[object, object]"
+Task = asyncio.Task[object]
+type _Iterating = GeneratorType[object, object, object]
+type _Running = CoroutineType[object, object, object] | AsyncGeneratorType[object, object]
 
 # These wrap a coroutine or an async generator: in `async for`, `async with` and a call of the run.
 _WRAPPERS = frozenset({"async_generator_asend", "coroutine_wrapper", "Unawaited"})

@@ -1,13 +1,9 @@
 """`until_done`: a wait that asyncio takes for a future, and cannot cancel."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Callable, Generator
 from contextvars import Context
-
-from durable_core.contract import T
 
 
 class until_done:
@@ -25,7 +21,7 @@ class until_done:
     `asyncio.isfuture` documents the attribute by which asyncio knows a future.
     """
 
-    def __init__(self, task: asyncio.Future[T], when_cancelled: Callable[[], object]) -> None:
+    def __init__[T](self, task: asyncio.Future[T], when_cancelled: Callable[[], object]) -> None:
         # by this name asyncio knows a future, and that somebody waits for it
         self._asyncio_future_blocking: bool = True
         self.get_loop: Callable[[], asyncio.AbstractEventLoop] = task.get_loop

@@ -6,12 +6,11 @@ form.
 
 from collections.abc import Callable
 from contextvars import Context, ContextVar
-from typing import TypeAlias
 
 from durable_core.engines.stores import context_sources
 from durable_flow.runtime.history._context import Carried
 
-Capture: TypeAlias = Callable[[str], Carried]
+type Capture = Callable[[str], Carried]
 """Returns the context for the workflow with an id, or raises if that cannot be stored."""
 
 

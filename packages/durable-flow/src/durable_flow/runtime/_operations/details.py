@@ -1,6 +1,6 @@
 """Takes the details of a failure to a store, and back. [RUN-DETAILS]"""
 
-from durable_core.contract import Durable, Failed, RecordSearch, T, offers
+from durable_core.contract import Durable, Failed, RecordSearch, offers
 from durable_core.engines.failures import (
     details_of,
     with_saga,
@@ -13,7 +13,7 @@ from durable_flow.runtime import history as history
 from durable_flow.runtime.history._sagas import SIGNS, ending_of_sagas
 
 
-async def with_noted_details(durable: Durable, workflow: str, ended: T) -> T | Failed:
+async def with_noted_details[T](durable: Durable, workflow: str, ended: T) -> T | Failed:
     """Adds the details to the end of a failed workflow. Without any, this reads one key."""
     if not isinstance(ended, Failed) or ended.cancelled or details_of(ended) is not None:
         return ended

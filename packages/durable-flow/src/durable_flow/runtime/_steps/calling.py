@@ -1,7 +1,5 @@
 """`CallingStep`: all that code inside a step function knows of the engine."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol, cast
 
 from durable_core.engines.steps import refuse_in_small_engine

@@ -1,16 +1,13 @@
 """An annotation for a value whose receiver may take a `Literal`. Only type checkers use it."""
 
 from collections.abc import Callable
-from typing import Generic, TypeAlias, TypeVar
-
-A = TypeVar("A")
 
 
-class _Later(Generic[A]):
+class _Later[A]:
     """Has no instances."""
 
 
-Given: TypeAlias = A | _Later[Callable[[], A]]
+type Given[A] = A | _Later[Callable[[], A]]
 """An `A`, where an earlier argument decides what `A` is.
 
 mypy would widen "on" to `str`, and then refuse a receiver that takes `Literal["on", "off"]`. It

@@ -8,11 +8,11 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
-from typing import NamedTuple, TypeAlias, cast
+from typing import NamedTuple, cast
 
 from durable_flow.runtime._values.known_keys import dropped_keys
 
-_Path: TypeAlias = tuple[str | int, ...]
+type _Path = tuple[str | int, ...]
 
 _ALIKE = 0.8  # as "saets" is to "seats", and "updated_at" is not to "created_at"
 _STORED_AS_LIST = (list, tuple, set, frozenset, deque)

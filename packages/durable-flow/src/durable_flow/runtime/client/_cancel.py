@@ -17,7 +17,6 @@ from durable_core.contract import (
     Catalog,
     Client,
     Durable,
-    E,
     Failed,
     Finished,
     JoinedAge,
@@ -204,7 +203,7 @@ async def _has_later_calls(client: Client, workflow: str) -> bool:
     return False
 
 
-async def delete(durable: Durable[E], workflow: str, /) -> int:
+async def delete[E](durable: Durable[E], workflow: str, /) -> int:
     """Stops a workflow immediately and deletes the records. To allow a cleanup, use `cancel`.
 
     A parent that waits for the workflow gets `StepFailed` with the kind "Deleted", and the children
@@ -264,7 +263,7 @@ async def delete(durable: Durable[E], workflow: str, /) -> int:
     return count
 
 
-async def _report_deletion(durable: Durable[E], workflow: str, parent: str) -> bool:
+async def _report_deletion[E](durable: Durable[E], workflow: str, parent: str) -> bool:
     """Notifies the parent of a deleted workflow, and returns whether it has a failure instead.
 
     [RUN-DELETE] A parent waiting for the result of a deleted child receives `StepFailed`, with the
@@ -274,7 +273,7 @@ async def _report_deletion(durable: Durable[E], workflow: str, parent: str) -> b
     return await report_end(durable, parent, workflow, gone) is not None
 
 
-async def _delete_with_children(
+async def _delete_with_children[E](
     durable: Durable[E], workflow: str, records: Mapping[str, object]
 ) -> int:
     """Deletes an unfinished workflow, and cancels its children. [RUN-CHILD-ORPHAN]

@@ -6,7 +6,7 @@ from typing import overload
 from durable_core import keys
 from durable_core.backend.drivers import check_not_joined
 from durable_core.codec import as_name
-from durable_core.contract import Durable, E, Published, StreamEnd, Streams, T, offers
+from durable_core.contract import Durable, Published, StreamEnd, Streams, offers
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime._operations.store_calls import streams_of
 
@@ -14,18 +14,18 @@ _PAGE = 1_000  # entries
 
 
 @overload
-async def last_told(
+async def last_told[E](
     durable: Durable[E], workflow: str, /, *, step: str = ""
 ) -> Published[object] | None: ...
 
 
 @overload
-async def last_told(
+async def last_told[E, T](
     durable: Durable[E], workflow: str, parse: Parser[T], /, *, step: str = ""
 ) -> Published[T] | None: ...
 
 
-async def last_told(
+async def last_told[E](
     durable: Durable[E], workflow: str, parse: Parser[object] = object, /, *, step: str = ""
 ) -> Published[object] | None:
     """Returns the last entry that a workflow published with `tell`, such as its progress.

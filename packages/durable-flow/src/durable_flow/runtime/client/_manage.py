@@ -6,7 +6,7 @@ from typing import cast
 from durable_core import keys
 from durable_core.backend.settings import check_switch
 from durable_core.codec import as_name
-from durable_core.contract import Catalog, Durable, E, Listed, State, offers
+from durable_core.contract import Catalog, Durable, Listed, State, offers
 from durable_core.engines.stores import listed_in
 from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
@@ -100,7 +100,7 @@ async def workflows(
     return [sealer.reveal(listed) for listed in page]
 
 
-async def revive(durable: Durable[E], workflow: str, /, *, force: bool = False) -> bool:
+async def revive[E](durable: Durable[E], workflow: str, /, *, force: bool = False) -> bool:
     """Retries a failed workflow, once you have fixed the cause.
 
     If an attempt was lost (`AttemptLost`), first check whether it took effect: the step runs again.
@@ -140,7 +140,7 @@ async def revive(durable: Durable[E], workflow: str, /, *, force: bool = False) 
     return await wake_failed(durable, workflow)
 
 
-async def wake_failed(durable: Durable[E], workflow: str) -> bool:
+async def wake_failed[E](durable: Durable[E], workflow: str) -> bool:
     """Is `revive` for a cancellation, which gives a step with `count_lost` no new attempts."""
     if await revive_failed(durable, workflow):
         return True

@@ -17,12 +17,10 @@ from durable_core.contract import (
     Catalog,
     Client,
     Durable,
-    E,
     Entry,
     Failed,
     Finished,
     QueueViews,
-    T,
     offers,
 )
 from durable_core.engines.stores import can_read, clock_for_waits, load_at_least, look_up
@@ -96,7 +94,7 @@ async def send(
 
 
 @overload
-async def ask(
+async def ask[E](
     durable: Durable[E],
     workflow: str,
     message: object,
@@ -110,7 +108,7 @@ async def ask(
 
 
 @overload
-async def ask(
+async def ask[E, T](
     durable: Durable[E],
     workflow: str,
     message: object,
@@ -124,7 +122,7 @@ async def ask(
 ) -> T: ...
 
 
-async def ask(
+async def ask[E](
     durable: Durable[E],
     workflow: str,
     message: object,
@@ -281,7 +279,7 @@ async def _check_queue(client: Client, workflow: str, queue: str) -> None:
         raise NotAsked(workflow, state=listed.state, problem=problem)
 
 
-async def _wait_for_reply(
+async def _wait_for_reply[E](
     durable: Durable[E],
     workflow: str,
     reply_id: str,
@@ -316,7 +314,7 @@ async def _wait_for_reply(
     return None
 
 
-async def _recorded_reply(
+async def _recorded_reply[E](
     durable: Durable[E], workflow: str, entry: str, request: str
 ) -> Finished[object] | None:
     """Returns the answer to a request from the workflow's history, in the form of a reply."""
@@ -333,7 +331,7 @@ async def _recorded_reply(
     return Finished({"value": records[replied]}) if replied in records else None
 
 
-async def _watch(
+async def _watch[E](
     durable: Durable[E], workflow: str, reply_id: str, wait: timedelta
 ) -> Finished[object] | Failed | None:
     """Waits for the reply or the end of the workflow, and returns a reply that comes first."""
@@ -350,7 +348,7 @@ async def _watch(
     return None if replied.cancelled() else replied.result()
 
 
-async def _outcome_within(
+async def _outcome_within[E](
     durable: Durable[E], workflow: str, wait: timedelta
 ) -> Finished[object] | Failed | None:
     """Is `result` without parsing, which would drop the metadata of a typed value."""
@@ -360,7 +358,7 @@ async def _outcome_within(
     return await durable.result(workflow)
 
 
-async def _end_of(durable: Durable[E], workflow: str) -> str:
+async def _end_of[E](durable: Durable[E], workflow: str) -> str:
     """Returns how a workflow has ended, or returns "" while a reply may still come."""
     match await result(durable, workflow):
         case Finished():

@@ -1,11 +1,11 @@
 """Joins a transaction of the application: `joined`."""
 
-from durable_core.contract import Client, Durable, E, Joiner, offers
+from durable_core.contract import Client, Durable, Joiner, offers
 from durable_core.errors import Misconfigured
 from durable_flow.runtime._operations.simulated import refuse_real_store
 
 
-def joined(durable: Durable[E], connection: object, /) -> Client:
+def joined[E](durable: Durable[E], connection: object, /) -> Client:
     """Returns a client that writes in your open transaction.
 
     Your rows and the start of the workflow are then committed together. Make the client's calls the

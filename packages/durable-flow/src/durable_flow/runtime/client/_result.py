@@ -19,12 +19,10 @@ from durable_core.codec import as_name
 from durable_core.contract import (
     Catalog,
     Durable,
-    E,
     ExistenceCheck,
     Failed,
     Finished,
     Published,
-    T,
     Watchable,
     Watcher,
     offers,
@@ -52,18 +50,18 @@ _readers: WeakSet[object] = WeakSet()  # a task of each open `told` in this proc
 
 
 @overload
-async def result(
+async def result[E](
     durable: Durable[E], workflow: str, /, *, wait: timedelta = _ZERO
 ) -> Finished[object] | Failed | None: ...
 
 
 @overload
-async def result(
+async def result[E, T](
     durable: Durable[E], workflow: str, parse: Parser[T], /, *, wait: timedelta = _ZERO
 ) -> Finished[T] | Failed | None: ...
 
 
-async def result(
+async def result[E](
     durable: Durable[E],
     workflow: str,
     parse: Parser[object] = object,
@@ -115,7 +113,7 @@ def unparsed(value: object) -> object:
     return value
 
 
-async def _watch_result(
+async def _watch_result[E](
     durable: Durable[E], workflow: str, parse: Parser[object], wait: timedelta, call: str | None
 ) -> Finished[object] | Failed | None:
     """Waits for the end of a workflow or, with `call`, of a run of a `waiting_key`."""
@@ -126,7 +124,7 @@ async def _watch_result(
     return await _wait_for_result(durable, durable, workflow, parse, wait, call)
 
 
-async def _wait_for_result(
+async def _wait_for_result[E](
     durable: Durable[E],
     watcher: Watcher,
     workflow: str,
@@ -177,7 +175,7 @@ async def _wait_for_result(
             await watcher.watch(workflow, timedelta(seconds=left))
 
 
-async def end_of_call(
+async def end_of_call[E](
     durable: Durable[E], workflow: str, call: str
 ) -> Finished[object] | Failed | None:
     """Returns the end that a job with a `waiting_key` keeps during its next run, if it is a call's.
@@ -188,13 +186,13 @@ async def end_of_call(
     return kept_end(records, call)
 
 
-async def _failure_elsewhere(durable: Durable[E], workflow: str) -> Failed | None:
+async def _failure_elsewhere[E](durable: Durable[E], workflow: str) -> Failed | None:
     """Returns a failure in another queue that the store's `result` lacks. [RUN-ANY-QUEUE]"""
     failed = await find_failed_elsewhere(durable, workflow)
     return None if failed is None else Failed(failed.reason or "")
 
 
-async def _interpret_outcome(
+async def _interpret_outcome[E](
     durable: Durable[E], workflow: str, stored: Finished[object]
 ) -> Finished[object] | Failed:
     """Returns the meaning of a stored outcome.
@@ -209,7 +207,7 @@ async def _interpret_outcome(
     return ended
 
 
-async def told(
+async def told[E](
     durable: Durable[E], workflow: str, /, *, after: int = 0
 ) -> AsyncGenerator[Published[object]]:
     """Yields the entries that a workflow publishes with `tell`, until it ends or is deleted.
@@ -279,7 +277,7 @@ async def _wait_for_any(tasks: Iterable[asyncio.Task[object]]) -> bool:
     return bool(done)
 
 
-async def _exists(durable: Durable[E], workflow: str) -> bool:
+async def _exists[E](durable: Durable[E], workflow: str) -> bool:
     if offers(durable, ExistenceCheck):
         return await durable.is_listed(workflow)
     if offers(durable, Catalog):

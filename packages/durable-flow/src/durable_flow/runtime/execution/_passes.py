@@ -6,7 +6,7 @@ from datetime import timedelta
 from typing import cast
 
 from durable_core import Completed, Outcome, Sleeping
-from durable_core.contract import Checkpointer, Durable, E, Finished, Pass, T
+from durable_core.contract import Checkpointer, Durable, Finished, Pass
 from durable_core.engines.steps import folded
 from durable_core.errors import Cancelled, Swallowed
 from durable_core.keys import INPUT, check_duration
@@ -28,7 +28,7 @@ ALIVE = timedelta(minutes=1)
 """The default of `alive`: how long a lease lasts without a heartbeat."""
 
 
-async def resume(
+async def resume[E, T](
     checkpointer: Checkpointer[E],
     holder: Pass,
     body: Callable[[Run[E]], Awaitable[T]],
@@ -130,7 +130,7 @@ async def resume(
     return Completed(value)
 
 
-async def _execute_and_withdraw(
+async def _execute_and_withdraw[E, T](
     active: ActivePass[E], function: Callable[[Run[E]], Awaitable[T]]
 ) -> PassResult[T]:
     """Executes a pass, and gives up the slots and wait lists no longer needed.
@@ -151,7 +151,7 @@ async def _execute_and_withdraw(
     return result
 
 
-async def execute_pass(
+async def execute_pass[E, T](
     active: ActivePass[E], body: Callable[[Run[E]], Awaitable[T]]
 ) -> PassResult[T]:
     """Calls a workflow's function for one pass, and returns how the pass ended.
@@ -172,12 +172,12 @@ async def execute_pass(
     return await active.execute(body, Run(active))
 
 
-def read_ahead(run: Run[E]) -> ReadAhead[E]:
+def read_ahead[E](run: Run[E]) -> ReadAhead[E]:
     """Returns the replayer of a workflow's steps in another thread, as for `BlockingRun`."""
     return ReadAhead(run._pass)  # pyright: ignore[reportPrivateUsage]
 
 
-def check_storable(run: Run[E], key: str, value: object) -> None:
+def check_storable[E](run: Run[E], key: str, value: object) -> None:
     """Checks a value as a record is checked, for a step that must know before returning.
 
     Any thread may call this function. Nothing is written.

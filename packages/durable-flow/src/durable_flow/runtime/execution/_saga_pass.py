@@ -10,10 +10,10 @@ from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from contextvars import Context
 from datetime import timedelta
-from typing import Never, NoReturn, TypeVar, cast
+from typing import Never, NoReturn, cast
 
 from durable_core import keys
-from durable_core.contract import Recorded, T, Wait
+from durable_core.contract import Recorded, Wait
 from durable_core.errors import Cancelled, Nondeterministic
 from durable_core.parsing import Parser
 from durable_flow.runtime import history
@@ -41,10 +41,8 @@ from durable_flow.runtime.history._context import Carried
 from durable_flow.runtime.hooks._policies import StepPolicies
 from durable_flow.runtime.run import Run
 
-SagasT = TypeVar("SagasT", bound=SagaHooks)
 
-
-def sagas_of(run: Run[Never], create: Callable[[SagaPass], SagasT]) -> SagasT:
+def sagas_of[SagasT: SagaHooks](run: Run[Never], create: Callable[[SagaPass], SagasT]) -> SagasT:
     """Returns the sagas of a pass. The first call creates them, and gives them to the engine."""
     calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
     calls.check_caller()
@@ -235,7 +233,7 @@ class SagaPass:
         point = history.cancellation_point(self.records)
         return keys.TOLD + key in self.records or (point is not None and point.call == key)
 
-    def deciding_wait(
+    def deciding_wait[T](
         self, key: str, returns: Parser[T], timeout: timedelta | None
     ) -> DecidingWait[T]:
         """Returns the next wait for a signal, as one that races a cancellation by arrival."""

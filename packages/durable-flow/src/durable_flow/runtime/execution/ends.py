@@ -21,16 +21,7 @@ from functools import partial
 from typing import cast
 
 from durable_core import keys
-from durable_core.contract import (
-    Catalog,
-    Durable,
-    E,
-    Failed,
-    Finished,
-    Starter,
-    Wait,
-    offers,
-)
+from durable_core.contract import Catalog, Durable, Failed, Finished, Starter, Wait, offers
 from durable_core.engines.records import read_outcome
 from durable_core.engines.steps import check_timeout
 from durable_core.errors import Misconfigured
@@ -63,7 +54,7 @@ _LONGEST_INTERVAL = timedelta(hours=1)
 _End = Finished[object] | Failed
 
 
-async def wait_for_end(
+async def wait_for_end[E](
     run: Run[E],
     key: str,
     workflow: str,

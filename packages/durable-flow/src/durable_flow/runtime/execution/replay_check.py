@@ -5,7 +5,7 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Generic, NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 from durable_core import keys
 from durable_core.codec import first_by_value
@@ -54,8 +54,6 @@ from durable_flow.runtime.run import Again, Run
 __all__ = ["Replayed", "replay"]
 
 
-E = TypeVar("E")
-
 _PATIENCE = timedelta(seconds=10)  # for a branch that awaits something outside the run
 _DECIDED_BY_HISTORY = (StepFailed, OutcomeUnknown, GiveUp)
 _OF_WAITS = (keys.SLEEP, keys.UNTIL, keys.READ, keys.ANSWERED)
@@ -93,7 +91,7 @@ class Replayed:
         return f"{self.workflow}: {'; '.join(self.problems) or 'ok'}"
 
 
-async def replay(
+async def replay[E](
     store: Durable[E] | Checkpointer[E],
     workflow: str,
     function: Callable[[Run[E]], Awaitable[object]],
@@ -200,7 +198,7 @@ class _Ended(NamedTuple):
     problems: list[str]
 
 
-async def _execute(
+async def _execute[E](
     active: ActivePass[E],
     function: Callable[[Run[E]], Awaitable[object]],
     limit: timedelta,
@@ -225,7 +223,7 @@ async def _execute(
     return _Ended(None, None, [])
 
 
-async def _read_history(checkpointer: Checkpointer[E], workflow: str) -> dict[str, Written]:
+async def _read_history[E](checkpointer: Checkpointer[E], workflow: str) -> dict[str, Written]:
     history = await checkpointer.history(workflow)
     if not history:
         raise LookupError(f"workflow {workflow!r} has no records")
@@ -252,7 +250,7 @@ def _verdict_for_entity(workflow: str, records: History, function: object) -> Re
     return Replayed(workflow) if is_skipped(records) else None
 
 
-async def _waits_of(store: Durable[E] | Checkpointer[E], workflow: str) -> tuple[Wait, ...]:
+async def _waits_of[E](store: Durable[E] | Checkpointer[E], workflow: str) -> tuple[Wait, ...]:
     """Returns the waits of the last pass, which stay when an answer comes. [DUR-PAUSE-SAID]"""
     listed = await status(store, workflow) if offers(store, Catalog) else None
     return () if listed is None else listed.waiting
@@ -268,7 +266,7 @@ def _describe_hold(held: Held, new: tuple[str, ...]) -> str:
     )
 
 
-def _unread_ahead(
+def _unread_ahead[E](
     active: ActivePass[E], unread: tuple[str, ...], *, knows_waits: bool
 ) -> tuple[str, ...]:
     """Returns the recorded waits after the last call that the function has reached.
@@ -298,7 +296,7 @@ def _new_calls(
     return tuple(key for key in dict.fromkeys(stopped) if key not in begun)
 
 
-def _waits_left(
+def _waits_left[E](
     waiting: tuple[Wait, ...], new: tuple[str, ...], active: ActivePass[E]
 ) -> tuple[str, ...]:
     """Returns the open waits for answers, in place of which the function makes new waits.
@@ -319,7 +317,9 @@ def _waits_left(
     return tuple(wait.key for wait in waiting if wait.kind == "value" and wait.key not in reached)
 
 
-def _differences_from(outcome: Written, ending: object, checkpointer: Checkpointer[E]) -> list[str]:
+def _differences_from[E](
+    outcome: Written, ending: object, checkpointer: Checkpointer[E]
+) -> list[str]:
     """Returns how the function's end differs from the outcome of a workflow that has finished."""
     if not isinstance(ending, Finished):
         waits = cast("tuple[Wait, ...]", ending or ())  # as `PassResult.outcome` says
@@ -332,7 +332,7 @@ def _differences_from(outcome: Written, ending: object, checkpointer: Checkpoint
     return []
 
 
-def _copy_records(
+def _copy_records[E](
     checkpointer: Checkpointer[E], workflow: str, history: dict[str, Written]
 ) -> Records[E]:
     """Returns the records of a history, detached from the store."""
@@ -346,7 +346,7 @@ def _copy_records(
     return Records(copy, claim, loaded, None)
 
 
-class _Copy(Generic[E]):
+class _Copy[E]:
     """Stands in for a checkpointer.
 
     The copy has no way to reach the store, and discards the markers that the engine writes.
@@ -368,7 +368,7 @@ class _Copy(Generic[E]):
         return Recorded(self.roundtrip(value), True)
 
 
-class _Stopper(StepInterceptor[E]):
+class _Stopper[E](StepInterceptor[E]):
     """Stops each call that would begin something, and notes the call's key.
 
     An open wait takes the signal that has come for it, as it will under a worker.

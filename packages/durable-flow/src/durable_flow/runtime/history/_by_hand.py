@@ -14,7 +14,6 @@ from collections.abc import Container, Iterable, Iterator
 from contextlib import suppress
 
 from durable_core import keys
-from durable_core.contract import T
 from durable_core.engines.records import History
 from durable_core.engines.values import declared_type, is_dict, is_list
 from durable_core.errors import NotParsed, shortened
@@ -67,7 +66,7 @@ def markers_for_messages(
     return markers
 
 
-def parse_message(workflow: str, records: History, entry: str, returns: Parser[T]) -> T:
+def parse_message[T](workflow: str, records: History, entry: str, returns: Parser[T]) -> T:
     """Returns the message in an entry of the inbox. Raises: `NotParsed`."""
     message = message_in(records[entry])
     read = parsed(workflow, entry, returns, message)

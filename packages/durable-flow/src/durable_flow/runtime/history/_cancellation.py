@@ -10,7 +10,7 @@ A fork copies none of these records.
 import os
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import Literal, TypeAlias, cast
+from typing import Literal, cast
 
 from durable_core import keys
 from durable_core.contract import Failed, Value
@@ -41,7 +41,7 @@ _HOLD_UP = "life:held-up:"  # followed by a number; the last one counts
 # the fields of `HoldUp` that sort its steps, each with the word for such a step
 _KINDS = {"shielded": "shielded", "at_pivot": "saga's finishing", "past_pivot": "saga's remaining"}
 
-Cause: TypeAlias = Literal["retried", "limit", "wait", "final", "raised"]
+type Cause = Literal["retried", "limit", "wait", "final", "raised"]
 
 
 class CancellationPoint(Value):

@@ -13,7 +13,7 @@ the note: in its deadline, its delay, or the queue that its message has named.
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core import keys
 from durable_core.contract import Value
@@ -26,7 +26,7 @@ from durable_flow.runtime.history.messages import NO_START
 from durable_flow.runtime.history.signals import Signal
 from durable_flow.runtime.history.starts import start_note
 
-Carried: TypeAlias = Mapping[str, object]
+type Carried = Mapping[str, object]
 
 CONTEXT = "context"
 _NO_DEADLINE = "no_deadline"

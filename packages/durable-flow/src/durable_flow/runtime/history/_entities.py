@@ -9,7 +9,7 @@ of the request, and the *report* for the line. The line acts only on reports.
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Literal, TypeAlias, TypeVar, cast
+from typing import Literal, cast
 
 from durable_core import keys
 from durable_core.contract import Failure
@@ -18,8 +18,7 @@ from durable_core.engines.values import is_dict
 from durable_flow.runtime.history._cancellation import cancelled_outcome, given_up
 from durable_flow.runtime.history._results import call_at_work
 
-T = TypeVar("T")
-Role: TypeAlias = Literal["line", "request"]
+type Role = Literal["line", "request"]
 
 REPORT = f"{keys.ENDED}durable:entity/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
 """In a line, followed by the ticket of a request: the request's report."""
@@ -102,6 +101,6 @@ def can_give_up(request: History, name: str) -> bool:
     return name == WHOLE_REQUEST or (has_begun and name not in request)
 
 
-def with_cancel_ignored(records: Mapping[str, T]) -> dict[str, T]:
+def with_cancel_ignored[T](records: Mapping[str, T]) -> dict[str, T]:
     """Renames `cancel:`, so that each record keeps its position."""
     return {IGNORED_CANCEL if key == keys.CANCEL else key: records[key] for key in records}

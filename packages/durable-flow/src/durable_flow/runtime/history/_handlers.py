@@ -1,7 +1,7 @@
 """The id and the input of a *handler*: the workflow that runs after one of a job's `bad_ends`."""
 
 from collections.abc import Mapping
-from typing import Generic, NotRequired, TypedDict, TypeVar, cast
+from typing import NotRequired, TypedDict, cast
 
 from durable_core import keys
 from durable_core.contract import Failed
@@ -9,8 +9,6 @@ from durable_core.engines.failures import details_of
 from durable_core.engines.records import History, as_noted
 from durable_core.engines.values import is_dict
 from durable_flow.runtime.history.bad_ends import BadEnd, bad_end_key, count_bad_ends
-
-_Details = TypeVar("_Details")
 
 HANDLER_SUFFIX = ":on_failure"
 """Ends the name of a handler's workflow."""
@@ -24,14 +22,14 @@ class HandledError(TypedDict):
     trace: str
 
 
-class HandlerInput(TypedDict, Generic[_Details]):
+class HandlerInput[Details](TypedDict):
     """How a job has ended."""
 
     workflow: str
     reason: str
     cancelled: bool
     error: NotRequired[HandledError | None]  # a stored input may lack it
-    details: _Details  # what the job's function keeps of its records
+    details: Details  # what the job's function keeps of its records
     carried: NotRequired[object]  # the details of the exception
 
 
@@ -52,12 +50,12 @@ def job_name(name: str) -> str:
     return name.removesuffix(HANDLER_SUFFIX)
 
 
-def handler_input(
-    workflow: str, records: History, end: BadEnd, details: _Details
-) -> HandlerInput[_Details]:
+def handler_input[Details](
+    workflow: str, records: History, end: BadEnd, details: Details
+) -> HandlerInput[Details]:
     """Returns the input for the handler of a job's last bad end."""
     record = records[bad_end_key(count_bad_ends(records))]
-    given: HandlerInput[_Details] = {
+    given: HandlerInput[Details] = {
         "workflow": workflow,
         "reason": end.reason,
         "cancelled": end.cancelled,

@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Literal, TypeAlias, cast
+from typing import Literal, cast
 
 from durable_core import keys
 
-Cause: TypeAlias = Literal["shutdown", "cancel", "budget", "workflow", "raised"]
+type Cause = Literal["shutdown", "cancel", "budget", "workflow", "raised"]
 """What has ended an attempt. The last two are noted only with `count_lost`, to explain its marker:
 the workflow has cancelled the step's task, or the function has raised an error that has no record.
 """

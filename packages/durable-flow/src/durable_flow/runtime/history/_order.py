@@ -36,14 +36,14 @@ A fork copies the order, and ends it with `truncate_order`.
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Literal, NamedTuple, TypeAlias, cast, get_args
+from typing import Literal, NamedTuple, cast, get_args
 
 from durable_core import keys
 from durable_core.engines.records import History
 from durable_core.errors import NotParsed, shortened
 from durable_flow.runtime.history._ticks import StoredTicks, names_of
 
-Kind: TypeAlias = Literal["returned", "cancelled", "began", "interrupted", "fired"]
+Kind = Literal["returned", "cancelled", "began", "interrupted", "fired"]
 _KINDS = get_args(Kind)
 ENDS = ("returned", "cancelled", "interrupted")
 KEEPS_POSITION = "life:keeps-position:"

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_core import keys
 from durable_core.codec import as_name
@@ -11,9 +11,6 @@ from durable_core.engines.values import as_queue
 from durable_core.errors import Misconfigured, shortened
 from durable_flow.runtime.history.starts import StartNote, StartOptions
 from durable_flow.runtime.history.tags import tags_as_text
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 _ZERO = timedelta(0)
 
@@ -88,7 +85,7 @@ def _checked_time(given: object, what: str) -> timedelta | datetime:
         raise ValueError(f"{what} is outside the years 1 to 9999") from None
 
 
-def pairs_in(inputs: Mapping[K, V] | Iterable[tuple[K, V]]) -> Iterator[tuple[K, V]]:
+def pairs_in[K, V](inputs: Mapping[K, V] | Iterable[tuple[K, V]]) -> Iterator[tuple[K, V]]:
     """Yields the id and the input of each workflow that `start_many` was given.
 
     Raises:

@@ -6,7 +6,7 @@
 
 from collections.abc import Mapping
 from enum import Enum
-from typing import TypeAlias, cast
+from typing import cast
 from uuid import UUID
 
 from durable_core import keys
@@ -16,7 +16,7 @@ from durable_core.errors import Misconfigured, shortened
 
 __all__ = ["TagValue", "changes_as_text", "tags_as_text", "tags_in"]
 
-TagValue: TypeAlias = str | int | UUID | Enum
+type TagValue = str | int | UUID | Enum
 """The allowed values of a tag, which are stored as text."""
 
 

@@ -12,8 +12,6 @@ They are protocols, and know nothing of how a pass replays its calls.
 | `turn` | learn how a worker's turn goes, and act at its end |
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:

@@ -8,13 +8,13 @@ terms.
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import NamedTuple, Never, Protocol, TypeAlias
+from typing import NamedTuple, Never, Protocol
 
-from durable_core.contract import Durable, T, Wait
+from durable_core.contract import Durable, Wait
 from durable_flow.runtime.history import History
 from durable_flow.runtime.hooks.note import Notes
 
-Histories: TypeAlias = Mapping[str, Mapping[str, object]]
+type Histories = Mapping[str, Mapping[str, object]]
 """All records of some finished workflows, by their ids."""
 
 
@@ -99,9 +99,9 @@ class LineEnd(NamedTuple):
     handled: str
 
 
-LineOutcome: TypeAlias = Wait | LineRestart | LineEnd
+type LineOutcome = Wait | LineRestart | LineEnd
 
-LastCheck: TypeAlias = Callable[[Collection[str]], Awaitable[None]]
+type LastCheck = Callable[[Collection[str]], Awaitable[None]]
 """May fail a request that has returned. Gets the names of all calls that its code has come to."""
 
 
@@ -126,7 +126,7 @@ class RequestTurn(EntityTurn, Protocol):
         """Whether one of `calls` is neither a sleep nor a read of the clock."""
         ...
 
-    def outside(self, work: Coroutine[object, object, T], /) -> Awaitable[T]:
+    def outside[T](self, work: Coroutine[object, object, T], /) -> Awaitable[T]:
         """Runs work on the worker's event loop. It makes no call, and its timers are not stored."""
         ...
 

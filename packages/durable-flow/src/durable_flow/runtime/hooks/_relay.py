@@ -5,7 +5,7 @@ The thread and the workflow's task take turns: the thread asks for a call, and t
 
 import asyncio
 from collections.abc import Callable
-from typing import NamedTuple, Protocol, Self, TypeAlias
+from typing import NamedTuple, Protocol, Self
 
 from durable_core.contract import Finished
 from durable_core.parsing import Parser
@@ -28,7 +28,7 @@ class Obstacle(NamedTuple):
         return cls(reason, f"Move the wait out of it, {alternative}")
 
 
-FindObstacle: TypeAlias = Callable[[Callable[[], str | None]], Obstacle | None]
+type FindObstacle = Callable[[Callable[[], str | None]], Obstacle | None]
 """Gets a search for the line at which the end of the pass would run code of the workflow."""
 
 

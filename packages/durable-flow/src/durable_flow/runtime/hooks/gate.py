@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine
 from contextlib import AbstractContextManager
 from typing import Protocol
 
-from durable_core.contract import Recorded, T, Wait
+from durable_core.contract import Recorded, Wait
 from durable_flow.runtime._claim import Claim
 
 __all__ = ["Entrance", "GatedCall", "Gates", "Guard", "Limiting"]
@@ -46,7 +46,7 @@ class GatedCall(Protocol):
     def follow(self, wait: Wait, /) -> None:
         """Says that `go_on` will end this wait, so that news from the store need not."""
 
-    async def complete(self, request: Coroutine[object, object, T], /) -> T:
+    async def complete[T](self, request: Coroutine[object, object, T], /) -> T:
         """Awaits a request to the store to its end, even if the call is cancelled meanwhile.
 
         The cancellation is raised afterwards. A store may still carry out a cancelled request, and

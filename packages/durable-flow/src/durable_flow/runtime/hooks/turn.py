@@ -1,7 +1,7 @@
 """The turn hook: how far a worker's turn has come, and its end."""
 
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from durable_flow.runtime.hooks.note import Notes
 
@@ -22,9 +22,6 @@ class TurnListener(Protocol):
         """
 
 
-_Listener = TypeVar("_Listener", bound=TurnListener)
-
-
 class Turns(Protocol):
     """The turns of one pass, as the workflow function sees them."""
 
@@ -43,7 +40,7 @@ class Turns(Protocol):
         """Whether the turn is over, so that the caller is a task or a callback that outlives it."""
         ...
 
-    def listener(self, create: Callable[[Notes], _Listener], /) -> _Listener:
+    def listener[Listener: TurnListener](self, create: Callable[[Notes], Listener], /) -> Listener:
         """Returns what `create` has made for this pass, and calls it at the first use."""
         ...
 

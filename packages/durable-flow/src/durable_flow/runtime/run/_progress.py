@@ -8,11 +8,11 @@ import threading
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Generator
 from functools import partial
-from typing import Never, TypeVar, overload
+from typing import Never, overload
 
 from durable_core.backend.drivers import sqlite_connections
 from durable_core.codec import as_sent
-from durable_core.contract import SingleWriter, T, offers
+from durable_core.contract import SingleWriter, offers
 from durable_core.engines.stores import django_transaction
 from durable_core.engines.values import copy_of
 from durable_core.errors import Misconfigured
@@ -23,8 +23,6 @@ from durable_flow.runtime._steps.calling import CallingStep, calling_step
 from durable_flow.runtime.run._uncommitted import warn_of_uncommitted_writes, watch_writes
 
 __all__ = ["checkpoint", "last_checkpoint", "raise_if_cancelled"]
-
-D = TypeVar("D")
 
 
 class _ThisThread(threading.local):
@@ -130,11 +128,11 @@ def _add(step: CallingStep, stored: object) -> Awaitable[None]:
 
 
 @overload
-def last_checkpoint(returns: Parser[T], /) -> T | None: ...
+def last_checkpoint[T](returns: Parser[T], /) -> T | None: ...
 
 
 @overload
-def last_checkpoint(returns: Parser[T], /, default: D) -> T | D: ...
+def last_checkpoint[T, D](returns: Parser[T], /, default: D) -> T | D: ...
 
 
 def last_checkpoint(returns: Parser[object], /, default: object = None) -> object:

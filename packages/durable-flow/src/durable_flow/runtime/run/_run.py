@@ -1,7 +1,5 @@
 """`Run`, whose methods hand each call to the engine."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import datetime, timedelta
@@ -10,23 +8,21 @@ from typing import (
     Concatenate,
     Literal,
     Never,
-    ParamSpec,
     Protocol,
-    TypeVar,
     Unpack,
     cast,
     overload,
 )
 
 from durable_core.codec import as_name
-from durable_core.contract import E_contra, Entry, T, T_co
+from durable_core.contract import Entry
 from durable_core.engines.steps import Unawaited, must_be_awaited
 from durable_core.engines.values import as_queue
 from durable_core.errors import Misconfigured, StepFailed, shortened
 from durable_core.keys import check_name
 from durable_core.parsing import Parser
 from durable_core.run import Run as SmallRun
-from durable_flow.runtime._functions.arguments import NOTHING, AsyncStepFunction, StepFunction, Ts
+from durable_flow.runtime._functions.arguments import NOTHING, AsyncStepFunction, StepFunction
 from durable_flow.runtime._functions.workflow_functions import (
     NOT_GIVEN,
     TypedWorkflow,
@@ -53,16 +49,12 @@ if TYPE_CHECKING:
     from durable_flow.runtime._engine.passes import ActivePass
 
 
-A = TypeVar("A")
-Arguments = ParamSpec("Arguments")
-
-
-class Askable(Protocol[Arguments, T_co]):
+class Askable[**Arguments, T](Protocol):
     """All that `Run` knows of an `@entity`. A type variable would widen a `Literal` message."""
 
     def _asked_by(
         self, run: Run[Never], name: str, /, *args: Arguments.args, **kwargs: Arguments.kwargs
-    ) -> Awaitable[T_co]: ...
+    ) -> Awaitable[T]: ...
 
     def _sent_by(
         self, run: Run[Never], name: str, /, *args: Arguments.args, **kwargs: Arguments.kwargs
@@ -82,11 +74,11 @@ def _queue_for(workflow: object, given: str | None) -> str | None:
     return getattr(workflow, "_declared_queue", None) if given is None else given
 
 
-class TakesInput(Protocol[Arguments, T_co]):
+class TakesInput[**Arguments, T](Protocol):
     """A `TypedWorkflow`, whose `Literal` input pyright would widen in a protocol of the input."""
 
     @property
-    def returns(self) -> Callable[[object], T_co]:
+    def returns(self) -> Callable[[object], T]:
         """The parser of the result."""
         ...
 
@@ -97,7 +89,7 @@ class TakesInput(Protocol[Arguments, T_co]):
         ...
 
 
-class Run(SmallRun[E_contra]):
+class Run[E = Never](SmallRun[E]):
     """The first argument of a workflow function, with which you run steps, sleep and wait.
 
     Your function is replayed: it runs again from the top, with a new `Run`, after a crash or a
@@ -125,7 +117,7 @@ class Run(SmallRun[E_contra]):
         ```
     """
 
-    def __init__(self, active: ActivePass[E_contra]) -> None:
+    def __init__(self, active: ActivePass[E]) -> None:
         self._pass = active
         self._steps = active.steps
         self._records = active.records
@@ -187,7 +179,7 @@ class Run(SmallRun[E_contra]):
         return self._steps.idempotency_key(as_name(key))
 
     @overload
-    async def step(
+    async def step[*Ts, T](
         self,
         key: str,
         function: AsyncStepFunction[*Ts, T],
@@ -197,12 +189,12 @@ class Run(SmallRun[E_contra]):
     ) -> T: ...
 
     @overload
-    async def step(
+    async def step[*Ts, T](
         self, key: str, function: Callable[[*Ts], T], /, *args: *Ts, **options: Unpack[Options]
     ) -> T: ...
 
     @overload
-    async def step(
+    async def step[*Ts, T](
         self,
         key: str,
         function: StepFunction[*Ts],
@@ -212,7 +204,7 @@ class Run(SmallRun[E_contra]):
         **options: Unpack[Options],
     ) -> T: ...
 
-    def step(
+    def step[*Ts](
         self,
         key: str,
         function: StepFunction[*Ts],
@@ -274,7 +266,7 @@ class Run(SmallRun[E_contra]):
         )
 
     @overload
-    async def each(
+    async def each[A, T](
         self,
         key: str,
         function: AsyncStepFunction[A, T],
@@ -284,7 +276,7 @@ class Run(SmallRun[E_contra]):
     ) -> list[T]: ...
 
     @overload
-    async def each(
+    async def each[A, T](
         self,
         key: str,
         function: AsyncStepFunction[A, T],
@@ -296,7 +288,7 @@ class Run(SmallRun[E_contra]):
     ) -> list[T | StepFailed]: ...
 
     @overload
-    async def each(
+    async def each[A, T](
         self,
         key: str,
         function: Callable[[A], T],
@@ -306,7 +298,7 @@ class Run(SmallRun[E_contra]):
     ) -> list[T]: ...
 
     @overload
-    async def each(
+    async def each[A, T](
         self,
         key: str,
         function: Callable[[A], T],
@@ -318,7 +310,7 @@ class Run(SmallRun[E_contra]):
     ) -> list[T | StepFailed]: ...
 
     @must_be_awaited
-    async def each(
+    async def each[A](
         self,
         key: str,
         function: StepFunction[A],
@@ -357,8 +349,8 @@ class Run(SmallRun[E_contra]):
         return await self._steps.each(self.step, key, function, items, return_failures, options)
 
     @must_be_awaited
-    async def transact(
-        self, key: str, effect: E_contra, returns: Parser[T], *, within: timedelta | None = None
+    async def transact[T](
+        self, key: str, effect: E, returns: Parser[T], *, within: timedelta | None = None
     ) -> T:
         """Runs a step whose database writes commit together with its result, exactly once.
 
@@ -442,7 +434,7 @@ class Run(SmallRun[E_contra]):
         await self.step(key, self._pass.replay.telling.publish, value, retry=None)
 
     @overload
-    async def child(
+    async def child[T](
         self,
         key: str,
         workflow: TypedWorkflow[None, T],
@@ -456,7 +448,7 @@ class Run(SmallRun[E_contra]):
     ) -> T: ...
 
     @overload
-    async def child(
+    async def child[A, T](
         self,
         key: str,
         workflow: TypedWorkflow[A, T],
@@ -471,7 +463,7 @@ class Run(SmallRun[E_contra]):
     ) -> T: ...
 
     @overload
-    async def child(
+    async def child[A, T](
         self,
         key: str,
         workflow: TakesInput[Concatenate[A, ...], T],
@@ -486,7 +478,7 @@ class Run(SmallRun[E_contra]):
     ) -> T: ...
 
     @overload
-    async def child(
+    async def child[T](
         self,
         key: str,
         workflow: str,
@@ -595,7 +587,7 @@ class Run(SmallRun[E_contra]):
         return self._pass.patterns.child_id(as_name(name), as_name(key))
 
     @overload
-    async def children(
+    async def children[A, T](
         self,
         key: str,
         workflow: TypedWorkflow[A, T],
@@ -610,7 +602,7 @@ class Run(SmallRun[E_contra]):
     ) -> list[T]: ...
 
     @overload
-    async def children(
+    async def children[A, T](
         self,
         key: str,
         workflow: TakesInput[Concatenate[A, ...], T],
@@ -625,7 +617,7 @@ class Run(SmallRun[E_contra]):
     ) -> list[T]: ...
 
     @overload
-    async def children(
+    async def children[A, T](
         self,
         key: str,
         workflow: TypedWorkflow[A, T],
@@ -641,7 +633,7 @@ class Run(SmallRun[E_contra]):
     ) -> list[T | StepFailed]: ...
 
     @overload
-    async def children(
+    async def children[A, T](
         self,
         key: str,
         workflow: TakesInput[Concatenate[A, ...], T],
@@ -657,7 +649,7 @@ class Run(SmallRun[E_contra]):
     ) -> list[T | StepFailed]: ...
 
     @overload
-    async def children(
+    async def children[T](
         self,
         key: str,
         workflow: str,
@@ -673,7 +665,7 @@ class Run(SmallRun[E_contra]):
     ) -> list[T]: ...
 
     @overload
-    async def children(
+    async def children[T](
         self,
         key: str,
         workflow: str,
@@ -748,7 +740,7 @@ class Run(SmallRun[E_contra]):
         )
 
     @overload
-    async def ask(
+    async def ask[A, T](
         self,
         key: str,
         entity: Askable[Concatenate[int | str | UUID, A, ...], T],
@@ -758,7 +750,7 @@ class Run(SmallRun[E_contra]):
     ) -> T: ...
 
     @overload
-    async def ask(
+    async def ask[A, T](
         self,
         key: str,
         entity: Askable[Concatenate[int | str | UUID, A, ...], T],
@@ -768,7 +760,7 @@ class Run(SmallRun[E_contra]):
     ) -> T: ...
 
     @must_be_awaited
-    async def ask(
+    async def ask[A, T](
         self,
         key: str,
         entity: Askable[Concatenate[int | str | UUID, A, ...], T],
@@ -813,7 +805,7 @@ class Run(SmallRun[E_contra]):
         return await entity._asked_by(run, key, entity_key, sent)  # pyright: ignore[reportPrivateUsage]
 
     @overload
-    async def send(
+    async def send[A](
         self,
         key: str,
         entity: Askable[Concatenate[int | str | UUID, A, ...], object],
@@ -823,7 +815,7 @@ class Run(SmallRun[E_contra]):
     ) -> None: ...
 
     @overload
-    async def send(
+    async def send[A](
         self,
         key: str,
         entity: Askable[Concatenate[int | str | UUID, A, ...], object],
@@ -833,7 +825,7 @@ class Run(SmallRun[E_contra]):
     ) -> None: ...
 
     @must_be_awaited
-    async def send(
+    async def send[A](
         self,
         key: str,
         entity: Askable[Concatenate[int | str | UUID, A, ...], object],
@@ -935,23 +927,23 @@ class Run(SmallRun[E_contra]):
         await self._pass.waits.sleep(key, duration)
 
     @overload
-    async def awaiting(self, key: str, returns: Parser[T]) -> T: ...
+    async def awaiting[T](self, key: str, returns: Parser[T]) -> T: ...
 
     @overload
-    async def awaiting(
+    async def awaiting[T](
         self, key: str, returns: Parser[T], *, timeout: timedelta, default: object
     ) -> T: ...
 
     @overload
-    async def awaiting(self, key: str, returns: TypeForm[T]) -> T: ...
+    async def awaiting[T](self, key: str, returns: TypeForm[T]) -> T: ...
 
     @overload
-    async def awaiting(
+    async def awaiting[T](
         self, key: str, returns: TypeForm[T], *, timeout: timedelta, default: object
     ) -> T: ...
 
     @must_be_awaited  # type: ignore[misc]
-    async def awaiting(  # pyright: ignore[reportInconsistentOverload]
+    async def awaiting[T](  # pyright: ignore[reportInconsistentOverload]
         self,
         key: str,
         returns: Parser[T],
@@ -988,13 +980,13 @@ class Run(SmallRun[E_contra]):
         return await self._pass.waits.awaiting(key, returns, timeout, default)
 
     @overload
-    async def input(self, returns: Parser[T]) -> T: ...
+    async def input[T](self, returns: Parser[T]) -> T: ...
 
     @overload
-    async def input(self, returns: TypeForm[T]) -> T: ...
+    async def input[T](self, returns: TypeForm[T]) -> T: ...
 
     @must_be_awaited  # type: ignore[misc]
-    async def input(self, returns: Parser[T]) -> T:  # pyright: ignore[reportInconsistentOverload]
+    async def input[T](self, returns: Parser[T]) -> T:  # pyright: ignore[reportInconsistentOverload]
         """Returns the value that the workflow was started with.
 
         Args:
@@ -1011,7 +1003,7 @@ class Run(SmallRun[E_contra]):
         return await self._pass.waits.input(returns)
 
     @overload
-    async def receive(
+    async def receive[T](
         self,
         key: str,
         returns: Parser[T],
@@ -1022,7 +1014,7 @@ class Run(SmallRun[E_contra]):
     ) -> tuple[Entry[T], ...]: ...
 
     @overload
-    async def receive(
+    async def receive[T](
         self,
         key: str,
         returns: TypeForm[T],
@@ -1033,7 +1025,7 @@ class Run(SmallRun[E_contra]):
     ) -> tuple[Entry[T], ...]: ...
 
     @must_be_awaited  # type: ignore[misc]
-    async def receive(  # pyright: ignore[reportInconsistentOverload]
+    async def receive[T](  # pyright: ignore[reportInconsistentOverload]
         self,
         key: str,
         returns: Parser[T],
@@ -1080,17 +1072,17 @@ class Run(SmallRun[E_contra]):
         return await self._pass.waits.read_inbox(key, returns, after, limit, timeout, wait=True)
 
     @overload
-    async def pending(
+    async def pending[T](
         self, key: str, returns: Parser[T], *, after: str | None, limit: int | None = None
     ) -> tuple[Entry[T], ...]: ...
 
     @overload
-    async def pending(
+    async def pending[T](
         self, key: str, returns: TypeForm[T], *, after: str | None, limit: int | None = None
     ) -> tuple[Entry[T], ...]: ...
 
     @must_be_awaited  # type: ignore[misc]
-    async def pending(  # pyright: ignore[reportInconsistentOverload]
+    async def pending[T](  # pyright: ignore[reportInconsistentOverload]
         self, key: str, returns: Parser[T], *, after: str | None, limit: int | None = None
     ) -> tuple[Entry[T], ...]:
         """Returns the new messages from `send` or `ask`, without waiting for any.

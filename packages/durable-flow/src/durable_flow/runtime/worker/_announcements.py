@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Iterable
 from datetime import timedelta
 
-from durable_core.contract import E, Roster, offers
+from durable_core.contract import Roster, offers
 from durable_core.engines.failures import reason_of
 from durable_flow.runtime.events import log
 from durable_flow.runtime.history._profiles import mark_names, mark_versions
@@ -28,7 +28,7 @@ _LAST = 1.0  # seconds for which the last announcement may delay the end of the 
 class Announcer:
     """Announces one run of a worker in one queue."""
 
-    def __init__(self, settings: WorkerSettings, router: Router[E]) -> None:
+    def __init__[E](self, settings: WorkerSettings, router: Router[E]) -> None:
         self._settings = settings
         self._router = router
         self._task: asyncio.Task[None] | None = None

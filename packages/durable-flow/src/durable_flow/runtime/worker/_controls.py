@@ -6,7 +6,7 @@ with one of them could deadlock with a thread that began with the package.
 
 from collections.abc import Callable
 
-from durable_core.contract import Delivery, E
+from durable_core.contract import Delivery
 from durable_flow.runtime.worker import Worker
 from durable_flow.runtime.worker._left_threads import LeftThreads
 from durable_flow.runtime.worker._loop import Loop, TakesTurns
@@ -37,23 +37,23 @@ __all__ = [
 ]
 
 
-def left_threads_of(worker: Worker[E]) -> LeftThreads:
+def left_threads_of[E](worker: Worker[E]) -> LeftThreads:
     """Returns the threads that the steps of a worker's latest run have left behind."""
     return worker._left_threads  # pyright: ignore[reportPrivateUsage]
 
 
-def is_running(worker: Worker[E]) -> bool:
+def is_running[E](worker: Worker[E]) -> bool:
     """Returns whether a worker's `run` has begun, and has not ended."""
     return worker._loop is not None  # pyright: ignore[reportPrivateUsage]
 
 
-def is_serving(worker: Worker[E]) -> bool:
+def is_serving[E](worker: Worker[E]) -> bool:
     """Returns whether a worker is running, and is neither stopping nor stalled."""
     loop = worker._loop  # pyright: ignore[reportPrivateUsage]
     return loop is not None and loop.is_taking and not loop.stalls.is_stalled
 
 
-def end_for_restart(worker: Worker[E], before: Callable[[], None]) -> None:
+def end_for_restart[E](worker: Worker[E], before: Callable[[], None]) -> None:
     """Has a worker call `before`, end its passes and raise, when its store cannot recover.
 
     Clauses: [RUN-WORK-RESTART]
@@ -61,22 +61,22 @@ def end_for_restart(worker: Worker[E], before: Callable[[], None]) -> None:
     worker._before_restart = before  # pyright: ignore[reportPrivateUsage]
 
 
-def work_in_burst(worker: Worker[E], burst: TakesTurns) -> None:
+def work_in_burst[E](worker: Worker[E], burst: TakesTurns) -> None:
     """Has a worker's `run` return when it has nothing to do. [RUN-WORK-BURST]"""
     worker._burst = burst  # pyright: ignore[reportPrivateUsage]
 
 
-def share_name(worker: Worker[E]) -> None:
+def share_name[E](worker: Worker[E]) -> None:
     """Tells a worker that its replacement will have its name. [RUN-WORK-SHARED-NAME]"""
     worker._shares_name = True  # pyright: ignore[reportPrivateUsage]
 
 
-def burst_of(worker: Worker[E]) -> TakesTurns | None:
+def burst_of[E](worker: Worker[E]) -> TakesTurns | None:
     """Returns what `work_in_burst` has set."""
     return worker._burst  # pyright: ignore[reportPrivateUsage]
 
 
-def delivery_of(worker: Worker[E], workflow: str, token: int) -> Delivery | None:
+def delivery_of[E](worker: Worker[E], workflow: str, token: int) -> Delivery | None:
     """Returns the delivery of a pass that a worker is running, unless the pass has no turn."""
     loop = worker._loop  # pyright: ignore[reportPrivateUsage]
     assert loop is not None

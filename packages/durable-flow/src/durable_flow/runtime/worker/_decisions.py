@@ -3,7 +3,7 @@
 import re
 from contextlib import nullcontext
 from datetime import datetime, timedelta
-from typing import TypeAlias, assert_never, cast
+from typing import assert_never, cast
 
 from durable_core.contract import Delivery, Durable, Turn, Value, Wait
 from durable_core.engines.records import observable, seal_failure
@@ -82,7 +82,7 @@ class HandBack(Value):
     is_shown: bool = False
 
 
-Decision: TypeAlias = Finish | Pause | Fail | HandBack
+type Decision = Finish | Pause | Fail | HandBack
 
 FINISHED = Finish(None, None)  # the store has the outcome already [RUN-JOB-ONE-COMMIT]
 SHUTTING_DOWN = HandBack("the worker is shutting down")

@@ -29,9 +29,9 @@ from contextlib import ExitStack, suppress
 from datetime import timedelta
 from enum import IntEnum
 from functools import partial
-from typing import Generic, Protocol
+from typing import Protocol
 
-from durable_core.contract import E, Pipelined, Turn, offers
+from durable_core.contract import Pipelined, Turn, offers
 from durable_core.engines.failures import enable_loggers, log, reason_of
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.keys import OWN_WORKFLOWS
@@ -77,11 +77,11 @@ class Stage(IntEnum):
 class TakesTurns(Protocol):
     """Finds work in place of the loop's own polling, as `durable-flow` does for `--burst`."""
 
-    async def take_turns(self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> None:
+    async def take_turns[E](self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> None:
         """Starts turns, and returns when the worker should end."""
 
 
-class Loop(Generic[E]):
+class Loop[E]:
     """Takes and runs turns, at most `limit` concurrently.
 
     With `settling` the loop ends when nothing is due, and raises the store's errors. [RUN-SETTLE]
@@ -511,12 +511,12 @@ class Loop(Generic[E]):
                 renewals.create_task(turn.renew())
 
 
-async def _wait_briefly(turns: Collection[ActiveTurn[E]]) -> None:
+async def _wait_briefly[E](turns: Collection[ActiveTurn[E]]) -> None:
     if tasks := [turn.task for turn in turns if turn.task is not None]:
         await asyncio.wait(tasks, timeout=_ABANDONING)
 
 
-def _portion_of(settings: WorkerSettings[E]) -> int:
+def _portion_of[E](settings: WorkerSettings[E]) -> int:
     """Returns how many turns a busy worker asks for in one call."""
     store = settings.durable
     depth = type(store).pipeline_depth if offers(store, Pipelined) else 1

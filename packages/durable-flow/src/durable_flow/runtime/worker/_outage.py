@@ -14,13 +14,13 @@ import math
 import time
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from durable_core.engines.failures import needs_restart, reason_of
 from durable_core.engines.steps import while_store_is_away
 from durable_flow.runtime.events import Observer, StoreBack, StoreLost, log, notify
 
-StoreCall: TypeAlias = Literal["begin", "renew"]
+type StoreCall = Literal["begin", "renew"]
 
 
 class Outage:

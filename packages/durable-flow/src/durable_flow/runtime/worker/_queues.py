@@ -6,9 +6,9 @@
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Generic, cast
+from typing import cast
 
-from durable_core.contract import Durable, E, NamedQueue, QueueViews, offers
+from durable_core.contract import Durable, NamedQueue, QueueViews, offers
 from durable_core.engines.values import as_queue
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_queue
@@ -18,7 +18,7 @@ from durable_flow.runtime.worker._routing import Router
 from durable_flow.runtime.worker._settings import WorkerSettings, queue_of_pass
 
 
-class ServedQueue(Generic[E]):
+class ServedQueue[E]:
     """One queue in one run of a worker."""
 
     def __init__(self, settings: WorkerSettings[E], router: Router[E]) -> None:
@@ -48,7 +48,7 @@ def queue_names(queues: object) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def views_of(store: Durable[E], queues: Sequence[str] | None) -> list[Durable[E]]:
+def views_of[E](store: Durable[E], queues: Sequence[str] | None) -> list[Durable[E]]:
     """Returns a store for each queue. Raises: `Misconfigured`."""
     if queues is None or list(queues) == [_queue_of(store)]:
         return [store]
@@ -61,7 +61,7 @@ def views_of(store: Durable[E], queues: Sequence[str] | None) -> list[Durable[E]
     return [store.in_queue(queue) for queue in queues]
 
 
-def _queue_of(store: Durable[E]) -> str | None:
+def _queue_of[E](store: Durable[E]) -> str | None:
     return store.scheduler.queue if offers(store.scheduler, NamedQueue) else None
 
 
@@ -74,7 +74,7 @@ class _SettingsOnView:
         return getattr(self._settings, name)
 
 
-def on_view(settings: WorkerSettings[E], view: Durable[E]) -> WorkerSettings[E]:
+def on_view[E](settings: WorkerSettings[E], view: Durable[E]) -> WorkerSettings[E]:
     """Returns a worker's settings with a view as the store. They follow later changes."""
     if view is settings.durable:
         return settings

@@ -37,9 +37,9 @@ name instead would silently strand the workflows of a function that serves sever
 from collections import OrderedDict
 from collections.abc import Collection, Mapping
 from datetime import timedelta
-from typing import Generic, NamedTuple, cast
+from typing import NamedTuple, cast
 
-from durable_core.contract import E, Listed, Starter, Turn, offers
+from durable_core.contract import Listed, Starter, Turn, offers
 from durable_core.engines.steps import while_function_is_missing
 from durable_core.errors import Misconfigured, shortened
 from durable_core.keys import CANCEL, CANCELLED, ENDED, GROUP, INBOX, INPUT, is_reserved
@@ -109,7 +109,7 @@ class Unrouted:
             self.astray.clear()
 
 
-class Router(Generic[E]):
+class Router[E]:
     """The workflow functions of one run of a worker."""
 
     def __init__(
@@ -278,7 +278,7 @@ def _refusal_of_bare(function: object) -> Misconfigured:
     )
 
 
-def by_name(functions: WorkflowFunctions[E]) -> Mapping[str, WorkflowFunction[E]]:
+def by_name[E](functions: WorkflowFunctions[E]) -> Mapping[str, WorkflowFunction[E]]:
     """Returns workflow functions by name. Raises: `Misconfigured`."""
     if callable(functions):
         functions = [functions]
@@ -309,7 +309,7 @@ def by_name(functions: WorkflowFunctions[E]) -> Mapping[str, WorkflowFunction[E]
     return named
 
 
-async def _run_group(run: Run[E]) -> list[object]:
+async def _run_group[E](run: Run[E]) -> list[object]:
     """The function of the workflows among which `Run.children` divides the items."""
     active = run._pass  # pyright: ignore[reportPrivateUsage]
     if INPUT not in active.records:  # a bequest that `cancel` has woken: see `held_children`

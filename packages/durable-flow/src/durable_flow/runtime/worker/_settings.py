@@ -4,19 +4,19 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from datetime import timedelta
 from functools import partial
-from typing import Never, Protocol, TypeAlias
+from typing import Never, Protocol
 
 from durable_core import Retry
-from durable_core.contract import Durable, E, E_contra
+from durable_core.contract import Durable
 from durable_core.history.sealing import Sealer
 from durable_flow.runtime.events import Observer
 from durable_flow.runtime.run import Run
 from durable_flow.runtime.run.caching import WorkflowCache
 
-WorkflowFunction: TypeAlias = Callable[[Run[E]], Awaitable[object]]
+type WorkflowFunction[E] = Callable[[Run[E]], Awaitable[object]]
 """A workflow function."""
 
-WorkflowFunctions: TypeAlias = (
+type WorkflowFunctions[E] = (
     Mapping[str, WorkflowFunction[E]] | Sequence[WorkflowFunction[E]] | WorkflowFunction[E]
 )
 """Workflow functions by name, a list of functions with names, or one `@workflow`."""
@@ -29,8 +29,8 @@ class _Job(Protocol):
     def workflow(self) -> WorkflowFunction[Never]: ...
 
 
-_FunctionOrJob: TypeAlias = WorkflowFunction[E] | _Job
-FunctionsOrJobs: TypeAlias = (
+type _FunctionOrJob[E] = WorkflowFunction[E] | _Job
+type FunctionsOrJobs[E] = (
     Mapping[str, _FunctionOrJob[E]] | Sequence[_FunctionOrJob[E]] | _FunctionOrJob[E]
 )
 """`WorkflowFunctions`, of which any may be a job. Called with a `Run`, a job runs its workflow."""
@@ -39,7 +39,7 @@ queue_of_pass: ContextVar[str | None] = ContextVar("durable_queue_of_pass", defa
 """The queue of the current turn, if its store says which that is."""
 
 
-class WorkerSettings(Protocol[E_contra]):
+class WorkerSettings[E = Never](Protocol):
     """The arguments of `Worker`, documented there, and the values derived from the store."""
 
     limit: int
@@ -59,7 +59,7 @@ class WorkerSettings(Protocol[E_contra]):
     sealer: Sealer
 
     @property
-    def durable(self) -> Durable[E_contra]:
+    def durable(self) -> Durable[E]:
         """The store."""
         ...
 
@@ -68,16 +68,16 @@ class PassObserver(partial[None]):
     """An observer that ignores the events of steps, so that a pass need not make them."""
 
 
-def step_observer(settings: WorkerSettings[E]) -> Observer | None:
+def step_observer[E](settings: WorkerSettings[E]) -> Observer | None:
     """Returns who gets the events of steps."""
     return None if isinstance(settings.observer, PassObserver) else settings.observer
 
 
-def heartbeat_interval(settings: WorkerSettings[E]) -> float:
+def heartbeat_interval[E](settings: WorkerSettings[E]) -> float:
     """Returns the seconds between two renewals of a turn."""
     return settings.lease.total_seconds() / 3
 
 
-def may_log_messages(settings: WorkerSettings[E]) -> bool:
+def may_log_messages[E](settings: WorkerSettings[E]) -> bool:
     """Returns whether the log may show the message of an exception, and not only the type."""
     return settings.log_messages and not settings.sealer.hides_values

@@ -18,9 +18,9 @@ from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
-from typing import Generic, Protocol
+from typing import Protocol
 
-from durable_core.contract import Affinity, E, QueueViews, Turn, offers
+from durable_core.contract import Affinity, QueueViews, Turn, offers
 from durable_core.engines.failures import log, reason_of
 from durable_flow.runtime._introspection.uncancellable import until_done
 from durable_flow.runtime.worker._queues import ServedQueue
@@ -31,7 +31,7 @@ _PUTTING_BACK = 5.0  # seconds, by which a shutdown may be delayed
 _MOST_RESERVED = 250  # slots of one queue; it bounds the work of `share` under a huge limit
 
 
-class Taker(Protocol[E]):
+class Taker[E](Protocol):
     """The worker's loop, which documents these members."""
 
     @property
@@ -51,7 +51,7 @@ class Taker(Protocol[E]):
     async def check_at_startup(self, queue: ServedQueue[E]) -> None: ...
 
 
-class SharedSlots(Generic[E]):
+class SharedSlots[E]:
     """Divides the free slots. `portion` is how many turns one `begin` asks for at most."""
 
     def __init__(self, loop: Taker[E], queues: Sequence[ServedQueue[E]], portion: int) -> None:
@@ -150,7 +150,7 @@ class SharedSlots(Generic[E]):
             self._loop.start(queue, left.popleft(), sent)
 
 
-async def _put_back(queue: ServedQueue[E], turns: Sequence[Turn]) -> None:
+async def _put_back[E](queue: ServedQueue[E], turns: Sequence[Turn]) -> None:
     store = queue.settings.durable
     assert offers(store, QueueViews)
 

@@ -15,7 +15,7 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from time import monotonic
 
-from durable_core.contract import Catalog, Durable, E, Listed, TakenCatalog, offers
+from durable_core.contract import Catalog, Durable, Listed, TakenCatalog, offers
 from durable_flow.runtime.events import log
 from durable_flow.runtime.history._engine_mark import NEEDS_LATER_RELEASE
 from durable_flow.runtime.worker._routing import Router, is_postponed
@@ -38,7 +38,7 @@ def default_worker_name(place: str = "") -> str:
         return process
 
 
-async def check_at_startup(
+async def check_at_startup[E](
     store: Durable, router: Router[E], own: Collection[str], *, is_only_queue: bool
 ) -> None:
     """Wakes postponed workflows that this worker can run, and logs dead processes' claims.

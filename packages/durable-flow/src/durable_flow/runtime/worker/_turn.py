@@ -11,10 +11,10 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from typing import Generic, Protocol, cast
+from typing import Protocol, cast
 
 import durable_flow.runtime.worker._overrun as overrun
-from durable_core.contract import E, Finished, Pass, Turn, Value, Wait
+from durable_core.contract import Finished, Pass, Turn, Value, Wait
 from durable_core.engines.failures import (
     MAX_REASON,
     free_variables,
@@ -136,7 +136,7 @@ class _Loss(Value):
     running_steps: tuple[str, ...]
 
 
-class ActiveTurn(Generic[E]):
+class ActiveTurn[E]:
     """A turn that the worker holds, from `begin` until the acknowledgement.
 
     `run` executes the pass, makes a `Decision` of the result, and sends the decision. Meanwhile the
@@ -767,7 +767,7 @@ def _after_failed_load(workflow: str, error: Exception) -> HandBack:
     return HandBack("the store is unavailable", SOON)
 
 
-def _summary_of(error: BaseException, settings: WorkerSettings[E]) -> str:
+def _summary_of[E](error: BaseException, settings: WorkerSettings[E]) -> str:
     """Returns an error's type and first line. Postgres goes on with the statement and the row."""
     first_line, _, _ = reason_of(error).partition("\n")
     return first_line if may_log_messages(settings) else kind_of(error)

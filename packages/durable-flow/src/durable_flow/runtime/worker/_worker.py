@@ -6,12 +6,12 @@ from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
 from signal import Signals
-from typing import Generic, Never, cast
+from typing import Never, cast
 
 from durable_core import Retry
 from durable_core.backend.settings import check_expanded, check_switch, whole_number
 from durable_core.backend.urls import StoreUrl
-from durable_core.contract import Durable, E
+from durable_core.contract import Durable
 from durable_core.engines.steps import as_policy, refuse_time_limit
 from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
@@ -37,7 +37,7 @@ _CACHE = WorkflowCache()
 
 
 @dataclass(eq=False, repr=False)
-class Worker(Generic[E]):
+class Worker[E]:
     """Runs the workflows of one queue, or of several.
 
     A worker has a lease on each workflow that it executes, which keeps other workers away until it

@@ -1,9 +1,7 @@
 """A worker's API for process supervisors. The worker command is built on this."""
 
 from collections.abc import Collection
-from typing import Generic
 
-from durable_core.contract import E
 from durable_core.errors import Misconfigured
 from durable_flow.runtime._steps.calling import calling_step
 from durable_flow.runtime.worker import Worker
@@ -13,7 +11,7 @@ from durable_flow.runtime.worker._running import RunningStep
 __all__ = ["Control", "RunningStep", "StopRequests", "is_interrupted_by_stop"]
 
 
-class Control(Generic[E]):
+class Control[E]:
     """Inspects a running worker, and ends the worker for another process to take over.
 
     Use this class in the worker's event loop.

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from contextvars import Context, ContextVar, Token
 from functools import partial
 from types import BuiltinFunctionType, FrameType
-from typing import TypeAlias, cast
+from typing import cast
 from weakref import WeakKeyDictionary
 
 import durable_conformance
@@ -23,7 +23,7 @@ from durable_flow.testing._io import kinds
 from durable_flow.testing._io.origins import Found, Origin, Watch, add_runner, module_of
 from durable_flow.testing._patches import shared
 
-Function: TypeAlias = Callable[..., object]
+type Function = Callable[..., object]
 
 # These hand their first argument to a thread, which may be older than the hook.
 _POOLS = (

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import FrameType
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from durable_conformance import memory
 from durable_flow.entities import _inline
@@ -30,7 +30,7 @@ class Line(NamedTuple):
     number: int
 
 
-Lines: TypeAlias = tuple[Line, ...]  # the workflow's own line comes first
+type Lines = tuple[Line, ...]  # the workflow's own line comes first
 
 
 class Found(NamedTuple):

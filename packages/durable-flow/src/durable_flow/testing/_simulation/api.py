@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Generator
 from contextlib import ExitStack, nullcontext
 from datetime import timedelta
 from functools import partial
-from typing import TypeVar, cast, overload
+from typing import cast, overload
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -28,8 +28,6 @@ from durable_flow.testing._simulation.search import Search
 from durable_flow.testing._simulation.trial import Refused, Trial
 from durable_flow.testing._simulation.workers import Workers
 from durable_flow.testing._skipping import Functions
-
-T = TypeVar("T")
 
 _CHECK_EVERY = 2.0  # real seconds
 _LOGS = "durable_core", "durable_flow"
@@ -65,7 +63,7 @@ class Simulation:
         """Whether `simulate` has cancelled a workflow so far. That workflow may still finish."""
         return bool(self._trial.cancelled)
 
-    def service(self, fake: T, /, *, raises: type[Exception]) -> T:
+    def service[T](self, fake: T, /, *, raises: type[Exception]) -> T:
         """Wraps a fake, so that faults also strike inside a step, at each call of it.
 
         A call meets a crash before and after it, a lost reply, an outage and a cancel. A crash

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Iterable
 from enum import Enum, Flag, auto
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core.errors import Misconfigured
 
@@ -33,7 +33,7 @@ class Point(Enum):
     UNREAD = "the unread message"
 
 
-Plan: TypeAlias = dict[str, Fault]
+type Plan = dict[str, Fault]
 """The faults of one trial, by the names of their places."""
 
 NO_FAULT = Fault(0)

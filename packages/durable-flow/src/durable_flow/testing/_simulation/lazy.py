@@ -15,11 +15,11 @@ from contextlib import (
     closing,
     contextmanager,
 )
-from typing import Never, TypeAlias, cast
+from typing import Never, cast
 
 from durable_core.frozen import AsyncTransparent, Transparent
 
-_Failing: TypeAlias = Callable[[], AbstractContextManager[None]]
+type _Failing = Callable[[], AbstractContextManager[None]]
 
 
 def failing_after_start(result: object, failing: _Failing) -> object | None:

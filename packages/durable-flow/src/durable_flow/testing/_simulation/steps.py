@@ -1,7 +1,5 @@
 """What a step calls, and so which faults can strike it, and which steps share an outage."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import dataclass

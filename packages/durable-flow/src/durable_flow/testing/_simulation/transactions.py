@@ -1,12 +1,10 @@
 """Lets the application write in its own transaction: nobody else sees that before the commit."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Protocol, TypeVar, cast, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, cast, runtime_checkable
 
 from durable_conformance.memory import Memory, WorkflowState
 from durable_core.contract import Client
@@ -14,8 +12,6 @@ from durable_flow.testing._simulation.trial import OwnStore, Refused
 
 if TYPE_CHECKING:
     from sqlalchemy.orm import Session, SessionTransaction
-
-T = TypeVar("T")
 
 
 @runtime_checkable
@@ -86,7 +82,7 @@ class _Draft:
             state, _ = change.step(state, self._memory.clock.now())
         return state
 
-    def change(
+    def change[T](
         self,
         workflow: str,
         queue: str | None,

@@ -4,7 +4,7 @@ import sys
 from collections import Counter
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from weakref import WeakSet
 
 from durable_conformance.clock import ManualClock
@@ -21,8 +21,6 @@ from durable_flow.testing._simulation.faults import NO_FAULT, Fault, Plan, Point
 from durable_flow.testing._simulation.services import Call, Service
 from durable_flow.testing._simulation.steps import Step
 from durable_flow.testing._skipping import list_queued
-
-_Error = TypeVar("_Error", bound=BaseException)
 
 _OUTAGE = timedelta(minutes=10)
 _MOMENT = timedelta(milliseconds=1)
@@ -174,7 +172,7 @@ class Trial:
         """Adds a line to the timeline."""
         self.timeline.append(Event(self.elapsed, text, is_fault))
 
-    def fail(self, error: _Error) -> _Error:
+    def fail[Error: BaseException](self, error: Error) -> Error:
         """Keeps the first error, and returns this one to raise."""
         if self.error is None:
             self.error = error

@@ -19,12 +19,11 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeAlias
 
 from durable_flow.runtime._introspection.stacks import calls_steps
 from durable_flow.worker._processes.messages import Overdue
 
-Stack: TypeAlias = list[tuple[str, int, str, str]]  # file, line, function and module
+type Stack = list[tuple[str, int, str, str]]  # file, line, function and module
 
 _STANDARD_ERROR = 2
 _PREFIX = "durable-stacks-"

@@ -15,7 +15,6 @@ import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeAlias
 
 from durable_core.errors import Cancelled
 from durable_flow.runtime._introspection.callers import is_called_for_awaiter
@@ -29,7 +28,7 @@ from durable_flow.runtime._introspection.receivers import (
     read_by_caller,
 )
 
-Future: TypeAlias = "asyncio.Future[object]"
+type Future = asyncio.Future[object]
 
 _METHODS = ("result", "exception")
 

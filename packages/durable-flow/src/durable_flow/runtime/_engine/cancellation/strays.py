@@ -20,8 +20,6 @@ the task's creator at a queue, an event or a future, the creator stops being a s
 callback may have passed the exception on.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field

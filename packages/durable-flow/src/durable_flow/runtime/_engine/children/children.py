@@ -19,7 +19,6 @@ from durable_core.contract import (
     Recorded,
     Start,
     Starter,
-    T,
     Wait,
     offers,
 )
@@ -92,7 +91,7 @@ class Children:
         self._lost: dict[str, Start] = {}  # the starts to repeat, by the names of the calls
         self._refusals: dict[str, Sequence[NotEncodable]] = {}  # by the names of the calls
 
-    async def call(
+    async def call[T](
         self,
         key: str,
         child: str,
@@ -145,7 +144,9 @@ class Children:
             if ticket is not None and not ticket.is_interrupted:
                 self._replay.abandoned.forget(child)
 
-    async def _resolve(self, key: str, route: Route, start: Start, returns: Parser[T] | None) -> T:
+    async def _resolve[T](
+        self, key: str, route: Route, start: Start, returns: Parser[T] | None
+    ) -> T:
         child = start.workflow
         replay = self._replay
         records = self._records

@@ -39,7 +39,7 @@ from functools import partial
 from typing import cast
 
 from durable_core import keys
-from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, T, Written, offers
+from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, Written, offers
 from durable_core.engines.records import details_in
 from durable_core.engines.stores import listed_in, load_at_least, thresholds
 from durable_core.errors import NotParsed
@@ -99,7 +99,7 @@ class RevivedCall:
                 return await self._record_end(ended)
             await self._listening.wait_for_revived(call, self._child, result)
 
-    async def _insist(self, ask: Callable[..., Awaitable[T]], *arguments: object) -> T:
+    async def _insist[T](self, ask: Callable[..., Awaitable[T]], *arguments: object) -> T:
         return await self._records.claim.insist(self._key, partial(ask, *arguments))
 
     # The child's end

@@ -20,7 +20,6 @@ later step or child counts, in whichever branch. Tests: `test_refused_retries.py
 
 import asyncio
 from collections.abc import Iterable
-from typing import TypeVar
 
 from durable_core.engines.failures import is_raised_by_workflow, may_be_bug, origins_of
 from durable_flow.runtime import history
@@ -31,12 +30,10 @@ from durable_flow.runtime._introspection.tasks import errors_in_task_groups, err
 from durable_flow.runtime.history._refusals import standing_refusal
 from durable_flow.runtime.history._revived_children import has_failed_child
 
-F = TypeVar("F")
-
 _UNDOES_NOTHING = "_durable_undoes_nothing"
 
 
-def undoes_nothing(function: F) -> F:
+def undoes_nothing[F](function: F) -> F:
     """Marks a step function of the engine that only reports, and so is no follower."""
     setattr(function, _UNDOES_NOTHING, True)
     return function

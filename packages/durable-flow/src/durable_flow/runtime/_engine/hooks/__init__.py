@@ -1,7 +1,5 @@
 """This engine's side of `runtime.hooks`: one module for each hook that needs an adapter."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Never
 
 from durable_flow.runtime._engine.hooks.turn import TurnsOfPass

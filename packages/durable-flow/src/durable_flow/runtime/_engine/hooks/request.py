@@ -4,7 +4,6 @@ from collections.abc import Awaitable, Collection, Coroutine
 from typing import Never
 
 from durable_core import keys
-from durable_core.contract import T
 from durable_flow.runtime._engine.passes import ActivePass
 from durable_flow.runtime.history import History
 from durable_flow.runtime.hooks._entities import Handover, LastCheck
@@ -44,7 +43,7 @@ class RequestOfPass:
             for name in self.calls
         )
 
-    def outside(self, work: Coroutine[object, object, T], /) -> Awaitable[T]:
+    def outside[T](self, work: Coroutine[object, object, T], /) -> Awaitable[T]:
         return work  # the workflow function runs on that loop
 
     def hand_over(self, report: object, check: LastCheck | None, /) -> None:

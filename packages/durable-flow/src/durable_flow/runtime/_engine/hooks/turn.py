@@ -1,9 +1,7 @@
 """Implements the turn hook."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Never, TypeVar, cast
+from typing import TYPE_CHECKING, Never, cast
 
 from durable_core import keys
 from durable_core.engines.steps import Again
@@ -16,8 +14,6 @@ if TYPE_CHECKING:
     from durable_flow.runtime.hooks._relay import FindObstacle, Relay
     from durable_flow.runtime.hooks.note import Notes
     from durable_flow.runtime.hooks.turn import TurnListener
-
-Listener = TypeVar("Listener", bound="TurnListener")
 
 
 class TurnsOfPass:
@@ -42,7 +38,7 @@ class TurnsOfPass:
         calls = self._active.calls
         return calls.main_task is None or calls.state.is_kept
 
-    def listener(self, create: Callable[[Notes], Listener], /) -> Listener:
+    def listener[Listener: TurnListener](self, create: Callable[[Notes], Listener], /) -> Listener:
         records = self._active.records
         hooks = records.hooks
         if create not in hooks.listeners:

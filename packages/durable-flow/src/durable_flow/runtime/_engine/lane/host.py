@@ -7,19 +7,17 @@
     cache, the loop's original methods are restored.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
-from typing import Protocol, TypeAlias, cast
+from typing import Protocol, cast
 
 from durable_core.errors import Misconfigured
 from durable_flow.runtime._introspection.callers import is_called_by_shield
 
-Function: TypeAlias = Callable[..., object]
-Arguments: TypeAlias = tuple[object, ...]
+type Function = Callable[..., object]
+type Arguments = tuple[object, ...]
 
 _HOST = "_durable_host"  # the attribute under which a wrapped loop has its `LoopHost`
 

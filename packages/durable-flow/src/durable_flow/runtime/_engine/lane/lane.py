@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from contextvars import Context, copy_context
 from functools import partial
 from time import monotonic
-from typing import TypeVar, cast
+from typing import cast
 from weakref import ref
 
 from durable_core.engines.failures import may_be_bug
@@ -31,8 +31,6 @@ from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._introspection.futures import error_in, is_of_as_completed, is_onlooker
 from durable_flow.runtime._introspection.owners import note_callers_as_wrappers
 from durable_flow.runtime._introspection.tasks import Task, outermost_coroutine
-
-T = TypeVar("T")
 
 _MOST_ROUNDS = 200  # after so many, a task counts as spinning: see `Lane._has_round`
 _SLICE = 0.002  # seconds after which the rest of the application runs
@@ -116,7 +114,7 @@ class Lane:
         self._is_wrapped = False  # its first task, by a task factory or a monitoring tool
         self._is_eager = False  # the task factory has started that task eagerly
 
-    def start(self, coroutine: Coroutine[object, object, T]) -> asyncio.Task[T]:
+    def start[T](self, coroutine: Coroutine[object, object, T]) -> asyncio.Task[T]:
         """Creates the first task of the lane, which has to await `entered`. `close` must follow."""
         try:
             self.host = LoopHost.enter(self._loop)

@@ -12,20 +12,18 @@ passed by then fires no timer, so the order does not record the deadline, and a 
 another path at that scope. A step's `timeout=` has no such limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextvars import Context, ContextVar
 from datetime import datetime
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from durable_flow.runtime._engine.branches import branch
 from durable_flow.runtime._engine.lane.host import Arguments, Function
 from durable_flow.runtime._introspection.callers import Setters, setters_of_timer
 from durable_flow.runtime._introspection.tasks import Task, awaited_futures
 
-Kind: TypeAlias = Literal["timeout", "scope", "wait", "sleep", "timer"]
+type Kind = Literal["timeout", "scope", "wait", "sleep", "timer"]
 """Of `asyncio.timeout` or `wait_for`; of anyio; of `asyncio.wait`; of a sleep; or any other."""
 
 _KINDS: dict[str, Kind] = {"wait_for": "timeout", "_wait": "wait", "sleep": "sleep"}

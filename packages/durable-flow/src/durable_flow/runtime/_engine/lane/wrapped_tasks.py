@@ -11,7 +11,7 @@ the cancelled sleep would count as never awaited. Tests: `test_wrapped_tasks.py`
 """
 
 from collections.abc import Coroutine
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core.engines.failures import may_be_bug
 from durable_flow.runtime._engine.branches import Branch, branch
@@ -20,7 +20,7 @@ from durable_flow.runtime._introspection.owners import is_of_tool, note_wrapping
 from durable_flow.runtime._introspection.references import containers_in
 from durable_flow.runtime._introspection.tasks import Task, outermost_coroutine
 
-AnyCoroutine: TypeAlias = Coroutine[object, object, object]
+type AnyCoroutine = Coroutine[object, object, object]
 
 
 def layers_of(coroutine: AnyCoroutine) -> list[AnyCoroutine]:

@@ -36,10 +36,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Generic, TypeVar, cast
+from typing import Never, cast
 from weakref import ref
 
-from durable_core.contract import Durable, E_contra, Failed, Finished, Pass, T, T_co, Wait
+from durable_core.contract import Durable, Failed, Finished, Pass, Wait
 from durable_core.engines import claim as claim_of_core
 from durable_core.engines.failures import is_exception_group, leaves, step_of
 from durable_core.engines.steps import Again, check_all_awaited, result_as_declared
@@ -83,14 +83,12 @@ from durable_flow.runtime._introspection.uncancellable import until_done
 from durable_flow.runtime._operations.carrying import carried_block
 from durable_flow.runtime.history._snoozes import SNOOZE
 
-R = TypeVar("R")  # `Run`, which is built on this module
-
 BUDGET = claim_of_core.BUDGET
 """The default of `budget`: how long a claim is granted for."""
 
 
 @dataclass(frozen=True, slots=True)
-class PassResult(Generic[T_co]):
+class PassResult[T]:
     """How a pass ended without raising.
 
     Attributes:
@@ -103,13 +101,13 @@ class PassResult(Generic[T_co]):
             message, and `None` if the workflow did not read the inbox.
     """
 
-    outcome: Finished[T_co] | tuple[Wait, ...]
+    outcome: Finished[T] | tuple[Wait, ...]
     hidden: tuple[str, ...]
     unasked: tuple[str, ...]
     seen: str | None
 
 
-class ActivePass(Generic[E_contra]):
+class ActivePass[E = Never]:
     """One pass of a workflow, which `execute_pass` runs.
 
     The owner uses this object to interrupt the pass, and to write the records that the pass leaves
@@ -120,25 +118,25 @@ class ActivePass(Generic[E_contra]):
 
     def __init__(
         self,
-        records: Records[E_contra],
-        durable: Durable[E_contra] | None = None,
+        records: Records[E],
+        durable: Durable[E] | None = None,
         *,
-        interceptor: StepInterceptor[E_contra] | None = None,
+        interceptor: StepInterceptor[E] | None = None,
         cache: Policy | None = None,
     ) -> None:
         claim = records.claim
         self._workflow = claim.holder.workflow
         check_workflow(self._workflow)
-        self.records: Records[E_contra] = records
+        self.records: Records[E] = records
         self.calls: Calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
         if interceptor is not None:
             self.calls.lane.habits.when_found = interceptor.on_asyncio_warning
         self._state = self.calls.state
         records.claim.store = durable
-        self.replay: Replay[E_contra] = Replay(self.calls, records, durable, interceptor)
+        self.replay: Replay[E] = Replay(self.calls, records, durable, interceptor)
         self._cancellation = self.replay.cancellation
         self._listening = Listening(self.replay)
-        self.steps: Steps[E_contra] = Steps(self.replay, self._listening)
+        self.steps: Steps[E] = Steps(self.replay, self._listening)
         self.waits: Waits = Waits(self.replay, self._listening)
         self._durable = durable
         self._dropped = DroppedChildren(self.replay, durable)
@@ -242,7 +240,7 @@ class ActivePass(Generic[E_contra]):
         ]  # also the worker's exceptions
         return [*holders, *map(vars, holders), *failed, *cancelled]
 
-    async def execute(self, body: Callable[[R], Awaitable[T]], run: R) -> PassResult[T]:
+    async def execute[R, T](self, body: Callable[[R], Awaitable[T]], run: R) -> PassResult[T]:
         """Implements `execute_pass`."""
         if OUTCOME in self.records:
             return self._result_of(Finished(cast(T, self.records[OUTCOME])))  # as in `_outcome_of`
@@ -251,13 +249,15 @@ class ActivePass(Generic[E_contra]):
             await date_before_pass(self.records)
         return self._result_of(await self._run_main_task(self._start_main_task(body, run)))
 
-    def _start_main_task(self, function: Callable[[R], Awaitable[T]], run: R) -> asyncio.Task[T]:
+    def _start_main_task[R, T](
+        self, function: Callable[[R], Awaitable[T]], run: R
+    ) -> asyncio.Task[T]:
         task = self.calls.main_task = self.calls.lane.start(self._call_function(function, run))
         if self._keeping is not None:
             task.add_done_callback(self._keeping.stop)
         return task
 
-    def _result_of(self, outcome: Finished[T] | tuple[Wait, ...]) -> PassResult[T]:
+    def _result_of[T](self, outcome: Finished[T] | tuple[Wait, ...]) -> PassResult[T]:
         unasked: tuple[str, ...] = ()
         if isinstance(outcome, Finished):
             unasked = self.replay.unasked
@@ -336,7 +336,7 @@ class ActivePass(Generic[E_contra]):
 
     # How a pass ends
 
-    async def _run_main_task(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
+    async def _run_main_task[T](self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
         """Waits for the workflow and returns how the pass ended.
 
         Cancelling this call cancels the workflow function, and waits for the calls in flight.
@@ -393,7 +393,7 @@ class ActivePass(Generic[E_contra]):
             self._left_behind = []
             await self._stop_saving()
 
-    async def _join_branches(self, task: asyncio.Task[T]) -> None:
+    async def _join_branches[T](self, task: asyncio.Task[T]) -> None:
         """Stage 1: waits until the workflow function has ended, and no call is left.
 
         After a return the other branches run until idle. Then the rest is cancelled.
@@ -408,7 +408,7 @@ class ActivePass(Generic[E_contra]):
             self._cancellation.close()  # first: it notes the waits that the next line cancels
             await until_done(calls.close(), calls.cancel)
 
-    async def _settle_failures(self, task: asyncio.Task[T]) -> bool:
+    async def _settle_failures[T](self, task: asyncio.Task[T]) -> bool:
         """Stage 2: returns whether another pass is needed, however the function has ended.
 
         That pass has to run a postponed cleanup, or to raise `Cancelled` in a call that has failed.
@@ -457,7 +457,7 @@ class ActivePass(Generic[E_contra]):
             for leaf in leaves(error)
         )
 
-    async def _write_closing_records(self, task: asyncio.Task[T]) -> None:
+    async def _write_closing_records[T](self, task: asyncio.Task[T]) -> None:
         """Stage 3: records how the pass got to its end, and then what follows from that end."""
         order = self.replay.order
         try:
@@ -485,7 +485,7 @@ class ActivePass(Generic[E_contra]):
         finally:
             del task  # as in `_run_main_task`
 
-    async def _cancel_dropped(self, task: asyncio.Task[T]) -> None:
+    async def _cancel_dropped[T](self, task: asyncio.Task[T]) -> None:
         """Cancels the dropped children of a pass that suspends or fails. [RUN-CHILD-CANCELLABLE]"""
         if self._state.lost is not None or self._state.aborted is not None:
             return
@@ -502,7 +502,7 @@ class ActivePass(Generic[E_contra]):
         if calls := [wait.key for wait in self._state.suspended if wait.kind == "child"]:
             await self.children.start_lost(calls)
 
-    async def _check_missed_calls(self, task: asyncio.Task[T]) -> None:
+    async def _check_missed_calls[T](self, task: asyncio.Task[T]) -> None:
         """Raises if the cleanup of a cancelled workflow misses calls. [RUN-ADDED-REFUSED]"""
         if self._state.lost is not None or self._state.aborted is not None:
             return
@@ -539,7 +539,7 @@ class ActivePass(Generic[E_contra]):
         await self._cancellation.choose_call()
         self._state.suspended += self.replay.order.deadlines.waits
 
-    def _is_ending_final(self, task: asyncio.Task[T]) -> bool:
+    def _is_ending_final[T](self, task: asyncio.Task[T]) -> bool:
         """Returns whether a later pass has to end in the same way.
 
         A retry after any other error may go another way. [RUN-ORDER]
@@ -554,7 +554,7 @@ class ActivePass(Generic[E_contra]):
             isinstance(leaf, (StepFailed, GiveUp, Cancelled)) for leaf in leaves(error)
         )
 
-    def _failed_calls(self, task: asyncio.Task[T]) -> tuple[Wait, ...]:
+    def _failed_calls[T](self, task: asyncio.Task[T]) -> tuple[Wait, ...]:
         """Returns the calls at which a cancelled workflow has failed. [RUN-CANCEL-FAILED]
 
         If it has not, they are the cleanup steps that it has left behind. [RUN-CANCEL-CLEANUP]
@@ -568,7 +568,7 @@ class ActivePass(Generic[E_contra]):
             error, self.called, self.replay.just_failed, may_be_outdated=self.may_be_outdated
         )
 
-    async def _call_function(self, function: Callable[[R], Awaitable[T]], run: R) -> T:
+    async def _call_function[R, T](self, function: Callable[[R], Awaitable[T]], run: R) -> T:
         """Calls the workflow function, in the main task.
 
             sys.exit(2)  # in the workflow function
@@ -636,7 +636,7 @@ class ActivePass(Generic[E_contra]):
         if self._left_behind:
             self._state.note_return()
 
-    def _ending_of(self, task: asyncio.Task[T]) -> BaseException | None:
+    def _ending_of[T](self, task: asyncio.Task[T]) -> BaseException | None:
         """Returns the error of the workflow, or else of a cleanup that has failed afterwards.
 
             await asyncio.gather(book(run, "a"), book(run, "b"))  # the cleanup of "b" raises once
@@ -652,7 +652,7 @@ class ActivePass(Generic[E_contra]):
         error = retrieve_error(task)
         return None if error is None else self._own_error(error)
 
-    def _outcome_of(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
+    def _outcome_of[T](self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
         """Stage 4: returns what the end of the main task means for the pass, or raises it."""
         error = None
         try:
@@ -755,5 +755,5 @@ def _interrupts_suspension(error: BaseException) -> bool:
     return any(isinstance(one, Suspended) for one in context)
 
 
-def _has_returned(task: asyncio.Task[T]) -> bool:
+def _has_returned[T](task: asyncio.Task[T]) -> bool:
     return not task.cancelled() and task.exception() is None

@@ -10,10 +10,10 @@
 
 import sys
 from itertools import islice
-from typing import Generic
+from typing import Never
 
 from durable_core import keys
-from durable_core.contract import E_contra, Finished, Torn
+from durable_core.contract import Finished, Torn
 from durable_core.parsing import Parser, parsed
 from durable_flow.runtime._engine.passes.active_pass import ActivePass
 from durable_flow.runtime._functions.arguments import NOTHING
@@ -24,7 +24,7 @@ from durable_flow.runtime._step_options import Returns, parser_of_step
 _BATCH = 256  # records that are decoded in one round of the event loop
 
 
-class ReadAhead(Generic[E_contra]):
+class ReadAhead[E = Never]:
     """Replays steps for a thread that alternates with the workflow's task.
 
     `take` and `note_caller` are for the workflow's thread, while the task waits. The other methods
@@ -37,7 +37,7 @@ class ReadAhead(Generic[E_contra]):
     Test: `test_a_replay_switches_threads_once_for_many_steps`.
     """
 
-    def __init__(self, active: ActivePass[E_contra]) -> None:
+    def __init__(self, active: ActivePass[E]) -> None:
         self._replay = active.replay
         self._records = active.records
         self._upcoming = iter(active.records.loaded)

@@ -9,8 +9,9 @@ import asyncio
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from datetime import datetime
+from typing import Never
 
-from durable_core.contract import E_contra, Wait
+from durable_core.contract import Wait
 from durable_core.errors import Fenced
 from durable_core.keys import CANCEL, FAILED_SINCE_CANCEL
 from durable_flow.runtime._engine.cancellation.cleanups import note_failed_cleanup
@@ -27,7 +28,7 @@ from durable_flow.runtime.history.signals import Signal
 from durable_flow.runtime.hooks._policies import StepPolicies
 
 
-class WorkerPass(ActivePass[E_contra]):
+class WorkerPass[E = Never](ActivePass[E]):
     """A pass that a worker runs. A subclass, because `ActivePass` is public."""
 
     def follow(self, head_start: HeadStart) -> None:

@@ -3,12 +3,11 @@
 from collections.abc import Callable, Mapping
 from contextvars import Context
 from datetime import timedelta
-from typing import TypeAlias
 
 from durable_flow.runtime.hooks.turn import TurnListener
 
-OnFailure: TypeAlias = Callable[[str, str, Exception, timedelta | None], object]
-OnRaised: TypeAlias = Callable[[BaseException, Context], None]
+type OnFailure = Callable[[str, str, Exception, timedelta | None], object]
+type OnRaised = Callable[[BaseException, Context], None]
 
 
 class PassHooks:

@@ -6,7 +6,6 @@
 """
 
 # pyright: reportPrivateUsage=false
-from __future__ import annotations
 
 from functools import partial
 from typing import TYPE_CHECKING

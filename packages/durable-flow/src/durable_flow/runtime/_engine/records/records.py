@@ -1,19 +1,17 @@
 """`Records`: a pass's view of the workflow's records, and the methods that add records."""
 
-from __future__ import annotations
-
 from bisect import bisect_right, insort
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, suppress
 from datetime import datetime, timedelta
 from functools import partial
 from itertools import chain, count, filterfalse, islice, takewhile
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING, Never
 
 from durable_core.backend import sizes
 from durable_core.backend.crossings import on_behalf_of
 from durable_core.codec import Decoded, first_by_value
-from durable_core.contract import Checkpointer, E_contra, Failed, Pass, Recorded
+from durable_core.contract import Checkpointer, Failed, Pass, Recorded
 from durable_core.engines.failures import Details, details_of
 from durable_core.engines.records import (
     BACKOFF,
@@ -102,7 +100,7 @@ class _Extended(Mapping[str, object]):
         return len(self._first) + len(self.added)
 
 
-class Records(Generic[E_contra]):
+class Records[E = Never]:
     """The loaded records, and the records that came since.
 
     Each caller gets a separate value, decoded on access or copied. [RUN-OWN-COPY] `loaded` and
@@ -121,12 +119,12 @@ class Records(Generic[E_contra]):
 
     def __init__(
         self,
-        checkpointer: Checkpointer[E_contra],
+        checkpointer: Checkpointer[E],
         claim: Claim,
         loaded: Mapping[str, object],
         observer: Observer | None,
     ) -> None:
-        self.checkpointer: Checkpointer[E_contra] = checkpointer
+        self.checkpointer: Checkpointer[E] = checkpointer
         self.claim: Claim = claim
         self.workflow: str = claim.holder.workflow
         self.hooks: PassHooks = PassHooks()

@@ -10,11 +10,9 @@ from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence, Sized
 from contextvars import Context, copy_context
 from itertools import islice
-from typing import Generic
 
 from durable_core import keys
 from durable_core.backend import sizes
-from durable_core.contract import T
 from durable_core.engines.stores import thresholds
 from durable_core.errors import Misconfigured
 from durable_flow.runtime._engine.records.records import Records
@@ -22,7 +20,7 @@ from durable_flow.runtime._engine.records.records import Records
 _WINDOW = 256
 
 
-def items_of(records: Records, key: str, items: Iterable[T]) -> list[T]:
+def items_of[T](records: Records, key: str, items: Iterable[T]) -> list[T]:
     """Returns the items of an `each` or a `children` as a list. [RUN-SIZE]
 
         await run.each("page", fetch, pages)  # has begun, and a deploy lowers `SizeLimits(items=)`
@@ -52,7 +50,7 @@ def items_of(records: Records, key: str, items: Iterable[T]) -> list[T]:
     )
 
 
-class Window(Generic[T]):
+class Window[T]:
     """Runs a step for each item, and begins the next one whenever there is room.
 
         await run.each("page", fetch, range(10_000), retry=Retry())

@@ -6,9 +6,10 @@ from datetime import timedelta
 from functools import cached_property, partial
 from itertools import repeat
 from types import MethodType
+from typing import Never
 
 from durable_core import Retry, keys
-from durable_core.contract import E_contra, Recorded, T, Torn, Wait
+from durable_core.contract import Recorded, Torn, Wait
 from durable_core.engines.steps import Planned, check_result_type, returning_declared
 from durable_core.errors import (
     Misconfigured,
@@ -33,7 +34,7 @@ from durable_flow.runtime._engine.steps.limits import Limits
 from durable_flow.runtime._engine.steps.neighbours import Neighbours
 from durable_flow.runtime._engine.steps.tables import StepTables
 from durable_flow.runtime._engine.suspension import Call, Each
-from durable_flow.runtime._functions.arguments import NOTHING, StepFunction, Ts
+from durable_flow.runtime._functions.arguments import NOTHING, StepFunction
 from durable_flow.runtime._functions.step_transaction import attempted
 from durable_flow.runtime._step_options import (
     EachOptions,
@@ -56,10 +57,10 @@ _SAVED = (
 _FOR_NONE = ", for example returns=optional(str) for None"
 
 
-class Steps(StepTables[E_contra]):
+class Steps[E = Never](StepTables[E]):
     """Implements `step`, `each` and `transact` for one pass."""
 
-    def __init__(self, replay: Replay[E_contra], listening: Listening) -> None:
+    def __init__(self, replay: Replay[E], listening: Listening) -> None:
         super().__init__(replay.records)
         self._replay = replay
         self._listening = listening
@@ -109,7 +110,7 @@ class Steps(StepTables[E_contra]):
         self._checkpoints = earlier._checkpoints
         self.policies.update(earlier.policies)  # the pass may end before its function sets them
 
-    async def step(
+    async def step[*Ts](
         self,
         key: str,
         function: StepFunction[*Ts],
@@ -232,7 +233,7 @@ class Steps(StepTables[E_contra]):
         if not policy.has_marked_shield:
             await mark_shield(call, self._records, self._calls.state)
 
-    async def _run_attempts(
+    async def _run_attempts[*Ts](
         self,
         call: Call,
         function: StepFunction[*Ts],
@@ -355,7 +356,7 @@ class Steps(StepTables[E_contra]):
         if self._calls.state.has_returned:
             self._replay.late.note_call(call.key, None, self._replay.line_of_call())
 
-    def _prepare(
+    def _prepare[*Ts](
         self,
         key: str,
         function: StepFunction[*Ts],
@@ -432,7 +433,7 @@ class Steps(StepTables[E_contra]):
             _leave_line(call, entrance)
             raise
 
-    async def each(
+    async def each[T](
         self,
         step: Callable[..., Awaitable[object]],
         key: str,
@@ -503,8 +504,8 @@ class Steps(StepTables[E_contra]):
         finally:
             del ended, errors, error  # avoids a reference cycle through their tracebacks
 
-    async def transact(
-        self, key: str, effect: E_contra, returns: Parser[T], within: timedelta | None
+    async def transact[T](
+        self, key: str, effect: E, returns: Parser[T], within: timedelta | None
     ) -> T:
         """Implements `Run.transact`. [CKP-TRANSACT-ONCE]"""
         if within is not None:
@@ -527,7 +528,7 @@ class Steps(StepTables[E_contra]):
             raise
 
     async def _run_transaction(
-        self, call: Call, effect: E_contra, within: timedelta | None, parse: Parser[object]
+        self, call: Call, effect: E, within: timedelta | None, parse: Parser[object]
     ) -> Recorded:
         """Has the store apply an operation and record the result, in one transaction.
 

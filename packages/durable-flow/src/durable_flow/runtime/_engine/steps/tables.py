@@ -3,10 +3,9 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Generic, cast
+from typing import Never, cast
 
 from durable_core import keys
-from durable_core.contract import E_contra
 from durable_core.engines.records import idempotency_key
 from durable_core.engines.values import is_async_def
 from durable_core.errors import ReservedKey
@@ -23,10 +22,10 @@ from durable_flow.runtime._steps.wrapping import wrapped
 from durable_flow.runtime.hooks._policies import ORDINARY, StepPolicies
 
 
-class StepTables(Generic[E_contra]):
+class StepTables[E = Never]:
     """What `Steps` shares with the steps of a `HeadStart`."""
 
-    def __init__(self, records: Records[E_contra]) -> None:
+    def __init__(self, records: Records[E]) -> None:
         self._records = records
         self._workflow = records.workflow
         self._loop = asyncio.get_running_loop()

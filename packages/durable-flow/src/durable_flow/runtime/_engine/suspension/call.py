@@ -13,7 +13,7 @@ from collections.abc import (
 from dataclasses import dataclass
 from typing import NoReturn, Protocol
 
-from durable_core.contract import T, Wait
+from durable_core.contract import Wait
 from durable_core.frozen import contextmanager
 from durable_flow.runtime._engine.lane.timers import Timer
 from durable_flow.runtime._engine.suspension.outside import Outside
@@ -78,7 +78,7 @@ class Call:
     def follow(self, wait: Wait, /) -> None:
         self._following = wait
 
-    async def complete(self, request: Coroutine[object, object, T], /) -> T:
+    async def complete[T](self, request: Coroutine[object, object, T], /) -> T:
         asking = asyncio.create_task(request)
         await until_done(asking, self.interrupted)
         return asking.result()

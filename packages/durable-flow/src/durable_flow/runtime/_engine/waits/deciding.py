@@ -13,11 +13,11 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
 from itertools import takewhile
-from typing import Generic, cast
+from typing import cast
 
 from durable_core import keys
 from durable_core.codec import is_same_value
-from durable_core.contract import Durable, Recorded, T, Wait, Written
+from durable_core.contract import Durable, Recorded, Wait, Written
 from durable_core.engines.steps import check_timeout
 from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, check_parser, parsed
@@ -33,7 +33,7 @@ from durable_flow.runtime.history._sagas import TIMED_OUT
 _LOOK_AT_PARENT = timedelta(minutes=1)  # a cancellation wakes the child, and a shield does not
 
 
-class DecidingWait(Generic[T]):
+class DecidingWait[T]:
     """One such wait in one pass.
 
     Attributes:

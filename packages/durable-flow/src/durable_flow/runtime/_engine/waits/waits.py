@@ -5,7 +5,7 @@ from functools import cached_property, partial
 
 from durable_core import keys
 from durable_core.codec import is_same_value
-from durable_core.contract import Entry, Recorded, T, Wait
+from durable_core.contract import Entry, Recorded, Wait
 from durable_core.engines.failures import mark_step
 from durable_core.engines.steps import check_end, check_timeout, check_timeout_of_wait, deadline_of
 from durable_core.engines.stores import thresholds
@@ -161,7 +161,7 @@ class Waits:
 
     # Answers
 
-    async def awaiting(
+    async def awaiting[T](
         self, key: str, returns: Parser[T], timeout: timedelta | None, default: object
     ) -> T:
         """Implements `Run.awaiting`.
@@ -210,7 +210,7 @@ class Waits:
         """Returns the name of the next wait for a signal. [RUN-AWAIT-AGAIN]"""
         return self._later.name_for(key, returns, timeout)
 
-    async def await_named(
+    async def await_named[T](
         self,
         key: str,
         returns: Parser[object],
@@ -258,7 +258,7 @@ class Waits:
         if interceptor is None or interceptor.records_as_worker:
             await self._read_answers.record(self._replay.called)
 
-    async def input(self, returns: Parser[T]) -> T:
+    async def input[T](self, returns: Parser[T]) -> T:
         """Implements `Run.input`. [RUN-START]
 
             try:
@@ -293,7 +293,7 @@ class Waits:
                 )
             raise
 
-    async def _wait_for_answer(
+    async def _wait_for_answer[T](
         self, call: Call, returns: Parser[T], timeout: timedelta | None, default: object
     ) -> Recorded:
         """Waits, and records a signal or the default. A client's answer is a record already."""
@@ -330,7 +330,7 @@ class Waits:
 
     # The inbox
 
-    async def read_inbox(
+    async def read_inbox[T](
         self,
         key: str,
         returns: Parser[T],

@@ -1,7 +1,7 @@
 """One call, as a history shows it."""
 
 from datetime import datetime
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from durable_core import keys
 from durable_core.engines.records import (
@@ -28,7 +28,7 @@ from durable_flow.runtime.history._times import background_key, background_retri
 from durable_flow.runtime.history.reader._events import Kind, kind_of
 from durable_flow.runtime.history.waiters import awaited_by
 
-How: TypeAlias = Literal["value", "failed", "gave up", "raised", "cancelled", "skipped", "unknown"]
+type How = Literal["value", "failed", "gave up", "raised", "cancelled", "skipped", "unknown"]
 
 _OWN_PREFIXES = (
     *VALUE_PREFIXES,

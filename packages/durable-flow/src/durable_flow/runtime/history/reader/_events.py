@@ -1,7 +1,7 @@
 """What each record says about a call."""
 
 from collections.abc import Container
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from durable_core import keys
 from durable_core.engines.records import IN_HANDLER, History, read_attempt
@@ -14,8 +14,8 @@ from durable_flow.runtime.history._reads import is_empty_read
 from durable_flow.runtime.history._sagas import AT_FINISH, ENTERED
 from durable_flow.runtime.history._times import moment_at
 
-Kind: TypeAlias = Literal["step", "wait", "sleep", "clock", "read", "child", "result_of", "unknown"]
-What: TypeAlias = Literal[
+type Kind = Literal["step", "wait", "sleep", "clock", "read", "child", "result_of", "unknown"]
+type What = Literal[
     "began",
     "deadline",
     "attempt began",

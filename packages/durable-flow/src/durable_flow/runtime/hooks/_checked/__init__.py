@@ -6,7 +6,6 @@ paths pay for no check.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from durable_flow.runtime.hooks import Hooks
 from durable_flow.runtime.hooks._checked.attempt import CheckedAttempts
@@ -17,8 +16,6 @@ from durable_flow.runtime.hooks.gate import Gates
 from durable_flow.runtime.hooks.note import Notes
 from durable_flow.runtime.hooks.turn import TurnListener, Turns
 from durable_flow.runtime.hooks.wait import Waits
-
-_Listener = TypeVar("_Listener", bound=TurnListener)
 
 
 class CheckedHooks:
@@ -64,7 +61,7 @@ class _CheckedTurns:
     def has_ended(self) -> bool:
         return self._turns.has_ended
 
-    def listener(self, create: Callable[[Notes], _Listener], /) -> _Listener:
+    def listener[Listener: TurnListener](self, create: Callable[[Notes], Listener], /) -> Listener:
         return self._turns.listener(_WithCheckedNotes(create))
 
     def never_cache(self) -> None:
@@ -72,10 +69,10 @@ class _CheckedTurns:
 
 
 @dataclass(frozen=True)
-class _WithCheckedNotes(Generic[_Listener]):
+class _WithCheckedNotes[Listener: TurnListener]:
     """Compares as `create` does, by which the pass finds the listener again."""
 
-    create: Callable[[Notes], _Listener]
+    create: Callable[[Notes], Listener]
 
-    def __call__(self, notes: Notes) -> _Listener:
+    def __call__(self, notes: Notes) -> Listener:
         return self.create(CheckedNotes(notes))

@@ -1,15 +1,12 @@
 """Checks what the code of a library returns to the engine."""
 
 from datetime import datetime
-from typing import TypeVar
 
 from durable_core import keys
 from durable_core.contract import Wait
 from durable_core.errors import Misconfigured, shortened
 
 _MOST_WITHOUT_WAIT = 10  # a few are no slip: a time may pass while the store is asked
-
-_T = TypeVar("_T")
 
 
 class Answers:
@@ -20,7 +17,7 @@ class Answers:
         self._call = f"{key!r} of workflow {workflow!r}"
         self._without_wait = 0  # in a row
 
-    def typed(self, value: object, expected: type[_T], what: str) -> _T:
+    def typed[T](self, value: object, expected: type[T], what: str) -> T:
         """Returns a value, or raises `TypeError` if it has another type."""
         if not isinstance(value, expected):
             raise self.wrong_type(value, f"a {expected.__name__}", what)

@@ -20,7 +20,7 @@ features that it uses. The other functions here serve where no feature has been 
 from collections.abc import Callable, Coroutine, Mapping
 from datetime import timedelta
 
-from durable_core.contract import Durable, E
+from durable_core.contract import Durable
 from durable_core.keys import CANCEL, PARENT, SCHEDULE, STARTED
 from durable_flow.runtime._marks import is_of_closed_limit as is_waived
 from durable_flow.runtime.history._child_ids import is_group
@@ -112,7 +112,7 @@ def pick_at_end(turn: TurnView, ending: str) -> list[Feature]:
 # Before a turn has features
 
 
-def function_of_features(
+def function_of_features[E](
     store: Durable[E], workflow: str, find: Callable[[str], WorkflowFunction[E] | None]
 ) -> WorkflowFunction[E] | None:
     """Returns the function for an id with `OWN_PREFIX`, or for a name with `DERIVED_SUFFIX`.

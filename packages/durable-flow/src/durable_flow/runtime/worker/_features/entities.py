@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TypeAlias, cast
+from typing import cast
 
 from durable_core import Retry
 from durable_core.contract import Catalog, Checkpointer, Failed, Wait, offers
@@ -27,10 +27,10 @@ from durable_flow.runtime.worker._features.view import TurnView
 from durable_flow.runtime.worker._features.workers_turn import WorkersTurn, delete_request
 from durable_flow.runtime.worker._settings import may_log_messages
 
-RunLine: TypeAlias = Callable[[LineTurn], Awaitable[LineOutcome]]
+type RunLine = Callable[[LineTurn], Awaitable[LineOutcome]]
 
 # Returns the wait of a line, if that has to go on waiting whatever its inbox has.
-WaitOn: TypeAlias = Callable[[Checkpointer, str, datetime], Awaitable[Wait | None]]
+type WaitOn = Callable[[Checkpointer, str, datetime], Awaitable[Wait | None]]
 
 _LONGEST_FOR_LINE = timedelta(minutes=1)
 _NO_ENTITY = HandBack(

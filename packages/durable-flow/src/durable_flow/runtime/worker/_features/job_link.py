@@ -28,7 +28,6 @@ from durable_core import keys
 from durable_core.contract import (
     Catalog,
     Durable,
-    E,
     Failed,
     Finished,
     Prioritizer,
@@ -65,7 +64,7 @@ from durable_flow.runtime.worker._settings import WorkflowFunction
 class Handled(Protocol):
     """A workflow function with a failure handler for some or all keys, which only a job has."""
 
-    def failure_handler(self, store: Durable[E], key: str, /) -> WorkflowFunction[E] | None:
+    def failure_handler[E](self, store: Durable[E], key: str, /) -> WorkflowFunction[E] | None:
         """Returns the handler's function. `key` is the part after the name in either id."""
         ...
 
@@ -81,7 +80,7 @@ def as_handled(function: object) -> Handled | None:
     return cast("Handled", function) if has_handler else None  # only jobs have that method
 
 
-def handler_for(
+def handler_for[E](
     store: Durable[E], workflow: str, find: Callable[[str], object]
 ) -> WorkflowFunction[E] | None:
     """Returns the function for the id of a handler. `find` returns the job of a name."""

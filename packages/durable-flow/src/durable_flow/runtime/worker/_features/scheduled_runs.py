@@ -6,7 +6,7 @@ from functools import cache, partial
 from typing import Protocol, cast
 
 from durable_core import Retry, keys
-from durable_core.contract import Durable, E, Wait
+from durable_core.contract import Durable, Wait
 from durable_core.engines.failures import log, reason_of
 from durable_core.errors import DurableError
 from durable_flow.runtime.history._schedules import SCHEDULES_TURN, admission_key
@@ -73,7 +73,7 @@ def _may_be_outage(error: BaseException | None) -> bool:
     return not isinstance(error, (DurableError, ValueError, TypeError))
 
 
-def function_for(store: Durable[E], find: Callable[[str], object]) -> WorkflowFunction[E] | None:
+def function_for[E](store: Durable[E], find: Callable[[str], object]) -> WorkflowFunction[E] | None:
     """Returns the workflow function of all schedules, if it is installed."""
     make = function_of_schedules()
     if make is None:
