@@ -232,3 +232,22 @@ with ThreadPoolExecutor(len(uses)) as threads:
     print(len(list(threads.map(lambda use: (together.wait(), use()), uses))))
 """
     assert run_program(CLIENT + program) == ["8"]
+
+
+def test_a_worker_handles_the_key_of_an_entity_that_its_program_does_not_import(run_program):
+    run_program(CLIENT + DECLARATIONS + SENDS)
+    program = """
+import asyncio
+import durable_flow.runtime as runtime
+
+async def basket(run):
+    print("called")
+
+async def main():
+    async with runtime.open("sqlite:///store.db") as store:
+        await runtime.Worker(store).settle([basket])
+        print((await runtime.status(store, "basket/ada")).state)
+
+asyncio.run(main())
+"""
+    assert run_program(program) == ["retrying"]  # left to a worker that has the entity

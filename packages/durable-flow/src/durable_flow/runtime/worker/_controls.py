@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 from durable_core.contract import Delivery
 from durable_flow.runtime.worker import Worker
+from durable_flow.runtime.worker._features import load_registrations
 from durable_flow.runtime.worker._left_threads import LeftThreads
 from durable_flow.runtime.worker._loop import Loop, TakesTurns
 from durable_flow.runtime.worker._os_signals import reset_in_forks
@@ -28,6 +29,7 @@ __all__ = [
     "is_postponed",
     "label_of",
     "left_threads_of",
+    "load_registrations",
     "queue_names",
     "queue_of_pass",
     "reset_in_forks",

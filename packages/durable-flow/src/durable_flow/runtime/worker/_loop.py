@@ -46,7 +46,7 @@ from durable_flow.runtime.worker._cache import Cache
 from durable_flow.runtime.worker._crash_loops import CrashLoopDetector
 from durable_flow.runtime.worker._decisions import SHUTTING_DOWN, HandBack
 from durable_flow.runtime.worker._drain import Grace
-from durable_flow.runtime.worker._features import chore_of
+from durable_flow.runtime.worker._features import chores_of
 from durable_flow.runtime.worker._lease import Lease
 from durable_flow.runtime.worker._left_threads import LeftThreads
 from durable_flow.runtime.worker._outage import Outage
@@ -485,7 +485,7 @@ class Loop[E]:
                     turn.watch_budget()
                     if turn.may_leave_wait_lists:
                         renewals.create_task(turn.leave_wait_lists())
-                    if (chore := chore_of(turn.view)) is not None:
+                    for chore in chores_of(turn.view):
                         renewals.create_task(chore)
                 if not skips_tick:
                     self._renew_due_turns(renewals, interval)

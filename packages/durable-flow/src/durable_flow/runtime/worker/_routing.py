@@ -52,7 +52,7 @@ from durable_flow.runtime.history._engine_mark import NEEDS_LATER_RELEASE
 from durable_flow.runtime.history._traces import POSTPONED
 from durable_flow.runtime.run import Run
 from durable_flow.runtime.worker._decisions import HandBack
-from durable_flow.runtime.worker._features import DERIVED_SUFFIX, OWN_PREFIX, function_of_features
+from durable_flow.runtime.worker._features import route_by_prefix, route_by_suffix
 from durable_flow.runtime.worker._settings import (
     WorkerSettings,
     WorkflowFunction,
@@ -160,14 +160,14 @@ class Router[E]:
 
     def find(self, workflow: str) -> WorkflowFunction[E] | None:
         """Returns the function that runs a workflow, if this worker has the function."""
-        if workflow.startswith(OWN_PREFIX):
-            return function_of_features(self._settings.durable, workflow, self.find)
+        if route := route_by_prefix(workflow):
+            return route(self._settings.durable, workflow, self.find)
         name = _name_of(workflow)
         if name == GROUP:
             return _run_group
         function = self._for_all or self._by_name.get(name)
-        if function is None and name.endswith(DERIVED_SUFFIX):
-            return function_of_features(self._settings.durable, workflow, self.find)
+        if function is None and (route := route_by_suffix(name)):
+            return route(self._settings.durable, workflow, self.find)
         if function is None and name == workflow:
             return self._by_name.get("")
         return function

@@ -24,6 +24,7 @@ from durable_flow.runtime.events import Observer, Serving, notify
 from durable_flow.runtime.execution import BUDGET
 from durable_flow.runtime.run.caching import WorkflowCache
 from durable_flow.runtime.worker._drain import Grace
+from durable_flow.runtime.worker._features import load_registrations
 from durable_flow.runtime.worker._left_threads import LeftThreads
 from durable_flow.runtime.worker._loop import Loop, Stage, TakesTurns
 from durable_flow.runtime.worker._os_signals import call_on_signals, quiet_interrupt
@@ -250,6 +251,7 @@ class Worker[E]:
             raise Misconfigured(
                 "this worker is already running: use one `run` or `settle` at a time"
             )
+        load_registrations()
         finish_own_imports()
         each = [on_view(self, view) for view in views_of(self.durable, self.queues)]
         served = cast("WorkflowFunctions[E]", functions)  # a job takes a `Run` too

@@ -18,6 +18,7 @@ from durable_flow import inputs as inputs
 from durable_flow.inputs._objects import make_working_directory_importable
 from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
 from durable_flow.runtime.events import log
+from durable_flow.runtime.worker._controls import load_registrations
 from durable_flow.worker._frameworks import Framework, load_framework
 from durable_flow.worker._limits import Limits
 from durable_flow.worker._logging import configure_logging
@@ -154,6 +155,7 @@ def _import_application(settings: Settings) -> Framework | None:
     url = settings.store or (framework.store_url() if framework else os.environ.get("DURABLE_URL"))
     with suppress(ImportError, Misconfigured):  # the first process says what is wrong
         _import_store(url or "")
+    load_registrations()
     finish_own_imports()
     log.disabled = False  # `dictConfig` disables the loggers that exist when it is called
     return framework

@@ -1,4 +1,4 @@
-"""The worker's half of the turn hook: what jobs, children and the like add to a turn.
+"""The worker's half of the turn hook: what features and children add to a turn.
 
 The worker imports only this module. It picks the features of a turn as it learns more about the
 workflow, and calls each moment of `Feature` on them in that order. So a workflow pays only for the
@@ -6,6 +6,7 @@ features that it uses. The other functions here serve where no feature has been 
 
 | module | job |
 | --- | --- |
+| `registration` | how a feature says which turns it takes part in |
 | `feature`, `view` | the moments of a turn, and what a feature sees of it |
 | `parent` | reports the end of a child |
 | `groups` | hands on the idle slots of `run.children` |
@@ -17,48 +18,45 @@ features that it uses. The other functions here serve where no feature has been 
 | `closed_limits` | retries without end at a `Limit` of 0 |
 """
 
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Mapping
 from datetime import timedelta
+from functools import cache
+from pkgutil import resolve_name
 
-from durable_core.contract import Durable
-from durable_core.keys import CANCEL, PARENT, SCHEDULE, STARTED
+from durable_core.keys import CANCEL, PARENT, STARTED
+from durable_flow._registered import WITH_WORKER
 from durable_flow.runtime._marks import is_of_closed_limit as is_waived
 from durable_flow.runtime.history._child_ids import is_group
-from durable_flow.runtime.history._entities import ignores_cancel, role_of, with_cancel_ignored
-from durable_flow.runtime.history._handlers import HANDLER_SUFFIX as DERIVED_SUFFIX
-from durable_flow.runtime.history._schedules import schedule_name_of
-from durable_flow.runtime.worker._features import (
-    closed_limits,
-    groups,
-    holds,
-    job_link,
-    parent,
-    scheduled_runs,
-)
-from durable_flow.runtime.worker._features.entities import Line, Request, decide_without_load
+from durable_flow.runtime.history._entities import ignores_cancel, with_cancel_ignored
+from durable_flow.runtime.worker._decisions import Decision
+from durable_flow.runtime.worker._features import groups, parent
 from durable_flow.runtime.worker._features.feature import Feature
-from durable_flow.runtime.worker._features.job_notes import JobNotes
+from durable_flow.runtime.worker._features.registration import Chore, Registration, Route
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
-from durable_flow.runtime.worker._settings import WorkerSettings, WorkflowFunction
+from durable_flow.runtime.worker._settings import WorkerSettings
 
 __all__ = [
-    "DERIVED_SUFFIX",
-    "OWN_PREFIX",
     "Feature",
     "TurnView",
     "backoff_of_features",
-    "chore_of",
+    "chores_of",
     "decide_without_load",
-    "function_of_features",
     "is_waived",
+    "load_registrations",
     "pick_at_end",
     "pick_by_history",
     "pick_by_name",
     "pick_by_notes",
     "restore_history",
+    "route_by_prefix",
+    "route_by_suffix",
 ]
 
-OWN_PREFIX = SCHEDULE
+
+@cache
+def load_registrations() -> tuple[Registration, ...]:
+    """Imports the worker's side of each feature. A worker does that before its first turn."""
+    return tuple(resolve_name(path) for path in WITH_WORKER)
 
 
 # Picking
@@ -74,54 +72,60 @@ def pick_by_history(turn: TurnView, records: Mapping[str, object]) -> list[Featu
 
 def pick_by_notes(turn: TurnView, notes: TurnNotes) -> list[Feature]:
     """Returns the features that may decide in place of a pass."""
-    if STARTED not in notes or (role := role_of(notes)) is None:
-        return []
-    return [Line(turn) if role == "line" else Request(turn)]
+    return [
+        feature
+        for one in load_registrations()
+        if one.pick_by_notes and (feature := one.pick_by_notes(turn, notes))
+    ]
 
 
 def pick_by_name(turn: TurnView, notes: TurnNotes) -> list[Feature]:
-    """Returns the features that the id calls for, once no other has replaced the pass.
-
-    Until then the workflow may be an entity's, and only share its name with a job.
-    """
-    picked: list[Feature] = []
-    if (handled := job_link.as_handled(turn.function)) is not None:
-        key = turn.workflow.partition("/")[2]
-        if handled.failure_handler(turn.store, key) is not None:
-            picked.append(job_link.JobLink(turn, notes, handled))
-    if (schedule := schedule_name_of(turn.workflow)) is not None:
-        picked.append(scheduled_runs.ScheduledRun(turn.store, notes, schedule))
-    return picked
+    """Returns the features that the id calls for, once no other has replaced the pass."""
+    return [
+        feature
+        for one in load_registrations()
+        if one.pick_by_name and (feature := one.pick_by_name(turn, notes))
+    ]
 
 
 def pick_at_end(turn: TurnView, ending: str) -> list[Feature]:
-    """Returns the features that depend on how the turn has gone. They come before the others.
-
-    They keep no state, and are picked anew for each decision.
-    """
-    notes = turn.notes
-    picked: list[Feature] = []
-    if notes is None or notes.hold_markers or PARENT in notes:
-        picked.append(holds.Holds(turn))
-    is_disturbed_job = ending != "completed" and job_link.as_handled(turn.function) is not None
-    if is_disturbed_job and notes is not None:
-        picked.append(JobNotes(turn, notes))
-    return picked
+    """Returns the features that depend on how the turn has gone. They come before the others."""
+    return [
+        feature
+        for one in load_registrations()
+        if one.pick_at_end and (feature := one.pick_at_end(turn, ending))
+    ]
 
 
 # Before a turn has features
 
 
-def function_of_features[E](
-    store: Durable[E], workflow: str, find: Callable[[str], WorkflowFunction[E] | None]
-) -> WorkflowFunction[E] | None:
-    """Returns the function for an id with `OWN_PREFIX`, or for a name with `DERIVED_SUFFIX`.
+def route_by_prefix(workflow: str) -> Route | None:
+    """Returns what finds the function for an id that belongs to a feature."""
+    for one in load_registrations():
+        if one.route_by_prefix:
+            prefix, route = one.route_by_prefix
+            if workflow.startswith(prefix):
+                return route
+    return None
 
-    `find` returns the worker's function for another id.
-    """
-    if workflow.startswith(SCHEDULE):
-        return scheduled_runs.function_for(store, find)
-    return job_link.handler_for(store, workflow, find)
+
+def route_by_suffix(name: str) -> Route | None:
+    """Returns what finds the function for a name that a feature has derived from another."""
+    for one in load_registrations():
+        if one.route_by_suffix:
+            suffix, route = one.route_by_suffix
+            if name.endswith(suffix):
+                return route
+    return None
+
+
+async def decide_without_load(turn: TurnView) -> Decision | None:
+    """Returns the decision of a feature that needs no records for it, if there is one."""
+    for one in load_registrations():
+        if one.decide_without_load and (decision := await one.decide_without_load(turn)):
+            return decision
+    return None
 
 
 async def restore_history(turn: TurnView, records: Mapping[str, object]) -> Mapping[str, object]:
@@ -136,9 +140,9 @@ async def restore_history(turn: TurnView, records: Mapping[str, object]) -> Mapp
 # While a pass runs
 
 
-def chore_of(turn: TurnView) -> Coroutine[object, object, None] | None:
-    """Returns work that should not wait for the end of a running step, if there is any."""
-    return holds.free_while_running(turn) if turn.has_ended_holds else None
+def chores_of(turn: TurnView) -> list[Chore]:
+    """Returns the work that should not wait for the end of a running step."""
+    return [chore for one in load_registrations() if one.chore and (chore := one.chore(turn))]
 
 
 def backoff_of_features(
@@ -148,5 +152,7 @@ def backoff_of_features(
 
     A failure that `is_waived` has such a delay, and uses up no attempt.
     """
-    in_outage = scheduled_runs.backoff_in_outage(settings, failures, error, workflow)
-    return closed_limits.backoff_after(error) if in_outage is None else in_outage
+    for one in load_registrations():
+        if one.backoff and (delay := one.backoff(settings, failures, error, workflow)) is not None:
+            return delay
+    return None

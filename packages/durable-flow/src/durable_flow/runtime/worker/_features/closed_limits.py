@@ -9,10 +9,16 @@ from datetime import timedelta
 
 from durable_core import Retry
 from durable_flow.runtime._marks import is_of_closed_limit
+from durable_flow.runtime.worker._features.registration import Registration
 
 _RETRY = Retry(first=timedelta(seconds=40))
 
 
-def backoff_after(error: BaseException | None) -> timedelta | None:
+def _backoff_after(
+    _settings: object, _failures: int, error: BaseException | None, _workflow: str
+) -> timedelta | None:
     """Returns the delay after such an error, or `None` for another."""
     return _RETRY.delay(1) if is_of_closed_limit(error) else None
+
+
+REGISTRATION = Registration(backoff=_backoff_after)

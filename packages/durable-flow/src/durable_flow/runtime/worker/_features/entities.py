@@ -17,13 +17,15 @@ from durable_flow.runtime.history._entities import (
     ENDING,
     LAST_FAILURE,
     failure_record,
+    role_of,
     skipped_ending,
 )
 from durable_flow.runtime.hooks._entities import Handover, LineOutcome, LineRestart, LineTurn
 from durable_flow.runtime.hooks.note import Notes
 from durable_flow.runtime.worker._decisions import Decision, Finish, HandBack, Pause, Paused
 from durable_flow.runtime.worker._features.feature import Feature
-from durable_flow.runtime.worker._features.view import TurnView
+from durable_flow.runtime.worker._features.registration import Registration
+from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
 from durable_flow.runtime.worker._features.workers_turn import WorkersTurn, delete_request
 from durable_flow.runtime.worker._settings import may_log_messages
 
@@ -163,3 +165,12 @@ def _finish_with(ending: object) -> Finish:
     outcome = cast("Mapping[str, object]", ending)["outcome"]
     ended = read_outcome(outcome)
     return Finish.cancelled(ended.reason) if isinstance(ended, Failed) else Finish(outcome, None)
+
+
+def _pick(turn: TurnView, notes: TurnNotes) -> Line | Request | None:
+    if (role := role_of(notes)) is None:
+        return None
+    return Line(turn) if role == "line" else Request(turn)
+
+
+REGISTRATION = Registration(decide_without_load=decide_without_load, pick_by_notes=_pick)

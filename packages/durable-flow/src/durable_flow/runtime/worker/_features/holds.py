@@ -21,6 +21,7 @@ from durable_flow.runtime.history._holds import Held, open_holds
 from durable_flow.runtime.run import Again
 from durable_flow.runtime.worker._decisions import Decision, Fail, Finish, HandBack
 from durable_flow.runtime.worker._features.feature import Feature
+from durable_flow.runtime.worker._features.registration import Chore, Registration
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
 
 
@@ -130,3 +131,16 @@ async def _free_after(accepted: Decision | None, store: Durable, records: TurnNo
             if may_hold:
                 await free_if_ended(store, workflow, open_holds(records, records.hold_markers))
             await free_above(store, workflow, records, has_ended=has_ended)
+
+
+def _pick(turn: TurnView, _ending: str) -> Holds | None:
+    notes = turn.notes
+    may_hold = notes is None or bool(notes.hold_markers) or PARENT in notes
+    return Holds(turn) if may_hold else None
+
+
+def _chore_of(turn: TurnView) -> Chore | None:
+    return free_while_running(turn) if turn.has_ended_holds else None
+
+
+REGISTRATION = Registration(chore=_chore_of, pick_at_end=_pick)

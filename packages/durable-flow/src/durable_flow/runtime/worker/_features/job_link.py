@@ -43,7 +43,12 @@ from durable_flow.runtime.client import status
 from durable_flow.runtime.history import History, read_outcome
 from durable_flow.runtime.history._calls import has_waiting_key, waiting_calls
 from durable_flow.runtime.history._context import with_context
-from durable_flow.runtime.history._handlers import handler_id, handler_input, job_name
+from durable_flow.runtime.history._handlers import (
+    HANDLER_SUFFIX,
+    handler_id,
+    handler_input,
+    job_name,
+)
 from durable_flow.runtime.history._lost_attempts import counted_steps
 from durable_flow.runtime.history._revivals import is_failure_revived, tried_since_revival
 from durable_flow.runtime.history.bad_ends import (
@@ -56,7 +61,9 @@ from durable_flow.runtime.history.bad_ends import (
 from durable_flow.runtime.history.starts import start_note
 from durable_flow.runtime.worker._decisions import Decision, Fail, Finish, HandBack, Pause
 from durable_flow.runtime.worker._features.feature import Feature
+from durable_flow.runtime.worker._features.job_notes import JobNotes
 from durable_flow.runtime.worker._features.later_calls import follow_run, join_equal_calls
+from durable_flow.runtime.worker._features.registration import Registration
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
 from durable_flow.runtime.worker._settings import WorkflowFunction
 
@@ -294,3 +301,22 @@ def _describe_error(decision: Decision) -> dict[str, str] | None:
         return {"type": type(error).__name__, "trace": trace_of(error)}
     raised = error.__cause__  # it is gone if the worker has died since the last attempt
     return {"type": error.kind, "trace": "" if raised is None else trace_of(raised)}
+
+
+def _pick_link(turn: TurnView, notes: TurnNotes) -> JobLink | None:
+    if (handled := as_handled(turn.function)) is None:
+        return None
+    key = turn.workflow.partition("/")[2]
+    has_handler = handled.failure_handler(turn.store, key) is not None
+    return JobLink(turn, notes, handled) if has_handler else None
+
+
+def _pick_notes(turn: TurnView, ending: str) -> JobNotes | None:
+    if ending == "completed" or as_handled(turn.function) is None or turn.notes is None:
+        return None
+    return JobNotes(turn, turn.notes)
+
+
+REGISTRATION = Registration(
+    route_by_suffix=(HANDLER_SUFFIX, handler_for), pick_by_name=_pick_link, pick_at_end=_pick_notes
+)

@@ -9,10 +9,12 @@ from durable_core import Retry, keys
 from durable_core.contract import Durable, Wait
 from durable_core.engines.failures import log, reason_of
 from durable_core.errors import DurableError
-from durable_flow.runtime.history._schedules import SCHEDULES_TURN, admission_key
+from durable_flow.runtime.history._schedules import SCHEDULES_TURN, admission_key, schedule_name_of
 from durable_flow.runtime.hooks.note import Notes
 from durable_flow.runtime.worker._decisions import Pause
 from durable_flow.runtime.worker._features.feature import Feature
+from durable_flow.runtime.worker._features.registration import Registration
+from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
 from durable_flow.runtime.worker._settings import WorkerSettings, WorkflowFunction
 
 _ASK_AGAIN = timedelta(minutes=1)
@@ -73,7 +75,9 @@ def _may_be_outage(error: BaseException | None) -> bool:
     return not isinstance(error, (DurableError, ValueError, TypeError))
 
 
-def function_for[E](store: Durable[E], find: Callable[[str], object]) -> WorkflowFunction[E] | None:
+def function_for[E](
+    store: Durable[E], _workflow: str, find: Callable[[str], object]
+) -> WorkflowFunction[E] | None:
     """Returns the workflow function of all schedules, if it is installed."""
     make = function_of_schedules()
     if make is None:
@@ -103,3 +107,13 @@ def function_of_schedules() -> Callable[..., object] | None:
             return factory
     log.warning("schedules %s", why)
     return None
+
+
+def _pick(turn: TurnView, notes: TurnNotes) -> ScheduledRun | None:
+    schedule = schedule_name_of(turn.workflow)
+    return None if schedule is None else ScheduledRun(turn.store, notes, schedule)
+
+
+REGISTRATION = Registration(
+    route_by_prefix=(keys.SCHEDULE, function_for), pick_by_name=_pick, backoff=backoff_in_outage
+)

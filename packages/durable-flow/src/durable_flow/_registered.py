@@ -1,0 +1,17 @@
+"""Where the runtime finds the features that are built on it.
+
+The runtime imports no feature, and knows only this table. So a worker handles the workflows of each
+feature whatever the application has imported, and a process that only sends loads none of this.
+"""
+
+WITH_WORKER = (
+    "durable_flow.runtime.worker._features.holds:REGISTRATION",
+    "durable_flow.runtime.worker._features.closed_limits:REGISTRATION",
+    "durable_flow.runtime.worker._features.job_link:REGISTRATION",
+    "durable_flow.runtime.worker._features.entities:REGISTRATION",
+    "durable_flow.runtime.worker._features.scheduled_runs:REGISTRATION",
+)
+"""The `Registration` of each feature, which a worker imports when it starts.
+
+Features that are picked at the same point of a turn act in this order at each of its moments.
+"""
