@@ -146,6 +146,22 @@ def test_a_client_deletes_a_key_of_an_entity_that_its_program_does_not_import(ru
     assert run_program(program) == ["None"]
 
 
+def test_the_runtime_deletes_a_key_of_an_entity_that_its_program_does_not_import(run_program):
+    run_program(CLIENT + DECLARATIONS + SENDS)
+    program = """
+import asyncio
+import durable_flow.runtime as runtime
+
+async def main():
+    async with runtime.open("sqlite:///store.db") as store:
+        await runtime.delete(store, "basket/ada")
+        print(await runtime.status(store, "basket/ada"))
+
+asyncio.run(main())
+"""
+    assert run_program(program) == ["None"]
+
+
 def test_a_patch_during_the_first_use_of_a_feature_does_not_stay(run_program):
     program = """
 from unittest import mock

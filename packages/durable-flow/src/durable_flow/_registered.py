@@ -15,3 +15,6 @@ WITH_WORKER = (
 
 Features that are picked at the same point of a turn act in this order at each of its moments.
 """
+
+KINDS = {"entity": "durable_flow.entities._kinds:KINDS"}
+"""For a key in the note of a start: the `Kind` that each value of that key stands for."""

@@ -13,7 +13,6 @@ from durable_core.errors import Misconfigured
 from durable_flow import current_request, entity, workflow
 from durable_flow.fork import fork
 from durable_flow.runtime import Run, Worker, cancel
-from durable_flow.runtime._operations.entities import line_deleters
 from durable_flow.runtime.events import PassEnded
 
 
@@ -185,21 +184,6 @@ async def test_a_store_that_cannot_list_is_refused_before_anything_is_deleted():
         await bank.account.delete(WithoutCatalog(), 1)
     await bank.handle(5)
     assert await bank.balance() == 105
-
-
-async def test_a_program_without_entities_refuses_to_delete_a_key():
-    bank = Bank()
-    await bank.handle(100)
-    deleters = line_deleters.copy()
-    line_deleters.clear()
-    try:
-        with pytest.raises(
-            Misconfigured, match="is an entity, which this program has not imported"
-        ):
-            await durable_flow.runtime.delete(bank.store, "account/1")
-    finally:
-        line_deleters.extend(deleters)
-    assert await bank.balance() == 100
 
 
 @pytest.mark.parametrize("source", ["account/1", "account/1/100"])

@@ -5,7 +5,7 @@ from durable_core.errors import Swallowed
 from durable_core.keys import is_reserved
 from durable_flow.runtime import history as history
 from durable_flow.runtime.history._cancellation import UNDOING
-from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._refusals import FIRST_REFUSAL
 from durable_flow.runtime.history._revivals import has_failed_before
 
@@ -25,8 +25,8 @@ def log_unasked(workflow: str, names: tuple[str, ...], records: history.History)
             "it was retried after a failure: check whether that step has compensated, as a refund "
             "does, for work that has now gone on"
         )
-    elif role_of(records) == "request":
-        why = "a step that was renamed, or has become a call of then(), has run again"
+    elif (of_kind := kind_of(records).why_calls_are_left) is not None:
+        why = of_kind
     if is_first("unasked", workflow.partition("/")[0], why, *names):
         log.warning(
             "%s: ended, and did not ask for what is saved as %s: %s",

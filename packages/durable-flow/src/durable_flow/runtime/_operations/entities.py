@@ -1,6 +1,6 @@
-"""Ends the requests of entities, and deletes their lines. See `history._entities`."""
+"""Ends the requests of entities. See `history._entities`."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Never, cast
@@ -8,7 +8,7 @@ from typing import Never, cast
 from durable_core import keys
 from durable_core.contract import Durable
 from durable_core.engines.stores import load_at_least
-from durable_core.errors import Misconfigured, NotAsked
+from durable_core.errors import NotAsked
 from durable_flow.runtime._operations.store_calls import send_to_engine
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history._entities import ENDING, report_address, skipped_ending
@@ -16,9 +16,6 @@ from durable_flow.runtime.history._entities import ENDING, report_address, skipp
 SLICE = timedelta(seconds=1)
 """How long a key of an entity works before the others in its queue have their turn."""
 _SHORT_WAIT = timedelta(seconds=0.25)  # in the queue: such a place is not worth a write
-
-line_deleters: list[Callable[[Durable[Never], str], Awaitable[int]]] = []
-"""The function with which `durable-flow` deletes a line, once its entities are imported."""
 
 
 async def report_ending(
@@ -61,13 +58,3 @@ async def end_request(durable: Durable[Never], workflow: str, request: History) 
     with suppress(NotAsked):  # it has finished, and reported before that
         ending = await durable.arrive(workflow, ENDING, skipped, asked=True)
         await report_ending(durable, request, ending.value)
-
-
-async def delete_line(durable: Durable[Never], line: str) -> int:
-    """Deletes an entity's key with its requests, and returns the number of records."""
-    if not line_deleters:
-        raise Misconfigured(
-            f"{line!r} is an entity, which this program has not imported: call its own delete(), "
-            "or run `durable delete`"
-        )
-    return await line_deleters[0](durable, line)

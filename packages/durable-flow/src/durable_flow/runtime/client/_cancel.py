@@ -28,7 +28,6 @@ from durable_core.contract import (
 from durable_core.engines.stores import can_schedule, excerpts_of, prefers
 from durable_core.errors import NotAsked, NotParsed
 from durable_flow.runtime._operations.ended_holders import free_above, free_if_ended
-from durable_flow.runtime._operations.entities import delete_line, end_request
 from durable_flow.runtime._operations.family import (
     PARENT_DELETED,
     cancel_children_of,
@@ -44,8 +43,8 @@ from durable_flow.runtime.history import RecordedFailure, parent_of
 from durable_flow.runtime.history._calls import JOINED_READ, calls_in, last_cancelled
 from durable_flow.runtime.history._cancellation import DISMISSED, give_up_key
 from durable_flow.runtime.history._deadlines import OVERDUE, is_cancelled_only_by_deadline
-from durable_flow.runtime.history._entities import role_of
 from durable_flow.runtime.history._holds import open_holds
+from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._records import CANCEL_MARK
 from durable_flow.runtime.history._schedules import memo_id
 from durable_flow.runtime.history.messages import replies_of
@@ -234,11 +233,8 @@ async def delete[E](durable: Durable[E], workflow: str, /) -> int:
     workflow = as_name(workflow)
     check_not_joined(durable, "delete")
     records = await durable.checkpointer.load(workflow)
-    role = role_of(records)
-    if role == "line":
-        return await delete_line(durable, workflow)
-    if role == "request" and keys.OUTCOME not in records:
-        await end_request(durable, workflow, records)
+    if (count := await kind_of(records).delete(durable, workflow, records)) is not None:
+        return count
     parent = parent_of(records)
     has_family = parent is not None or any(key.startswith(_OF_CHILDREN) for key in records)
     needs_marker = bool(records) and keys.OUTCOME not in records

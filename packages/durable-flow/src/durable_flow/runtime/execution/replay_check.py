@@ -40,13 +40,8 @@ from durable_flow.runtime._functions.versions import VersionMissing, as_first_ve
 from durable_flow.runtime.client import status
 from durable_flow.runtime.execution import BUDGET, ActivePass, StepInterceptor, execute_pass
 from durable_flow.runtime.execution._versions import find_version
-from durable_flow.runtime.history import History, is_outcome_unknown
-from durable_flow.runtime.history._entities import (
-    ignores_cancel,
-    is_skipped,
-    role_of,
-    with_cancel_ignored,
-)
+from durable_flow.runtime.history import is_outcome_unknown
+from durable_flow.runtime.history._kinds import kind_of, with_cancel_ignored
 from durable_flow.runtime.history._order import recorded_version
 from durable_flow.runtime.history.reader._later_release import refuse_later_release
 from durable_flow.runtime.run import Again, Run
@@ -151,9 +146,12 @@ async def replay[E](
         return Replayed(workflow, problems=(missing.problem,))
     outcome = history.pop(keys.OUTCOME, None)
     values = {key: written.value for key, written in history.items()}
-    if (verdict := _verdict_for_entity(workflow, values, function)) is not None:
-        return verdict
-    history = with_cancel_ignored(history) if ignores_cancel(values) else history
+    kind = kind_of(values)
+    if (problem := kind.why_unfit(function)) is not None:
+        return Replayed(workflow, problems=(problem,))
+    if kind.is_over(values):
+        return Replayed(workflow)
+    history = with_cancel_ignored(history) if kind.ignores_cancel(values) else history
     records = _copy_records(checkpointer, workflow, history)
     stopper = _Stopper(records, waiting)
     active = ActivePass(records, interceptor=stopper)
@@ -241,13 +239,6 @@ async def _own_version[F](
     if is_recorded or version_of(function) != 1:
         function = await find_version(function, workflow, records, store)
     return function if is_recorded else as_first_version(function)  # a dry run records nothing
-
-
-def _verdict_for_entity(workflow: str, records: History, function: object) -> Replayed | None:
-    """Returns `None` unless this is a line or a request that a worker would not run."""
-    if role_of(records) and not hasattr(function, "_run_line"):
-        return Replayed(workflow, problems=("it belongs to an entity, and this function is none",))
-    return Replayed(workflow) if is_skipped(records) else None
 
 
 async def _waits_of[E](store: Durable[E] | Checkpointer[E], workflow: str) -> tuple[Wait, ...]:

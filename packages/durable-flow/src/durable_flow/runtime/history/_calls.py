@@ -16,7 +16,7 @@ from durable_core import keys
 from durable_core.contract import Failed, Finished
 from durable_core.engines.records import History
 from durable_core.errors import NotParsed
-from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._records import CANCEL_MARK, LAST_END
 from durable_flow.runtime.history.bad_ends import open_bad_end
 from durable_flow.runtime.history.messages import NO_START, open_envelope
@@ -53,7 +53,7 @@ def _messages_in(records: History) -> list[str]:
 def cancel_marks(records: History) -> list[Signal]:
     """Returns the marks that still cover a message, oldest first."""
     marks = [signal for signal in signals_in(records) if signal.key == CANCEL_MARK]
-    messages = _messages_in(records) if marks and not role_of(records) else []
+    messages = _messages_in(records) if marks and not kind_of(records).screens_cancel else []
     return [mark for mark in marks if messages and min(messages) < mark.origin]
 
 
@@ -61,7 +61,7 @@ def last_cancelled(records: History) -> str | None:
     """Returns the last message that a cancellation covers: "" for none, `None` without one."""
     if marks := cancel_marks(records):
         return max(entry for entry in _messages_in(records) if entry < marks[-1].origin)
-    if keys.CANCEL not in records or role_of(records):  # [RUN-ENTITY-CANCEL]
+    if keys.CANCEL not in records or kind_of(records).screens_cancel:
         return None
     earlier = set(takewhile(keys.CANCEL.__ne__, records))
     return max(earlier.intersection(_messages_in(records)), default="")

@@ -24,8 +24,6 @@ REPORT = f"{keys.ENDED}durable:entity/"  # every store accepts `ended:` [DUR-ARR
 """In a line, followed by the ticket of a request: the request's report."""
 ENDING = f"{REPORT}ending"
 """In a request: `{"outcome": ..., "report": ...}`."""
-IGNORED_CANCEL = "life:ignored-cancel"
-"""The key under which a pass sees a `cancel:` that does not apply. It is never stored."""
 WHOLE_REQUEST = "durable:request"
 """The name that an operator gives up to skip a request, whatever it has done."""
 CALLED = "life:entity:called:"
@@ -99,8 +97,3 @@ def can_give_up(request: History, name: str) -> bool:
         if keys.is_reserved(key)
     )
     return name == WHOLE_REQUEST or (has_begun and name not in request)
-
-
-def with_cancel_ignored[T](records: Mapping[str, T]) -> dict[str, T]:
-    """Renames `cancel:`, so that each record keeps its position."""
-    return {IGNORED_CANCEL if key == keys.CANCEL else key: records[key] for key in records}

@@ -46,7 +46,7 @@ from durable_flow.runtime._engine.failures.followers import Followers
 from durable_flow.runtime._engine.order.order import Order
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
-from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._order import POSITION_FITS
 
 _LEASES = 2  # that a held call waits; the pass itself waits one for a branch outside the run
@@ -276,7 +276,11 @@ class RequiredCalls:
     async def check_return(self) -> None:
         """Raises if the workflow function has returned without a required call."""
         required = self._find_follower(None) if self.is_ordinary_turn else None
-        if required is None and not self.is_past_history and role_of(self._records) != "request":
+        if (
+            required is None
+            and not self.is_past_history
+            and not kind_of(self._records).may_return_early
+        ):
             required = await self.find_ahead()
         if required is not None:
             raise self._refuse("return", required)

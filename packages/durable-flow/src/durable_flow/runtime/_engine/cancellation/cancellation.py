@@ -58,7 +58,7 @@ from durable_flow.runtime.history._cancellation import (
     dismiss_command,
 )
 from durable_flow.runtime.history._deadlines import is_cancelled_by_deadline
-from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._results import VALUE_PREFIXES
 from durable_flow.runtime.history._revived_children import AWAITED_SINCE, is_reopened
 from durable_flow.runtime.history._sagas import UNDONE
@@ -1276,10 +1276,9 @@ class Cancellation:
     def refusal_to_end(self) -> str | None:
         """Returns why a closed pass must not end the workflow: a cleanup has been skipped.
 
-        A request of an entity is cancelled only by a decision to skip it.
         Clauses: [RUN-CANCEL-RACE-SKIPPED] [RUN-CANCEL-PASSED-BY]
         """
-        if role_of(self._records) == "request":
+        if kind_of(self._records).may_skip_cleanup:
             return None
         if (line := self.races.skipped) is not None:
             problem = (

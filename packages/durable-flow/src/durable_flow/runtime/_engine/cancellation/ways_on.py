@@ -46,7 +46,7 @@ from durable_flow.runtime.history._cancellation import (
     unseen_calls,
 )
 from durable_flow.runtime.history._deadlines import is_cancelled_by_deadline
-from durable_flow.runtime.history._entities import WHOLE_REQUEST, role_of
+from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._lost_attempts import counted_steps
 from durable_flow.runtime.history._revivals import NEW_ROUND, noted_steps, tried_since_revival
 from durable_flow.runtime.history._revived_children import (
@@ -256,7 +256,7 @@ class WaysOn:
 
     def _has_taken_effect(self, name: str) -> bool:
         """Returns whether the call of a name has raised `Cancelled`, or waits to do so."""
-        if name == WHOLE_REQUEST and role_of(self._records):
+        if name == kind_of(self._records).name_of_whole:
             return True  # it names no call, and lets the cancellation apply
         if name in unseen_calls(self._records):  # [RUN-ADDED-UNSEEN]
             return True

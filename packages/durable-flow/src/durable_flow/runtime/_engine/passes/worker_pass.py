@@ -21,8 +21,8 @@ from durable_flow.runtime._engine.passes.active_pass import ActivePass
 from durable_flow.runtime._engine.passes.head_start import HeadStart
 from durable_flow.runtime._engine.steps.attempt import StepAttempt
 from durable_flow.runtime._hold_slots import as_enclosing
-from durable_flow.runtime.history._entities import role_of
 from durable_flow.runtime.history._holds import Held
+from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._refusals import Refusal
 from durable_flow.runtime.history.signals import Signal
 from durable_flow.runtime.hooks._policies import StepPolicies
@@ -290,7 +290,7 @@ class WorkerPass[E = Never](ActivePass[E]):
 
         Test: `test_code_that_fails_above_its_recorded_steps_stays_failed`.
         """
-        if role_of(self.records) == "request":  # it is cancelled only by a decision to skip it
+        if kind_of(self.records).may_skip_cleanup:
             return None
         is_delivered = self._cancellation.is_delivered
         if line := self._cancellation.unreached.skipped_by(error, is_delivered=is_delivered):

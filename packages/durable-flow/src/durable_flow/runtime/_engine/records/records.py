@@ -56,9 +56,9 @@ from durable_flow.runtime._operations.size_limits import last_read, limits_of
 from durable_flow.runtime.history._cancellation import IN_SHIELD
 from durable_flow.runtime.history._context import Carried, context_of
 from durable_flow.runtime.history._deadlines import OVERDUE
-from durable_flow.runtime.history._entities import role_of, with_cancel_ignored
 from durable_flow.runtime.history._format1 import FormerNames
 from durable_flow.runtime.history._interruptions import Interrupted
+from durable_flow.runtime.history._kinds import kind_of, with_cancel_ignored
 from durable_flow.runtime.history._lost_attempts import LOST
 from durable_flow.runtime.history._records import NEXT_CONTEXT, format_1_keys
 from durable_flow.runtime.history._results import VALUE_PREFIXES
@@ -544,7 +544,7 @@ class Records[E = Never]:
         found = await self.claim.insist(
             None, partial(self.checkpointer.load, self.workflow, skip=skip)
         )
-        if CANCEL in found and role_of(self):  # the next pass decides [RUN-ENTITY-CANCEL]
+        if CANCEL in found and kind_of(self).screens_cancel:  # the next pass decides
             found = with_cancel_ignored(found)
         for key, value in found.items():
             if key not in self:

@@ -27,7 +27,7 @@ from durable_core.keys import CANCEL, PARENT, STARTED
 from durable_flow._registered import WITH_WORKER
 from durable_flow.runtime._marks import is_of_closed_limit as is_waived
 from durable_flow.runtime.history._child_ids import is_group
-from durable_flow.runtime.history._entities import ignores_cancel, with_cancel_ignored
+from durable_flow.runtime.history._kinds import kind_of, with_cancel_ignored
 from durable_flow.runtime.worker._decisions import Decision
 from durable_flow.runtime.worker._features import groups, parent
 from durable_flow.runtime.worker._features.feature import Feature
@@ -132,7 +132,7 @@ async def restore_history(turn: TurnView, records: Mapping[str, object]) -> Mapp
     """Returns the loaded records as the turn has to see them."""
     if PARENT not in records and STARTED in records and await parent.restore_link(turn, records):
         records = await turn.store.checkpointer.load(turn.workflow)
-    if CANCEL in records and ignores_cancel(records):
+    if CANCEL in records and kind_of(records).ignores_cancel(records):
         return with_cancel_ignored(records)
     return records
 

@@ -1,0 +1,48 @@
+"""How the runtime has to treat lines and requests when it cancels, deletes or replays them."""
+
+from typing import Never
+
+from durable_core import keys
+from durable_core.contract import Durable
+from durable_flow.runtime._operations.entities import end_request
+from durable_flow.runtime.history import History
+from durable_flow.runtime.history._entities import WHOLE_REQUEST, ignores_cancel, is_skipped
+from durable_flow.runtime.history._kinds import Kind
+
+
+class _OfEntity(Kind):
+    """Clauses: [RUN-ENTITY-CANCEL]"""
+
+    screens_cancel = True
+    name_of_whole = WHOLE_REQUEST
+
+    def ignores_cancel(self, records: History) -> bool:
+        return ignores_cancel(records)
+
+    def why_unfit(self, function: object) -> str | None:
+        is_entity = hasattr(function, "_run_line")
+        return None if is_entity else "it belongs to an entity, and this function is none"
+
+
+class _Line(_OfEntity):
+    async def delete(self, store: Durable[Never], workflow: str, records: History) -> int:
+        # It loads jobs and workflows. Every worker would perform a `lazy import` when it starts.
+        from durable_flow.entities._deleting import delete_key
+
+        return await delete_key(store, workflow)
+
+
+class _Request(_OfEntity):
+    may_skip_cleanup = True  # it is cancelled only by a decision to skip it
+    may_return_early = True
+    why_calls_are_left = "a step that was renamed, or has become a call of then(), has run again"
+
+    def is_over(self, records: History) -> bool:
+        return is_skipped(records)
+
+    async def delete(self, store: Durable[Never], workflow: str, records: History) -> None:
+        if keys.OUTCOME not in records:
+            await end_request(store, workflow, records)
+
+
+KINDS = {"line": _Line(), "request": _Request()}

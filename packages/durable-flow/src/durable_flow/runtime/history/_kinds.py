@@ -1,0 +1,77 @@
+"""`Kind`: the rules for a workflow that a feature has started as a part of itself.
+
+The note of such a workflow's start names the feature. So the rules apply in every process, and only
+a process that meets such a workflow imports them.
+"""
+
+from collections.abc import Mapping
+from functools import cache
+from pkgutil import resolve_name
+from typing import Never
+
+from durable_core import keys
+from durable_core.contract import Durable
+from durable_core.engines.records import History
+from durable_core.engines.values import is_dict
+from durable_flow._registered import KINDS
+
+IGNORED_CANCEL = "life:ignored-cancel"
+"""The key under which a pass sees a `cancel:` that does not apply. It is never stored."""
+
+
+class Kind:
+    """The rules for an ordinary workflow. A feature overrides those that differ for its own.
+
+    Attributes:
+        screens_cancel: Whether `ignores_cancel` decides before each pass if a `cancel` applies. A
+            running pass then does not see a new `cancel`, and a `cancel` drops no messages.
+        name_of_whole: A name for `give_up=` that stands for the whole workflow, and not for a call.
+        may_skip_cleanup: Whether it may end as cancelled although its `except Cancelled` never ran.
+        may_return_early: Whether it may return before it has come to all of its recorded calls.
+        why_calls_are_left: For the log, the likely reason if it has done so.
+    """
+
+    screens_cancel: bool = False
+    name_of_whole: str | None = None
+    may_skip_cleanup: bool = False
+    may_return_early: bool = False
+    why_calls_are_left: str | None = None
+
+    def ignores_cancel(self, records: History) -> bool:
+        """Returns whether a `cancel` does not apply to the workflow as it stands."""
+        return False
+
+    def why_unfit(self, function: object) -> str | None:
+        """Returns why a function cannot run such a workflow, or `None` if it can."""
+        return None
+
+    def is_over(self, records: History) -> bool:
+        """Returns whether the workflow has been ended without its function, so none may run it."""
+        return False
+
+    async def delete(self, store: Durable[Never], workflow: str, records: History) -> int | None:
+        """Comes before the usual deletion. To replace that, it returns the number of records."""
+        return None
+
+
+_ORDINARY = Kind()
+
+
+def kind_of(records: History) -> Kind:
+    """Returns the rules for the workflow that has these records."""
+    if keys.STARTED in records and is_dict(note := records[keys.STARTED]):
+        for feature in KINDS:
+            if feature in note:
+                return _kinds_of(feature).get(str(note[feature]), _ORDINARY)
+    return _ORDINARY
+
+
+@cache
+def _kinds_of(feature: str) -> Mapping[str, Kind]:
+    kinds: Mapping[str, Kind] = resolve_name(KINDS[feature])
+    return kinds
+
+
+def with_cancel_ignored[T](records: Mapping[str, T]) -> dict[str, T]:
+    """Renames `cancel:`, so that each record keeps its position."""
+    return {IGNORED_CANCEL if key == keys.CANCEL else key: records[key] for key in records}
