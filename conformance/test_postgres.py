@@ -9,6 +9,8 @@ import pytest
 from conformance.harnesses import postgres
 from durable_conformance import Conformance, check
 
+pytestmark = pytest.mark.slow
+
 GAPS = Path(__file__).with_name("gaps.toml")
 
 
@@ -17,7 +19,6 @@ class TestPostgres(Conformance):
     gaps = GAPS
 
 
-@pytest.mark.slow
 def test_a_transactional_step_loses_the_reply_to_its_commit(monkeypatch):
     """The suite's wire passes a bare COMMIT, which does not name the schema."""
     monkeypatch.setattr(postgres.PostgresHarness, "wire_pattern", b"COMMIT")

@@ -4,8 +4,12 @@ for.
 
 from pathlib import Path
 
+import pytest
+
 from conformance.harnesses import redis
 from durable_conformance import Conformance
+
+pytestmark = pytest.mark.slow
 
 GAPS = Path(__file__).with_name("gaps.toml")
 

@@ -2,8 +2,12 @@
 
 from pathlib import Path
 
+import pytest
+
 from conformance.harnesses.sqlite import SqliteHarness
 from durable_conformance import Conformance
+
+pytestmark = pytest.mark.slow
 
 GAPS = Path(__file__).with_name("gaps.toml")
 

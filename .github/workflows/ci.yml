@@ -8,8 +8,8 @@ on:
 permissions:
   contents: read
 
-concurrency: # each push to main runs to its end, because the next one touches other tests
-  group: ci-${{ github.event.pull_request.number || github.sha }}
+concurrency:
+  group: ci-${{ github.ref }}
   cancel-in-progress: true
 
 env:
@@ -28,25 +28,32 @@ jobs:
       - run: .ci/docs
         if: ${{ !cancelled() }}
 
-  tests:
+  quick:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: astral-sh/setup-uv@v8.2.0
       - run: sudo .ci/system_packages
-      - run: .ci/tests
+      - run: .ci/run quick
 
-  touched:
+  full:
     runs-on: ubuntu-latest
-    timeout-minutes: 240 # a change to uv.lock touches every test
-    env: # the target of a pull request, or where main was before a push
-      BASE: ${{ github.base_ref && format('origin/{0}', github.base_ref) || github.event.before }}
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: # together, the `testpaths` of pyproject.toml
+          - packages/durable-flow
+          - packages --ignore=packages/durable-flow
+          - conformance/scenarios
+          - conformance/compatibility
+          - conformance examples docs --ignore=conformance/scenarios --ignore=conformance/compatibility
     steps:
       - uses: actions/checkout@v7.0.1
         with:
-          fetch-depth: 0 # the base, and the released commits
+          fetch-depth: 0 # the released commits
       - uses: astral-sh/setup-uv@v8.2.0
       - run: sudo .ci/system_packages
       # As root, because some tests mount a disk or act as two users. sudo would reset the PATH.
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/touched --since="$BASE" --allow-empty
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run full ${{ matrix.shard }}

@@ -47,7 +47,9 @@ jobs:
         with:
           fetch-depth: 0 # the released commits
       - uses: astral-sh/setup-uv@v8.2.0
-      - run: .ci/compatibility -m "" # with the nightly tests
+      - run: uv run --locked pytest -m "" -n 4 --dist=worksteal conformance/compatibility
+        env:
+          DURABLE_TEST_ALL_STORED_DATA: "1"
 
   publish:
     needs: [plan, build, compatibility]

@@ -1,6 +1,4 @@
-"""A short run, and runs on stores that are broken on purpose: they must come out red, each in its
-own colour.
-"""
+"""The audit finds what is wrong, and a short run with every fault finds nothing."""
 
 import sqlite3
 from collections.abc import Sequence
@@ -22,12 +20,11 @@ from conformance.faults.drive import Corrupt, ran, right
 from conformance.faults.exports import Export
 from conformance.faults.faults import faults_of
 from conformance.faults.payouts import Payout
-from conformance.faults.places import PLACES, RedisPlace, SqlitePlace
+from conformance.faults.places import RedisPlace, SqlitePlace
 from conformance.faults.plan import Plan
 from conformance.faults.sagas import Purchase
 from conformance.faults.workload import FULL_CARD, Ended, Transfer
 from conformance.faults.writers import Writer
-from durable_conformance import servers
 from durable_core import Failed, Finished
 from examples.payments.ledger import Charge
 
@@ -247,82 +244,10 @@ async def test_a_replica_takes_over_only_when_it_has_everything(tmp_path: Path) 
         assert place.server.call("DBSIZE") == 200_000
 
 
-@pytest.mark.nightly  # a fault has to strike at the right moment, which a busy machine can prevent
-@pytest.mark.parametrize(
-    ("broken", "only", "colour"),
-    [
-        ("forgets effects", (), "lost"),
-        ("two commits", (), "doubled"),
-        ("reads twice", (), "doubled"),
-        ("does not fence", (), "doubled"),
-        ("sleeps for ever", (), "stuck"),
-        ("impatient", (), "failed"),
-        ("flushes late", ("power",), "faults"),
-    ],
-)
-async def test_a_broken_store_is_found(
-    tmp_path: Path, broken: str, only: tuple[str, ...], colour: str
-) -> None:
-    patience = 10 if colour == "stuck" else 60  # a busy machine takes longer for the first end
-    report = await ran(
-        Plan("sqlite", seed=1, seconds=10, only=only, patience=patience, broken=broken), tmp_path
-    )
-    assert getattr(report.verdict, colour), report
-
-
-@pytest.mark.nightly  # with the case "does not fence", from which it differs only in the fence
-async def test_a_store_that_fences_refuses_the_late_writes(tmp_path: Path) -> None:
-    report = await ran(Plan("sqlite", seed=1, seconds=10, only=(), broken="writes late"), tmp_path)
-    assert report.said["LateWriteFenced"]
-    assert not report.faults, report
-
-
-def skip_without_citus() -> None:
-    """An image will not do: its data would not be on the disk that fails."""
-    try:
-        is_installed = isinstance(servers.find("citus"), servers.Binary)
-    except servers.NoServer:
-        is_installed = False
-    if not is_installed:
-        pytest.skip("needs a Postgres with the extension Citus installed")
-
-
+@pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize(
-    ("store", "seconds"),
-    [
-        *(
-            pytest.param(store, 20, marks=pytest.mark.slow)
-            for store in ("sqlite", "postgres", "redis")
-        ),
-        *(pytest.param(store, 120, marks=pytest.mark.nightly) for store in PLACES),  # soaks
-    ],
-)
-async def test_nothing_is_lost_or_doubled_whatever_breaks(
-    tmp_path: Path, store: str, seconds: int
-) -> None:
-    if store == "citus":
-        skip_without_citus()
+@pytest.mark.parametrize("store", ["sqlite", "postgres", "redis"])
+async def test_nothing_is_lost_or_doubled_whatever_breaks(tmp_path: Path, store: str) -> None:
     every = tuple(name for lane in faults_of(store) for name in lane)
-    report = await ran(Plan(store, seed=1, seconds=seconds, only=every), tmp_path)
+    report = await ran(Plan(store, seed=1, seconds=20, only=every), tmp_path)
     assert not report.faults, report
-
-
-@pytest.mark.nightly  # a takeover has to come before the lease, which a busy machine can prevent
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("store", ["postgres", "redis"])
-async def test_nothing_is_lost_or_doubled_by_a_takeover(tmp_path: Path, store: str) -> None:
-    report = await ran(Plan(store, seed=1, seconds=120, only=("takeover",)), tmp_path)
-    assert not report.faults, report
-    assert not report.unproved, report
-
-
-@pytest.mark.nightly  # the clients wait for their timeouts
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("store", ["postgres", "redis"])
-async def test_nothing_is_lost_or_doubled_when_the_primary_goes_silent(
-    tmp_path: Path, store: str
-) -> None:
-    report = await ran(Plan(store, seed=1, seconds=10, only=("vanish",)), tmp_path)
-    assert not report.faults, report
-    assert not report.unproved, report

@@ -123,7 +123,7 @@ def test_the_benchmark_of_citus_prints_its_tables() -> None:
     assert "| `transact` that writes another node | 2 |" in found
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.skipif(sys.platform != "linux", reason="it reads CPU times from /proc")
 def test_the_benchmark_of_scaling_has_a_row_for_each_server() -> None:

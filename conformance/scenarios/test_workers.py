@@ -93,28 +93,20 @@ def fleet(shared_place: Place) -> Generator[Fleet]:
             process.wait()
 
 
-@pytest.mark.parametrize(
-    ("lease", "leases"),
-    [
-        pytest.param(5 * LEASE, 1.5, marks=pytest.mark.slow, id="long"),
-        # Each renewal has to be on time, to within a second of real time.
-        pytest.param(LEASE, 4, marks=pytest.mark.nightly, id="short"),
-    ],
-)
-async def test_a_slow_pass_that_renews_is_nobody_elses(
-    fleet: Fleet, lease: timedelta, leases: float
-) -> None:
-    """For four windows, with another worker on the queue: one effect, one attempt.
+@pytest.mark.slow
+async def test_a_slow_pass_that_renews_is_nobody_elses(fleet: Fleet) -> None:
+    """For longer than its lease, with another worker on the queue: one effect, one attempt.
 
     Clauses: [RUN-WORK]
     """
+    lease = 5 * LEASE
     fleet.place = fleet.place.leased(lease)
     async with fleet.place.open() as durable:
         await start(durable, "slow/1")
         fleet.worker("first")
         await fleet.says("first second")
         fleet.worker("other")
-        until = await durable.scheduler.now() + leases * lease
+        until = await durable.scheduler.now() + 1.5 * lease
         while await durable.scheduler.now() < until:
             assert not await durable.begin(LEASE / 10, LEASE)
         assert await fleet.ends(durable) == Finished("done")

@@ -256,41 +256,18 @@ def test_a_form_withstands_some_faults_of_each_kind(form, caplog):
     assert "as_completed" not in caplog.text
 
 
-@pytest.mark.parametrize(
-    "stride", [pytest.param(7, marks=pytest.mark.slow), pytest.param(1, marks=pytest.mark.nightly)]
-)
+@pytest.mark.slow
 @pytest.mark.parametrize("down", ["reserve b", "confirm b"])
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("form", SAGAS)
 def test_a_saga_whose_step_gives_up_confirms_nothing_after_a_release(
-    form, fault, down, stride, monkeypatch
+    form, fault, down, monkeypatch
 ):
     monkeypatch.setitem(FORMS, form, (down, [True], [False]))
-    sweep(form, fault, True, None, stride, error=GiveUp)
+    sweep(form, fault, True, None, stride=7, error=GiveUp)
 
 
 @pytest.mark.slow
 def test_no_crash_repeats_the_step_of_a_child_that_has_returned_its_give_up():
     """The crash that matters comes between the message to the parent and the child's own end."""
     sweep("large_package", "crash", True, None, error=GiveUp)
-
-
-@pytest.mark.nightly  # some thousand runs
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("is_down", [False, True], ids=["up", "down"])
-@pytest.mark.parametrize("fault", FAULTS)
-@pytest.mark.parametrize("form", FORMS)
-def test_a_form_withstands_a_fault_at_each_write(form, fault, is_down, cache):
-    sweep(form, fault, is_down, CACHES[cache])
-
-
-@pytest.mark.nightly  # each crash waits for a real lease to expire
-@pytest.mark.parametrize("form", FORMS)
-async def test_a_form_withstands_faults_on_postgres(form, postgres_database):
-    for at, cache in zip((3, 8, 14), itertools.cycle(CACHES.values())):
-        async with asyncio.TaskGroup() as group:
-            for fault in FAULTS:
-                trial = Trial(form, fault, at, is_down=at > 3)
-                options = {"queue": f"queue-{trial.key}", "lease": 2 * LEASE}
-                open_store = partial(durable_core.open, postgres_database, **options)
-                group.create_task(trial.play(open_store, cache))

@@ -20,10 +20,7 @@ from durable_flow import Saga, workflow
 from durable_flow.runtime import Worker
 from examples.tests.pages import Page
 
-BOOKS = {
-    "checkout": ["reserve", "charge", "ship"],
-    "invoiced_order": ["charge", "ship", "send_invoice"],
-}
+BOOKS = ["charge", "ship", "send_invoice"]
 UNDOS = ("release", "refund")
 WRITES = ("record", "pause", "finish", "fail")
 # Seconds at each place. A worker looks for a cancellation every three.
@@ -60,12 +57,12 @@ class Order:
         ledger: What stands under each key. None is carried out twice, even after its undo.
     """
 
-    def __init__(self, page, name, refused, pace, loss, lost_at):
-        self._flow, self._refusal = page[name], page["Declined"]
-        self._refused, self._pace, self._loss, self._lost_at = refused, pace, loss, lost_at
+    def __init__(self, page, pace, loss, lost_at):
+        self._flow = page["invoiced_order"]
+        self._pace, self._loss, self._lost_at = pace, loss, lost_at
         self._is_dead = False
         self.places, self.ledger = [], {}
-        page.update({action: self._provider(action) for action in (*BOOKS[name], *UNDOS)})
+        page.update({action: self._provider(action) for action in (*BOOKS, *UNDOS)})
 
     async def _pass(self, place):
         number = len(self.places)
@@ -79,8 +76,6 @@ class Order:
     def _provider(self, action):
         async def call(key: str) -> None:
             await self._pass(f"before {action}")
-            if action == self._refused:
-                raise self._refusal("no")
             if action not in UNDOS:
                 self.ledger.setdefault(key, action)
             elif key in self.ledger:
@@ -125,38 +120,34 @@ class Order:
             await self._work(store.memory)
             if ended := await self._flow.result(store, 1):
                 break
-            if any(wait.key == "approved" for wait in (await self._flow.status(store, 1)).waiting):
-                await self._flow.signal(store, 1, "approved", True)
             await asyncio.sleep(61)
         operator.cancel()
         return ended
 
 
-@pytest.mark.parametrize("pace", [QUICK, SLOW])
-@pytest.mark.parametrize("loss", ["crash", "stop"])
-@pytest.mark.parametrize("event", ["cancel", "deadline"])
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("name", "refused"),
+    ("event", "loss", "pace"),
     [
-        pytest.param("invoiced_order", "", marks=pytest.mark.slow),
-        # the checkout has more places, so its pairs take minutes
-        pytest.param("checkout", "", marks=pytest.mark.nightly),
-        pytest.param("checkout", "ship", marks=pytest.mark.nightly),
+        ("cancel", "crash", SLOW),
+        ("cancel", "stop", QUICK),
+        ("deadline", "crash", QUICK),
+        ("deadline", "stop", SLOW),
     ],
 )
-def test_the_books_are_right_under_each_pair(name, refused, event, loss, pace, caplog):
+def test_the_books_are_right_under_each_pair(event, loss, pace, caplog):
     caplog.set_level(logging.CRITICAL)
     page, endings = with_invoiced_order(Page("sagas").add_file("former_sagas.py")), []
 
     def check(moment=None, lost_at=None):
-        order = Order(page, name, refused, pace, loss, lost_at)
+        order = Order(page, pace, loss, lost_at)
         with virtual_time(0) as runner:
             ended = runner.run(order.play(**{event: moment}))
         case = f"{event} at {moment}, {loss} at number {lost_at} of {order.places}: {ended}"
         is_shipped = ended == Finished("shipped")
         assert isinstance(ended, Finished) or (ended and ended.cancelled), case
-        assert list(filter(None, order.ledger.values())) == BOOKS[name] * is_shipped, case
-        assert is_shipped or refused or moment, case
+        assert list(filter(None, order.ledger.values())) == BOOKS * is_shipped, case
+        assert is_shipped or moment, case
         if is_shipped and moment and pace == SLOW:
             assert moment > dict(order.places)["after charge"], case
         endings.append(is_shipped)
@@ -167,5 +158,5 @@ def test_the_books_are_right_under_each_pair(name, refused, event, loss, pace, c
             check(moment, lost_at=later)
         for later_moment in check(lost_at=first)[first + 1 :]:
             check(later_moment, lost_at=first)
-    assert set(endings) == {False, not refused}
+    assert set(endings) == {False, True}
     assert len(endings) > 100

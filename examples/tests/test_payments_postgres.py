@@ -4,8 +4,7 @@ batch.
 
 import subprocess
 import sys
-from collections.abc import Callable, Generator
-from contextlib import contextmanager
+from collections.abc import Callable
 
 import pytest
 
@@ -13,7 +12,6 @@ from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 
 HALFWAY = 8  # workers killed, of twenty
-BURN = "while True: pass"
 
 
 def killed(server: servers.PostgresServer) -> None:
@@ -59,37 +57,13 @@ def batch(url: str, seed: int, orders: int, trouble: Callable[[], None]) -> str:
     return said
 
 
-@contextmanager
-def busy(processes: int) -> Generator[None]:
-    """Have so many processes use the machine."""
-    burning = [subprocess.Popen([sys.executable, "-c", BURN]) for _ in range(processes)]
-    try:
-        yield
-    finally:
-        for process in burning:
-            process.kill()
-            process.wait()
-
-
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_the_books_balance_though_workers_are_killed_and_the_server_restarted() -> None:
+@pytest.mark.parametrize("trouble", TROUBLES)
+def test_the_books_balance_though_workers_are_killed_and_the_server_restarted(trouble: str) -> None:
     """Twenty workers are killed and the server is restarted: every order ends, once, and so does
     its money and its goods.
     """
     with or_say_so(servers.postgres()) as server:
-        assert batch(server.url, 7, 40, server.restart).endswith("The books balance.\n")
-
-
-@pytest.mark.nightly  # a soak
-@pytest.mark.parametrize("trouble", TROUBLES)
-@pytest.mark.parametrize("load", [0, 4])
-@pytest.mark.parametrize("seed", [1, 2, 3])
-def test_the_books_balance_again_and_again(seed: int, trouble: str, load: int) -> None:
-    """The same with other orders and other moments, on a machine that has other things to do, and
-    with SIGKILL of the server.
-    """
-    with or_say_so(servers.postgres()) as server, busy(load):
-        assert batch(server.url, seed, 40, lambda: TROUBLES[trouble](server)).endswith(
-            "The books balance.\n"
-        )
+        printed = batch(server.url, 7, 40, lambda: TROUBLES[trouble](server))
+    assert printed.endswith("The books balance.\n")

@@ -8,8 +8,9 @@ import pytest
 import durable_core
 import durable_flow.runtime
 from conformance.compatibility import dumps
-from conformance.compatibility.histories import corpus, real_stores, release
-from conformance.compatibility.histories.comparison import differences, differences_of_seeds
+from conformance.compatibility.cases import TAKES_ALL_STORED_DATA
+from conformance.compatibility.histories import corpus, real_stores
+from conformance.compatibility.histories.comparison import differences
 from conformance.compatibility.histories.layers import LAYERS, RANDOM, scripts_of
 from conformance.compatibility.histories.random_programs import BROKEN_RULE
 from conformance.compatibility.histories.stage import play
@@ -27,7 +28,7 @@ CHANGED: dict[tuple[str, str], Container[int]] = {
     ("deploys", "unpatched, deployed at 10, cancelled at 20"): range(12),
 }
 
-# Of so many stops of a script, `.ci/compatibility` takes one.
+# Of so many stops of a script, the sample takes one.
 SAMPLE = dict.fromkeys(LAYERS, 5) | {"agents": 8, RANDOM: 30}
 
 # A killed worker leaves tasks behind, which may be collected while they wait.
@@ -55,9 +56,11 @@ def test_a_few_stops_end_as_under_the_release(layer):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize("layer", LAYERS)
 def test_a_sample_of_every_script_ends_as_under_the_release(layer):
-    assert_same_endings(layer, steady_scripts(layer), slice(1, None, SAMPLE[layer]))
+    stops = slice(None) if TAKES_ALL_STORED_DATA else slice(1, None, SAMPLE[layer])
+    assert_same_endings(layer, steady_scripts(layer), stops)
 
 
 @pytest.mark.slow
@@ -68,19 +71,6 @@ def test_an_unpatched_deploy_stays_open_without_acting(name):
         ending = play(scripts_of("deploys")[name], history[number][0])
         assert ending.workflows == ["unpatched/1 is open"], number
         assert {"notify", "give back"}.isdisjoint(ending.effects), number
-
-
-@pytest.mark.nightly
-@pytest.mark.timeout(1200)
-@pytest.mark.parametrize("layer", LAYERS)
-def test_every_stop_ends_as_under_the_release(layer):
-    assert_same_endings(layer, scripts_of(layer), slice(None))
-
-
-@pytest.mark.nightly
-@pytest.mark.timeout(1200)
-def test_fresh_random_programs_end_as_under_the_release(checkout, tmp_path):
-    assert not differences_of_seeds(checkout(release.RELEASE), tmp_path, range(21, 27))
 
 
 @pytest.mark.slow

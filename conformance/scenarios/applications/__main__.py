@@ -5,7 +5,10 @@ Prints what breaks a rule.
 
 import argparse
 import sys
+from dataclasses import replace
 
+from conformance.scenarios.applications import fallbacks
+from conformance.scenarios.applications.application import Application
 from conformance.scenarios.applications.sweep import (
     AGENTS,
     APPLICATIONS,
@@ -38,10 +41,18 @@ def report(name: str, sweep: Sweep | TimedSweep, known_break: str) -> bool:
     return bool(sweep.breaks)
 
 
+def with_rule_for_pairs(application: Application) -> Application:
+    """The first fault can delay a plan B in `except`, which is protected from a later `cancel`."""
+    if application.function is not fallbacks.purchase_with_a_plan_b:
+        return application
+    cleanups = [*application.cleanups, "order_elsewhere"]
+    return replace(application, cleanups=cleanups, rule=fallbacks.plan_b_was_due)
+
+
 is_broken = False
 for application in map(application_named, options.names or names):
     if not options.timed and application not in INTERACTIVE:
-        sweep = Sweep(application, options.pairs).run()
+        sweep = Sweep(with_rule_for_pairs(application), options.pairs).run()
         is_broken |= report(application.name, sweep, application.known_break)
     timed = TimedSweep(application, options.timings, seed=options.seed).run()
     is_broken |= report(f"{application.name}, timed", timed, application.break_when_timed)

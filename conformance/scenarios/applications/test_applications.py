@@ -28,7 +28,7 @@ from conformance.scenarios.applications.sweep import (
 from conformance.scenarios.applications.timed_sweep import TimedSweep
 from conformance.scenarios.applications.world import Fault, Kind, Moment, Phase, service
 
-PAIRS = 20  # in each setting; the nightly run tries all
+PAIRS = 20  # in each setting; this folder's command tries all
 TIMINGS = 8  # for each interactive application, and fewer for the others
 
 # A killed worker leaves tasks behind, which may be collected while they wait.
@@ -36,7 +36,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptio
 
 
 def each_of(applications, known="known_break"):
-    """Those with a known break are left to `conformance/compatibility/test_business_rules.py`."""
+    """Those with a known break are left to `conformance/compatibility/try_business_rules.py`."""
     sound = [one for one in applications if not getattr(one, known)]
     return pytest.mark.parametrize("application", sound, ids=attrgetter("name"))
 
@@ -153,28 +153,3 @@ class TestAgents:
     @pytest.mark.parametrize("name", AGENTS)
     def test_it_keeps_its_rule(self, name):
         check(application_named(name), PAIRS // 4)
-
-
-@pytest.mark.nightly
-@pytest.mark.timeout(1200)
-@pytest.mark.parametrize("name", AGENTS)
-def test_an_agent_keeps_its_rule_under_all_pairs_of_faults(name):
-    check(application_named(name), None)
-
-
-@pytest.mark.nightly
-@pytest.mark.timeout(1200)
-@each_of(APPLICATIONS)
-def test_it_keeps_its_rule_under_all_pairs_of_faults(application):
-    if application.function is fallbacks.purchase_with_a_plan_b:
-        # The first fault can delay its step in `except`, which is protected from a later `cancel`.
-        cleanups = [*application.cleanups, "order_elsewhere"]
-        application = replace(application, cleanups=cleanups, rule=fallbacks.plan_b_was_due)
-    check(application, None)
-
-
-@pytest.mark.nightly
-@pytest.mark.timeout(1200)
-@each_of([*APPLICATIONS, *INTERACTIVE], "break_when_timed")
-def test_it_keeps_its_rule_at_all_timings(application):
-    assert_no_break(TimedSweep(application, None).run())

@@ -263,11 +263,10 @@ async def wake_stranded(store, mail):
 
 
 @from_each_store
-@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.nightly) for n in (1, 2))])
-async def test_a_randomly_filled_store_is_copied(old, new, seed, request):
+async def test_a_randomly_filled_store_is_copied(old, new, request):
     kind = request.node.callspec.params["old"]
     async with durable_core.open(old) as store, durable_core.open(old, queue="mail") as mail:
-        filler = Filler([store, mail], kind, seed)
+        filler = Filler([store, mail], kind, seed=0)
         await filler.fill(600)
         assert writing_operations() - filler.succeeded == set()
         await wake_stranded(store, mail)

@@ -15,18 +15,21 @@ IN_EVERY_RUN = ("workflows", "send-start")
 ONE_OF_EACH_PATH = ("start", "send-start", "signal", "result", "workflows")  # through the drivers
 
 
-def case(name, kind):
-    if name in IN_EVERY_RUN:
-        return pytest.param(name, kind)
+def kinds_for(name):
     # Most methods of a workflow only pass their arguments on to the function of their name.
     is_repetition = name.startswith("Workflow.") and name.removeprefix("Workflow.") in CALLS
     is_composite = name.startswith("Entity.")  # of many calls, each of which has its own case
-    if (is_repetition or is_composite) and kind in POSTGRES_SETTINGS:
-        return pytest.param(name, kind, marks=pytest.mark.nightly)
-    return pytest.param(name, kind, marks=pytest.mark.slow)
+    return STORES if is_repetition or is_composite else KINDS
 
 
-@pytest.mark.parametrize(("name", "kind"), [case(name, kind) for name in CALLS for kind in KINDS])
+CASES = [
+    pytest.param(name, kind, marks=() if name in IN_EVERY_RUN else pytest.mark.slow)
+    for name in CALLS
+    for kind in kinds_for(name)
+]
+
+
+@pytest.mark.parametrize(("name", "kind"), CASES)
 async def test_later_writes_are_stored(name, database, store, observer):
     call = CALLS[name]
     key = await call.prepare(observer)

@@ -14,7 +14,7 @@ class Family:
 
     Attributes:
         fates: What else a service may do than work. "ship" also stands for "ship a".
-        depth: How many commands follow the start. The nightly run goes further.
+        depth: How many commands follow the start.
         has_deadline: The root has one, which passes during a slow step in place of a `cancel`.
         may_crash_at_ends: The worker may die just before the store has the root's failure, or the
             result of a descendant.

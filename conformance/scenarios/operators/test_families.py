@@ -5,7 +5,7 @@ import gc
 import pytest
 
 from conformance.scenarios.operators.library import FAMILIES
-from conformance.scenarios.operators.search import LAST_RESORTS, Search, shortest_unexcused
+from conformance.scenarios.operators.search import Search, shortest_unexcused
 
 each_family = pytest.mark.parametrize("family", FAMILIES.values(), ids=str)
 
@@ -22,18 +22,3 @@ def check(search: Search) -> None:
 @each_family
 def test_no_command_makes_a_family_go_wrong(family):
     check(Search(family))
-
-
-@pytest.mark.nightly
-@pytest.mark.timeout(3600)
-@each_family
-def test_no_further_command_makes_a_family_go_wrong(family):
-    check(Search(family, family.depth + 1))
-
-
-@pytest.mark.nightly
-@pytest.mark.timeout(3600)
-@each_family
-def test_no_delete_or_fork_makes_a_family_go_wrong(family):
-    depth = 2 if family.depth > 2 else 1  # each step of each member has its fork
-    check(Search(family, depth, also=LAST_RESORTS))

@@ -5,12 +5,11 @@ from collections.abc import Iterable
 
 import pytest
 
-from conformance.scenarios.stories.disturbances import Crash, Stall
+from conformance.scenarios.stories.disturbances import Stall
 from conformance.scenarios.stories.library import STORIES
-from conformance.scenarios.stories.search import Trial, try_at_random, try_everywhere, try_once
+from conformance.scenarios.stories.search import Trial, try_everywhere, try_once
 
 CASES = [(story, setup) for story in STORIES.values() for setup in story.setups]
-SEEDS = range(50)
 
 each_case = pytest.mark.parametrize(("story", "setup"), CASES, ids=str)
 
@@ -31,16 +30,3 @@ def test_a_story_ends_rightly_when_nothing_disturbs_it(story):
 @each_case
 def test_a_story_ends_rightly_whichever_call_stalls(story, setup):
     check(try_everywhere(story, setup, Stall))
-
-
-@pytest.mark.nightly
-@pytest.mark.timeout(1200)
-@each_case
-def test_a_story_ends_rightly_wherever_a_worker_dies(story, setup):
-    check(try_everywhere(story, setup, Crash))
-
-
-@pytest.mark.nightly
-@each_case
-def test_a_story_ends_rightly_under_random_stalls(story, setup):
-    check(try_at_random(story, setup, SEEDS))

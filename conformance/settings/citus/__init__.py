@@ -1,1 +1,1 @@
-"""The Postgres store on a Citus coordinator with two workers: with `-m nightly`."""
+"""The Postgres store on a Citus coordinator with two workers."""

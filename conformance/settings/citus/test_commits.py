@@ -13,7 +13,7 @@ from durable_core.contract import Slot, Start
 from durable_core.errors import Misconfigured
 from durable_flow.runtime import Again, cancel, result, signal, start, start_many
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 
 async def test_a_call_on_co_located_rows_is_one_local_commit(shop):

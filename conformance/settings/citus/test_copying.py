@@ -13,7 +13,7 @@ from durable_flow.limit import Limit
 from durable_flow.runtime import Run, Worker
 from durable_postgres._schema import printed
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 NUMBERS = range(8)
 

@@ -10,7 +10,7 @@ from conformance.settings.citus.shop import MINUTE, NOW, begun
 from durable_console._service.reading.encoded import revealing
 from durable_flow.runtime import cancel, result, revive, send, signal, start, start_many, status
 
-pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 SHARDS = 4
 STATEMENTS = "SELECT query, calls, shared_blks_hit + shared_blks_read FROM pg_stat_statements"

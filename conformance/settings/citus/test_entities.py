@@ -12,7 +12,7 @@ from conformance.settings.citus.shop import working
 from durable_flow import Refused
 from durable_flow.runtime import Worker, joined
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True, params=["as written", "without steps"])

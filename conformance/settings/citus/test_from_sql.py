@@ -6,7 +6,7 @@ import pytest
 from conformance.settings.citus.shop import begun
 from durable_postgres._schema import printed, printed_for_coordinator
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 CALLS = "start('w')", "signal('w', 'k', '1')", "send('w', '1')", "cancel('w')", "status('w')"
 

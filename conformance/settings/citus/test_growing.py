@@ -14,7 +14,7 @@ from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_flow.runtime import start
 from durable_postgres._schema import printed, printed_for_coordinator
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 needs_programs = pytest.mark.skipif(not shutil.which("psql"), reason="needs psql and pg_dump")
 
 

@@ -12,7 +12,7 @@ from durable_core import Finished, Retry
 from durable_flow.blocking import BlockingClient
 from durable_flow.runtime import Worker, start, start_many
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 
 def orders_of(shop):

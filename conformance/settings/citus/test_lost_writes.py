@@ -8,7 +8,7 @@ from conformance.settings.citus.shop import begun
 from durable_core.errors import Fenced
 from durable_flow.runtime import start
 
-pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 CALLS = {
     "record": lambda store, turn: store.checkpointer.record(turn.holder, "ship", 1),

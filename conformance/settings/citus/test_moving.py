@@ -24,7 +24,7 @@ from durable_core.errors import SchemaMismatch
 from durable_flow.runtime import result, start
 from durable_postgres._schema import printed
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("partitions", [0, 2])

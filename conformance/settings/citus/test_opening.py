@@ -13,7 +13,7 @@ from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_flow.runtime import start
 from durable_postgres._schema import printed, printed_for_coordinator
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 
 async def test_the_layout_is_chosen_once_and_then_recognized(empty):

@@ -8,7 +8,7 @@ import pytest
 from durable_flow.runtime import start, start_many, status
 from durable_postgres import _migrations, _schema
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 
 async def missing_migrations(store):

@@ -12,7 +12,7 @@ from durable_flow import workflow
 from durable_flow.runtime import Run, Worker
 from durable_postgres import _catalog
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 GUIDE = Path(__file__).parents[3] / "docs/how-to/postgres.md"
 

@@ -12,7 +12,7 @@ import durable_postgres
 from conformance.compatibility.releases import LAST, RELEASES
 from conformance.settings.citus.shop import begun
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.slow
 
 FORMAT_2 = [release for release in RELEASES.values() if release.format == 2]
 

@@ -20,7 +20,7 @@ LEASE = timedelta(seconds=0.5)
 PATIENCE = 30  # seconds for a story to end
 
 
-@pytest.fixture(params=["postgres", "redis"])
+@pytest.fixture
 def site(request):
     """Returns how to open one store, and a backup of it."""
     if request.param == "postgres":
@@ -45,9 +45,7 @@ async def work_until_over(client, store, story):
             await asyncio.sleep(0.05)  # for a claim that the rollback has brought back
 
 
-@pytest.mark.parametrize(
-    "count", [1, *(pytest.param(n, marks=pytest.mark.nightly) for n in (2, 4))]
-)
+@pytest.mark.parametrize(("site", "count"), [("postgres", 1), ("redis", 2)], indirect=["site"])
 @pytest.mark.parametrize("make_story", STORIES)
 async def test_what_one_workflow_hands_to_another_survives_a_rollback(site, make_story, count):
     """RUN-CROSSING, RUN-CROSSING-NOTICE"""

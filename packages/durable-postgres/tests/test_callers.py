@@ -38,7 +38,7 @@ def citus():
         yield cluster.coordinator.url
 
 
-@pytest.fixture(params=["plain", pytest.param("citus", marks=pytest.mark.nightly)])
+@pytest.fixture(params=["plain", pytest.param("citus", marks=pytest.mark.slow)])
 def layout(request):
     return request.param
 

@@ -150,7 +150,7 @@ async def test_they_work_behind_pgbouncer(durable, server, url):
             assert caller.execute(states).fetchall() == [("cancelled",)]
 
 
-@pytest.mark.nightly  # the server builds a value of 256 MB
+@pytest.mark.slow  # the server builds a value of 256 MB
 async def test_the_default_size_limit_holds(durable, operator):
     limit = SizeLimits().value
     with pytest.raises(psycopg.errors.ProgramLimitExceeded) as raised:

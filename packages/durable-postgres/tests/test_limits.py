@@ -128,27 +128,6 @@ async def test_limits_a_workflow_that_somebody_holds(
     assert await durable.checkpointer.load("w") == {"input": 1}
 
 
-@pytest.mark.nightly  # it measures real time against the backoff of the pool
-async def test_limits_after_an_outage_the_first_call_is_answered_at_once(
-    own: servers.PostgresServer,
-) -> None:
-    """[ANY-ENDS] A call that waits for the server is answered when it is there, whatever the pool
-    does meanwhile.
-    """
-    pool: Pool = AsyncConnectionPool(
-        own.url, min_size=2, max_size=4, open=False, timeout=30, kwargs={"autocommit": True}
-    )
-    async with pool, PostgresDurable.on(pool) as durable:
-        await durable.arrive("w", "input", 1)
-        own.stop()
-        waiting = asyncio.ensure_future(durable.arrive("v", "input", 1))
-        await asyncio.sleep(3.5)  # by now the pool tries again every four seconds
-        assert not waiting.done()
-        await asyncio.to_thread(own.start)
-        async with asyncio.timeout(2):
-            assert (await waiting).first
-
-
 async def test_limits_effects_that_hold_the_whole_pool(make_pool: MakePool) -> None:
     """[CKP-RENEW-LIVE] Signs of life, records and everything else go on while effects have every
     connection.

@@ -35,7 +35,7 @@ killed_or_silent = pytest.mark.parametrize(
     "is_silent",
     [
         pytest.param(False, id="killed", marks=pytest.mark.slow),
-        pytest.param(True, id="silent", marks=pytest.mark.nightly),
+        pytest.param(True, id="silent", marks=pytest.mark.slow),
     ],
 )
 

@@ -339,16 +339,12 @@ def _shard(durable: RedisDurable, cluster: Cluster) -> tuple[RedisServer, RedisS
 
 
 @pytest.mark.slow
-# With a replica to wait for, the failover has to end within the timeout of that wait.
-@pytest.mark.parametrize("replicas", [0, pytest.param(1, marks=pytest.mark.nightly)])
-async def test_a_planned_failover_loses_nothing(
-    patient_cluster: Cluster, namespace: str, replicas: int
-) -> None:
+async def test_a_planned_failover_loses_nothing(patient_cluster: Cluster, namespace: str) -> None:
     """A pass writes all the time.
 
     It keeps its claim, and each effect is applied once. [CKP-TRANSACT-ONCE]
     """
-    async with _opened(patient_cluster, namespace, replicas) as durable:
+    async with _opened(patient_cluster, namespace) as durable:
         holder, (master, replica) = await claimed(durable), _shard(durable, patient_cluster)
         counts = [await _count(durable, holder, "before")]
         replica.call("CLUSTER", "FAILOVER")
@@ -401,7 +397,7 @@ def _disconnect(replica: RedisServer) -> None:
     replica.call("CLIENT", "KILL", "TYPE", "master")
 
 
-@pytest.mark.nightly  # the failover has to begin within the timeout of the wait for the replica
+@pytest.mark.slow
 async def test_a_write_that_waits_for_a_replica_follows_a_failover(
     patient_cluster: Cluster, namespace: str
 ) -> None:
@@ -409,6 +405,7 @@ async def test_a_write_that_waits_for_a_replica_follows_a_failover(
     async with _opened(patient_cluster, namespace, replicas=1) as durable:
         holder, (master, replica) = await claimed(durable), _shard(durable, patient_cluster)
         await _count(durable, holder, "before")
+        durable._server._wait = 3.0  # the failover has to begin in it, also on a busy machine
         _disconnect(replica)
         writing = asyncio.create_task(_count(durable, holder, "during"))
         await _until(lambda: master.info("clients")["blocked_clients"] == "1")

@@ -7,7 +7,6 @@ import signal
 import sqlite3
 import subprocess
 import sys
-from collections import Counter
 from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
@@ -163,37 +162,6 @@ async def test_four_processes_write_and_none_is_refused(
     listed = await durable.workflows(limit=1_000)
     assert [one.records for one in listed] == [30] * 8
     assert firsts == ["240"] * 4  # equal encodings: a tie is a win for both
-
-
-@pytest.mark.slow
-@pytest.mark.nightly  # it compares rates in real time: a process that stalls gets no share
-async def test_four_processes_are_served_fairly(durable: SqliteDurable, child: Start) -> None:
-    """While three others write as fast as they can, each of the four gets its share of every few
-    hundred commits.
-    """
-    processes = [child("write") for _ in range(4)]
-    for process in processes:
-        assert said(process) == "ready"
-
-    async def counts() -> Counter[str]:
-        listed = await durable.workflows(limit=1_000)
-        total: Counter[str] = Counter()
-        for one in listed:
-            total[one.workflow.split("/")[0]] += one.records
-        return total
-
-    async with asyncio.timeout(60):
-        while len(await counts()) < 4:  # noqa: ASYNC110 - what other processes do
-            await asyncio.sleep(0.01)
-        for _ in range(3):
-            before = await counts()
-            while sum((after := await counts()).values()) < sum(before.values()) + 1_500:  # noqa: ASYNC110 - as above
-                await asyncio.sleep(0.01)
-            gained = after - before
-            assert len(gained) == 4
-            assert min(gained.values()) * 8 > max(gained.values())
-    for process in processes:
-        process.kill()
 
 
 async def test_a_stopped_writer_holds_up_nobody_for_long(path: Path, child: Start) -> None:

@@ -28,6 +28,8 @@ from durable_conformance.memory import MemoryDurable
 from durable_flow.runtime import Run, Worker, answer, result, start, status
 from durable_flow.runtime.run.current import current_run
 
+pytestmark = pytest.mark.slow
+
 DESK = "desk/1"
 
 
@@ -250,24 +252,21 @@ async def openai_streamed_declared(desk):
     return await openai_streamed(desk, desk.is_large(500))
 
 
-def nightly(*forms: object) -> list[object]:
-    """Marks the rarer forms of an agent: the `slow` tests have no time for all."""
-    return [pytest.param(one, marks=pytest.mark.nightly) for one in forms]
-
-
 POLICIES = [
     toolset,
     handler_as_policy,
     openai_policy,
     openai_streamed,
-    *nightly(renamed_tool, hook, tool_that_asks, handler_that_waits, deferred_output),
-    *nightly(openai_interruptions),
+    renamed_tool,
+    hook,
+    tool_that_asks,
+    handler_that_waits,
+    deferred_output,
+    openai_interruptions,
 ]
 
 
-@pytest.mark.parametrize(
-    "agent", [*POLICIES, declared, openai_declared, *nightly(openai_streamed_declared)]
-)
+@pytest.mark.parametrize("agent", [*POLICIES, declared, openai_declared, openai_streamed_declared])
 @pytest.mark.parametrize("is_approved", [False, True])
 async def test_a_call_obeys_its_answer_after_the_approval_is_removed(agent, is_approved) -> None:
     desk = Desk(agent, [[500], [600]], lambda amount: True)
@@ -310,7 +309,7 @@ async def test_an_approval_that_a_deploy_adds_is_only_for_later_calls(agent) -> 
     assert (sorted(desk.asked), sorted(desk.paid)) == ([1, 80, 90], [80, 90, 90])
 
 
-@pytest.mark.parametrize("agent", [toolset, openai_policy, *nightly(hook, openai_interruptions)])
+@pytest.mark.parametrize("agent", [toolset, openai_policy, hook, openai_interruptions])
 async def test_a_policy_that_counts_still_sees_the_calls_of_the_past(agent) -> None:
     """A twin: it rightly asks about the later calls."""
 

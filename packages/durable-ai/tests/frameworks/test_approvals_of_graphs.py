@@ -26,6 +26,8 @@ from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow.runtime import Run, Worker, answer, result, start, status
 
+pytestmark = pytest.mark.slow
+
 DESK = "desk/1"
 
 

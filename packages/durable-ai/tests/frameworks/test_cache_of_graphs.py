@@ -14,6 +14,8 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Cancelled
 from durable_flow.runtime import Run, Worker, answer, cancel, result, revive, start
 
+pytestmark = pytest.mark.slow
+
 MINUTE = timedelta(minutes=1)
 
 

@@ -18,6 +18,8 @@ from durable_flow import workflow
 from durable_flow.limit import Limit
 from durable_flow.runtime import Worker, cancel, result, signal, start
 
+pytestmark = pytest.mark.slow
+
 PRICES = Limit("prices", per_minute=1)
 PATIENCE = 70  # seconds: the wait for the limit ends after 60
 

@@ -17,6 +17,8 @@ from durable_flow import workflow
 from durable_flow.limit import Limit
 from durable_flow.runtime import Run, Worker, answer, cancel, result, start
 
+pytestmark = pytest.mark.slow
+
 HOUR = timedelta(hours=1)
 HOURLY = Limit("prices", per_hour=1)
 

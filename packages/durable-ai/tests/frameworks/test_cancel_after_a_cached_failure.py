@@ -16,6 +16,8 @@ from durable_conformance.testing import ManualClock, MemoryDurable, crash_everyw
 from durable_core import Cancelled, Retry, StepFailed
 from durable_flow.runtime import Worker, cancel, result, revive, start
 
+pytestmark = pytest.mark.slow
+
 MINUTE = timedelta(minutes=1)
 TIMEOUT = 10
 UNMARKED_FAILURE = {

@@ -1,5 +1,6 @@
 """A chat is an entity whose state is the agent's history."""
 
+import pytest
 from pydantic_ai import Agent, BinaryContent, ModelRetry
 from pydantic_ai.messages import ModelMessage
 from pydantic_ai.models.test import TestModel
@@ -7,6 +8,8 @@ from pydantic_ai.models.test import TestModel
 from durable_ai.pydantic_ai import Durability
 from durable_conformance.memory import MemoryDurable
 from durable_flow import Run, Worker, entity
+
+pytestmark = pytest.mark.slow
 
 PNG = b"\x89PNG\r\n\x1a\n\xff"
 

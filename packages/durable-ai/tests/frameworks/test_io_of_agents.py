@@ -15,6 +15,8 @@ from durable_ai.pydantic_ai import Durability
 from durable_conformance.testing import crash_everywhere
 from durable_flow.runtime import Run
 
+pytestmark = pytest.mark.slow
+
 
 def with_pydantic_ai(tool, callback):
     agent = pydantic_ai.Agent(

@@ -35,6 +35,8 @@ from durable_core.errors import Misconfigured
 from durable_flow.runtime import Run, Worker, answer, start
 from durable_flow.runtime.events import Event, Retried
 
+pytestmark = pytest.mark.slow
+
 
 class Streaming(Model):
     def __init__(self, kind: Any, type: str, output: list[Any]) -> None:

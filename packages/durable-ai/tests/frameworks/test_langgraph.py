@@ -31,6 +31,8 @@ from durable_core import Finished, Retry
 from durable_core.errors import DuplicateStep, Misconfigured, NotAsked
 from durable_flow.runtime import Run, Worker, answer, cancel, result, start, told
 
+pytestmark = pytest.mark.slow
+
 
 class Subject(TypedDict):
     subject: str

@@ -38,6 +38,8 @@ from durable_conformance.servers.fixtures import (  # noqa: F401
 from durable_core.contract import Durable
 from durable_core.errors import Misconfigured
 
+pytestmark = pytest.mark.slow
+
 SUPPORT = Path(__file__).parent / "support"
 THREAD: RunnableConfig = {"configurable": {"thread_id": "1", "checkpoint_ns": ""}}
 

@@ -47,6 +47,8 @@ from durable_core import Failed, Finished, Retry
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow.runtime import Run, Worker, answer, result, start, told
 
+pytestmark = pytest.mark.slow
+
 
 class Recorder(TracingProcessor):
     """Keeps the spans, and sends them nowhere."""

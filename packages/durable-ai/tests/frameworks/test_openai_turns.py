@@ -8,9 +8,12 @@ from durable_ai._openai import responses
 from durable_ai.openai_agents import Durability, Runner
 from durable_core.errors import Misconfigured
 
-pytestmark = pytest.mark.skipif(
-    not hasattr(agents.Model, "with_turn_decision"), reason="the SDK has this from 0.30 on"
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(
+        not hasattr(agents.Model, "with_turn_decision"), reason="the SDK has this from 0.30 on"
+    ),
+]
 
 
 @pytest.mark.parametrize("how", ["run", "tells", "streamed"])

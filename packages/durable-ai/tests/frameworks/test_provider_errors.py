@@ -26,6 +26,8 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished, Retry
 from durable_flow.runtime import Run, Worker, answer, result, revive, start, status
 
+pytestmark = pytest.mark.slow
+
 LONG = timedelta(minutes=1)
 SOON = timedelta(milliseconds=1)
 

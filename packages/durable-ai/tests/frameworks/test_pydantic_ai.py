@@ -33,6 +33,8 @@ from durable_flow.fork import fork
 from durable_flow.runtime import Run, Worker, answer, result, start, told
 from durable_flow.runtime.run.current import current_run
 
+pytestmark = pytest.mark.slow
+
 
 def texts(message: ModelMessage) -> list[str]:
     """What the parts of a message say."""

@@ -12,6 +12,8 @@ from durable_ai.pydantic_ai import Durability
 from durable_conformance.testing import crash_everywhere
 from durable_flow.runtime import Run
 
+pytestmark = pytest.mark.slow
+
 SERVER = Path(__file__).parent / "support" / "price_server.py"
 
 

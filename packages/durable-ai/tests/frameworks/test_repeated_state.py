@@ -26,6 +26,8 @@ from durable_core import Finished
 from durable_core.errors import DurableError
 from durable_flow.runtime import Run, Worker, result, signal, start
 
+pytestmark = pytest.mark.slow
+
 TURNS = 12
 SIZE = 10_000
 

@@ -42,6 +42,8 @@ from durable_core import Finished, Retry
 from durable_flow.runtime import Run, Worker, WorkflowCache, result, start
 from durable_flow.runtime.run.current import current_run
 
+pytestmark = pytest.mark.slow
+
 T = TypeVar("T")
 
 

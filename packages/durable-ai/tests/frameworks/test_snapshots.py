@@ -4,8 +4,12 @@ import random
 from collections import deque
 from types import SimpleNamespace
 
+import pytest
+
 from durable_ai import _snapshots
 from durable_ai._snapshots import Differences, snapshot_of
+
+pytestmark = pytest.mark.slow
 
 CHANGES = [
     lambda _: None,

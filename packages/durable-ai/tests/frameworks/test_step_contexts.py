@@ -3,6 +3,7 @@
 from contextlib import nullcontext
 
 import agents
+import pytest
 from agents.testing import ScriptedModel, assistant_message, function_call
 from langgraph.func import entrypoint, task
 from langgraph.types import interrupt
@@ -11,6 +12,8 @@ from durable_ai import langgraph
 from durable_ai.openai_agents import Runner
 from durable_flow.context import current_step
 from durable_flow.runtime.execution import step_context
+
+pytestmark = pytest.mark.slow
 
 
 async def surrounded_in(passes, function):

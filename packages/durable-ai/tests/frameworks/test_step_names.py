@@ -11,6 +11,8 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Finished
 from durable_flow.runtime import Worker, result, signal, start, status
 
+pytestmark = pytest.mark.slow
+
 ONCE = StepOptions(at_most_once=True)
 
 

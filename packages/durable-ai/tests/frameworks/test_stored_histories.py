@@ -30,6 +30,8 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Finished
 from durable_flow.runtime import Run, Worker, answer, result, start
 
+pytestmark = pytest.mark.slow
+
 HISTORIES = Path(__file__).with_name("histories")
 DESK, MINUTE = "desk/1", timedelta(minutes=1)
 AMOUNTS = [5, 500]  # one in each turn. A history ends at the question about the second.

@@ -22,7 +22,7 @@ from mutants.registry import Mutant
 from mutants.tables import MUTANTS
 
 # They check the kit's own tests and not a store, and run a part of the suite for each mutant.
-pytestmark = [pytest.mark.nightly, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)

@@ -189,7 +189,6 @@ async def takes_many_turns(old, *arguments, **options):
         await asyncio.sleep(0)
 
 
-@pytest.mark.nightly  # thousands of trials
 def test_twin_a_call_may_take_many_turns(monkeypatch):
     """Its trials use more limits than one page lists."""
     monkeypatch.setattr(Bench, "allow", lambda *_: lambda: False)
@@ -206,13 +205,7 @@ def test_twin_a_slow_store_passes_with_fewer_cancellations(monkeypatch):
     assert all("the later cancellations" in one.left_out for one in results)
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        "ANY-DICT",
-        *(pytest.param(one, marks=pytest.mark.nightly) for one in ("ANY-UTC", "ANY-RECOVER")),
-    ],
-)
+@pytest.mark.parametrize("name", ["ANY-DICT", "ANY-UTC", "ANY-RECOVER"])
 def test_one_gap_excuses_the_design(name, tmp_path):
     gaps = tmp_path / "gaps.toml"
     gaps.write_text(f'[lab]\n{name} = "by design"')

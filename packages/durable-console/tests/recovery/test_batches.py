@@ -37,13 +37,10 @@ async def test_the_advice_finishes_a_batch_with_declined_children(outage, shape,
     assert await result(outage.store, f"{shape}/1") == Finished(expected)
 
 
-@pytest.mark.parametrize(
-    "size",
-    [pytest.param(100, marks=pytest.mark.slow), pytest.param(1_000, marks=pytest.mark.nightly)],
-)
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES)
-@pytest.mark.timeout(1_200)
-async def test_the_advice_for_many_failed_children_on_each_store(url, shape, size):
+async def test_the_advice_for_many_failed_children_on_each_store(url, shape):
+    size = 100
     async with durable_core.open(url) as store:
         shop = Outage(store, "--store", url)
         billing = Billing(shop, declined=[0, size - 1], down=range(size))

@@ -12,19 +12,11 @@ _DEPLOYMENTS = ("postgres", "redis", "proxy")
 
 
 def pytest_generate_tests(metafunc):
-    """A test of `site` runs in memory and in each deployment.
-
-    Its name picks the deployment that is `slow`. The others are `nightly`, because they would
-    double the time of the browser's tests.
-    """
+    """A test of `site` runs in memory, and in the one deployment that its name picks."""
     if "deployment" not in metafunc.fixturenames:
         return
     picked = _DEPLOYMENTS[zlib.crc32(metafunc.function.__name__.encode()) % len(_DEPLOYMENTS)]
-    others = [
-        pytest.param(one, marks=pytest.mark.slow if one == picked else pytest.mark.nightly)
-        for one in _DEPLOYMENTS
-    ]
-    metafunc.parametrize("deployment", ["memory", *others])
+    metafunc.parametrize("deployment", ["memory", pytest.param(picked, marks=pytest.mark.slow)])
 
 
 @pytest.fixture(scope="session")

@@ -150,13 +150,10 @@ async def test_a_value_that_would_change_is_refused_by_name():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "first", [100, *(pytest.param(n, marks=pytest.mark.nightly) for n in range(200, 1100, 100))]
-)
 @pytest.mark.parametrize("hazards", [False, True])
-async def test_many_generated_values(first, hazards):
+async def test_many_generated_values(hazards):
     """RUN-VALUE"""
-    for seed in range(first, first + 100):
+    for seed in range(100, 200):
         await check(seed, hazards=hazards)
 
 

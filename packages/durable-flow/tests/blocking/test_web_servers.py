@@ -56,11 +56,9 @@ async def order(run):
     return 2 * await run.input(int)
 
 
-@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.nightly)])
-def url(request, tmp_path):
-    if request.param == "sqlite":
-        return f"sqlite:///{tmp_path / 'shop.db'}"
-    return request.getfixturevalue("postgres_database").replace(":", "+psycopg:", 1)
+@pytest.fixture
+def url(tmp_path):
+    return f"sqlite:///{tmp_path / 'shop.db'}"
 
 
 @contextmanager

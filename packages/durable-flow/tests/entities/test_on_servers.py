@@ -80,13 +80,8 @@ async def past(store, moment):
         await asyncio.sleep(0.01)
 
 
-def case(story):
-    """Each point waits for a lease to end. `test_stalls.py` runs every story in memory."""
-    marks = [] if type(story) is Deposit else [pytest.mark.nightly]
-    return pytest.param(story, id=str(story), marks=marks)
-
-
-@pytest.mark.parametrize("story", [case(story) for story in STORIES])
+# Each point waits for a lease to end. `test_stalls.py` runs every story in memory.
+@pytest.mark.parametrize("story", [one for one in STORIES if type(one) is Deposit], ids=str)
 async def test_a_worker_that_stalls_at_any_call_changes_nothing(
     story, open_store, bench, monkeypatch
 ):

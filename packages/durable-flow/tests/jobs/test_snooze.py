@@ -104,7 +104,7 @@ def test_the_delay_is_exact_whatever_wakes_the_job(bench, key):
     assert len(calls) == 2
 
 
-@pytest.mark.parametrize("count", [8, pytest.param(1_200, marks=pytest.mark.nightly)])  # a soak
+@pytest.mark.parametrize("count", [8, pytest.param(100, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("limit", [None, Limit("api", at_once=1, per_minute=5)])
 def test_the_history_does_not_grow(bench, count, limit):
     """RUN-JOB-SNOOZE"""

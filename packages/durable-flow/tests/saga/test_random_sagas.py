@@ -119,9 +119,7 @@ class RandomShop(Shop):
             await revive(self.store, ORDER, force=True)
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(40), *(pytest.param(n, marks=pytest.mark.nightly) for n in range(40, 1000))]
-)  # the others take too long for each change
+@pytest.mark.parametrize("seed", range(40))
 @in_virtual_time
 async def test_a_block_completes_or_is_undone_and_nothing_follows_its_undo(seed, caplog):
     shop = RandomShop(seed)

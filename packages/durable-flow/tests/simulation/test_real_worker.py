@@ -70,7 +70,7 @@ async def work(url, ledger, fault, place):
                 await order.result(store, 1, wait=timedelta(minutes=1))
 
 
-@pytest.mark.parametrize("store", ["sqlite", pytest.param("postgres", marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("store", ["sqlite", "postgres"])
 @pytest.mark.parametrize(
     ("fault", "place", "expected"),
     [

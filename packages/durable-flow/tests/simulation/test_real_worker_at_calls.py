@@ -92,7 +92,7 @@ async def run_worker(*arguments):
     return await process.wait()
 
 
-@pytest.mark.parametrize("store", ["sqlite", pytest.param("postgres", marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("store", ["sqlite", "postgres"])
 @pytest.mark.parametrize(
     ("fault", "expected"),
     [

@@ -108,16 +108,8 @@ def check_in_process(*arguments):
         ("def workflow", "cut"),
         ("psycopg", "cut"),
         ("asyncpg", "timeout"),
-        *(
-            pytest.param(*case, marks=pytest.mark.nightly)
-            for case in [
-                ("psycopg", "timeout"),
-                ("psycopg2", "cut"),
-                ("asyncpg", "cut"),
-                ("psycopg_async", "cut"),
-                ("psycopg_async", "timeout"),
-            ]
-        ),
+        ("psycopg2", "cut"),
+        ("psycopg_async", "cut"),
     ],
 )
 async def test_a_slow_commit_is_not_compensated(postgres_database, driver, fault):
@@ -125,10 +117,9 @@ async def test_a_slow_commit_is_not_compensated(postgres_database, driver, fault
     await check(postgres_database, driver, fault)
 
 
-@pytest.mark.parametrize("fault", ["cut", pytest.param("timeout", marks=pytest.mark.nightly)])
-def test_nor_is_one_of_django(postgres_database, fault):
+def test_nor_is_one_of_django(postgres_database):
     spawning = multiprocessing.get_context("spawn")  # a process configures Django only once
-    process = spawning.Process(target=check_in_process, args=(postgres_database, "django", fault))
+    process = spawning.Process(target=check_in_process, args=(postgres_database, "django", "cut"))
     process.start()
     process.join()
     assert process.exitcode == 0

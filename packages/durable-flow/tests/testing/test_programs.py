@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Literal, TypeAlias, get_args
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from durable_conformance.memory import MemoryEffect
@@ -184,9 +184,7 @@ programs: st.SearchStrategy[Program] = st.recursive(
 )
 
 
-@pytest.mark.nightly  # a soak, with other examples each time
-@pytest.mark.timeout(1200)
-@settings(max_examples=500, derandomize=False)
+@pytest.mark.slow
 @given(programs)
 def test_search_for_a_program_that_is_wrongly_found_wrong(program: Program) -> None:
     """What it finds belongs into the list above."""

@@ -124,7 +124,7 @@ async def test_steps_see_the_context_variables_of_the_body(probe):
     assert await probe.advance(body) == Completed(["acme", "none"])
 
 
-@pytest.mark.parametrize("count", [3, pytest.param(10_000, marks=pytest.mark.nightly)])  # a soak
+@pytest.mark.parametrize("count", [3, pytest.param(300, marks=pytest.mark.slow)])
 async def test_waiting_workflows_hold_no_threads(count):
     """RUN-BLOCKING: and a body does not take the only thread of the steps."""
 

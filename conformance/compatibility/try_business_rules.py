@@ -1,4 +1,7 @@
-"""A run of an application that kept its business rule under a supported release keeps it now."""
+"""A run of an application that kept its business rule under a supported release keeps it now.
+
+This is a long search, so pytest runs the file only if it is named.
+"""
 
 import pytest
 
@@ -22,7 +25,6 @@ GROUPS = [
 
 pytestmark = [
     each_supported,
-    pytest.mark.nightly,
     # A killed worker leaves tasks behind, which may be collected while they wait.
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]

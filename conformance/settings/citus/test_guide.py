@@ -20,12 +20,12 @@ from durable_flow.runtime import Worker, answer, result, start
 from durable_postgres._schema import printed
 
 pytestmark = [
-    pytest.mark.nightly,  # it needs a Citus cluster, like the other tests of that setting
+    pytest.mark.slow,
     pytest.mark.timeout(600),
     pytest.mark.skipif(not shutil.which("psql"), reason="needs psql and pg_dump"),
 ]
 
-PAGE = (Path(__file__).parents[2] / "docs/reference/citus.md").read_text("utf-8")
+PAGE = (Path(__file__).parents[3] / "docs/reference/citus.md").read_text("utf-8")
 BLOCK = re.compile(r"```(\w+)\n(.*?)```", re.DOTALL)
 SECTIONS = {
     text.partition("\n")[0]: BLOCK.findall(text) for text in re.split(r"^## ", PAGE, flags=re.M)

@@ -1,4 +1,4 @@
-"""The Postgres store in the Citus layout, held to the contract: with `-m nightly`."""
+"""The Postgres store in the Citus layout, held to the contract."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ import pytest
 from conformance.harnesses import citus
 from durable_conformance import Conformance, servers
 
-pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -22,4 +22,4 @@ def _citus():
 
 class TestCitus(Conformance):
     harness = citus.CitusHarness
-    gaps = Path(__file__).parents[1] / "gaps.toml"
+    gaps = Path(__file__).parents[2] / "gaps.toml"

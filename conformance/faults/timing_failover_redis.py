@@ -12,10 +12,7 @@ from durable_conformance.servers import RedisServer
 RECOVERY = 30.0  # seconds after the promotion
 LEASE = 60.0  # for which a run that was in flight may wait too, such as the schedule's own
 
-pytestmark = [
-    pytest.mark.nightly,  # they measure real time, with the default timeouts
-    pytest.mark.parametrize("fault", ["killed", "silent", "planned"]),
-]
+pytestmark = pytest.mark.parametrize("fault", ["killed", "silent", "planned"])
 
 
 async def test_with_sentinel(fault: str) -> None:

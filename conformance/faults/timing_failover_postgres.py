@@ -12,7 +12,6 @@ RECOVERY = 30.0  # seconds after the promotion
 LEASE = 60.0  # for which a run that was in flight may wait too, such as the schedule's own
 
 
-@pytest.mark.nightly  # it measures real time, with the default timeouts
 @pytest.mark.parametrize("fault", ["killed", "silent", "planned"])
 async def test_a_failover_loses_nothing(fault: str) -> None:
     with servers.postgres() as primary, servers.postgres_standby(primary) as standby:

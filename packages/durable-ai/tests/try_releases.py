@@ -1,5 +1,7 @@
 """The lowest release of each framework that the package allows, and the newest one there is, which
 it may not allow yet.
+
+Those change from day to day, so pytest runs this file only if it is named.
 """
 
 import os
@@ -13,7 +15,6 @@ import pytest
 PACKAGE = Path(__file__).parents[1]
 
 
-@pytest.mark.nightly  # six runs of the frameworks' tests, with versions that change from day to day
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("release", ["lowest", "newest"])
 @pytest.mark.parametrize(
