@@ -33,17 +33,21 @@ class Page(dict[str, object]):
         text = "\n".join((GUIDE / f"{page}.md").read_text() for page in (name, *more))
         if retry is not None:
             self["TEST_POLICY"] = retry
-            text = text.replace("retry=Retry()", "retry=TEST_POLICY")
         for skipped, block in re.findall(
             r"(<!-- skip[^\n]*\n\s*)?^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE
         ):
             if not skipped:
-                exec(compile(block, f"{name}.md", "exec", dont_inherit=True), self)
+                self._execute(block, f"{name}.md")
+
+    def _execute(self, code: str, file: str | Path) -> None:
+        if "TEST_POLICY" in self:
+            code = code.replace("retry=Retry()", "retry=TEST_POLICY")
+        exec(compile(code, file, "exec", dont_inherit=True), self)
 
     def add_file(self, name: str) -> Self:
         """Adds the programs of a file beside this one, so that a test can replace their steps."""
         file = Path(__file__).with_name(name)
-        exec(compile(file.read_text(), file, "exec", dont_inherit=True), self)
+        self._execute(file.read_text(), file)
         return self
 
     def workflow(self, name: str) -> Body:

@@ -82,7 +82,7 @@ class Trial:
         self.writes = self.revivals = 0
         self.values = set()  # that the form has returned, on any pass after the next record
         self.is_struck = False
-        self.page = page = Page("parallel", "../reference/upgrading", retry=TWICE)
+        self.page = page = Page("parallel", retry=TWICE).add_file("refunds_by_hand.py")
         page["timedelta"] = lambda minutes=0, days=0: (minutes + days) * TICK
         for name in STEPS:
             page[name] = self.observed(name, page[name])

@@ -31,7 +31,7 @@ class Agency:
 
     def __init__(self, store, clock):
         self.store, self.clock = store, clock
-        self.page = Page("parallel", "../reference/upgrading")
+        self.page = Page("parallel").add_file("refunds_by_hand.py")
         self.reservation = held_room
         self.down = {"flight"}
         self.done = []
@@ -146,7 +146,7 @@ async def test_the_saga_takes_such_a_branch(agency, branch, capsys):
 @pytest.mark.parametrize("form", ["package", "large_package"])
 async def test_no_retry_confirms_an_item_while_the_saga_cannot_release(durable, clock, form, error):
     page, done, down = (
-        Page("parallel", "../reference/upgrading"),
+        Page("parallel").add_file("refunds_by_hand.py"),
         [],
         {"confirm car", "release boat"},
     )

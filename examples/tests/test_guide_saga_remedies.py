@@ -12,7 +12,7 @@ from examples.tests.pages import Page, settled
 class Shop:
     def __init__(self, store, clock):
         self.store, self.clock = store, clock
-        self.page = Page("parallel", "../reference/upgrading")
+        self.page = Page("parallel").add_file("refunds_by_hand.py")
         self.page.update(arrange=self.arrange, release=self.release)
         self.package = self.page["large_package"]
         self.released = []
@@ -100,7 +100,7 @@ async def test_a_tour_is_undone_once_however_it_ends(durable, clock, end):
 
 
 async def test_runs_in_flight_keep_their_own_refund(durable, clock):
-    page = Page("sagas", "../reference/upgrading")
+    page = Page("sagas").add_file("refunds_by_hand.py")
     purchase, refund = page["purchase"], page["refund"]
 
     async def hang_up(key: str) -> None:

@@ -120,7 +120,7 @@ async def test_an_added_call_ends_a_cleanup(shop, is_inside, outcome):
     ("name", "function", "success"),
     [
         ("limited_programs.py", "checkout", "shipped"),
-        ("upgrading", "purchase_by_hand", True),
+        ("refunds_by_hand.py", "purchase_by_hand", True),
     ],
 )
 async def test_a_remedy_that_moves_money_is_all_or_nothing(name, function, success):
@@ -139,7 +139,7 @@ async def test_a_remedy_that_moves_money_is_all_or_nothing(name, function, succe
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["package", "large_package"])
 async def test_a_package_by_hand_keeps_all_items_or_none(name):
-    page = Page("parallel", "../reference/upgrading")
+    page = Page("parallel").add_file("refunds_by_hand.py")
 
     async def scenario(sim):
         reserved = set()

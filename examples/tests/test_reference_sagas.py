@@ -7,25 +7,14 @@ import pytest
 
 from durable_conformance.testing import simulate, skip_time
 from durable_flow import Finished, Saga, Undone, Worker, workflow
-from examples.tests.pages import GUIDE, Page, blocks_of
+from examples.tests.pages import Page
 
 HOUR = timedelta(hours=1)
-(CONVERSION,) = (
-    block
-    for block in blocks_of(GUIDE.parent / "reference" / "upgrading.md")
-    if "def converted_order" in block
-)
-
-
-def with_conversion(page):
-    """Adds the recipe that replaces a shield."""
-    exec(compile(CONVERSION, "upgrading.md", "exec"), page)
-    return page
 
 
 @pytest.fixture
 def page():
-    return with_conversion(Page("sagas"))
+    return Page("sagas").add_file("refunds_by_hand.py")
 
 
 def provide(page):
