@@ -6,6 +6,7 @@ Where `revive` or a worker decides the same question, both call one function of 
 | Module | Says |
 | --- | --- |
 | `members` | what one history shows: what a retry runs, and what has followed a failure |
+| `reasons` | which exception a stored failure names |
 | `families` | how parents and children are read, each once, and which of them a retry reaches |
 | `futility` | why a retry would only replay a failure |
 | `hazards` | why a retry has to be forced |

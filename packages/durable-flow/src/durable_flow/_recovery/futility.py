@@ -7,7 +7,6 @@ from typing import Literal
 from durable_flow._recovery.families import Families, Unreadable
 from durable_flow._recovery.members import Member
 from durable_flow._timeline.asks import unanswered_asks
-from durable_flow.runtime.history._children import has_left_child
 
 _FINAL_ENDS = "Cancelled", "Deleted"  # of a child
 
@@ -39,7 +38,7 @@ async def find_futility(families: Families, top: Member) -> Futility | None:
     if not top.is_failed or top.cancelled_by_force:
         return None
     parent = await families.read(top.parent) if top.parent and top.needs_parent else None
-    if parent is not None and has_left_child(parent.records, top.records):
+    if parent is not None and parent.reader.has_left_child(top.records):
         return Futility("parent ended", top)
     async for member in families.reached_by_retry(top):
         if await families.has_ended_as_undone(member):

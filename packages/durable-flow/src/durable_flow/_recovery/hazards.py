@@ -22,7 +22,6 @@ from durable_flow._timeline.wording import is_named_step
 from durable_flow.runtime._operations.cautions import is_lost_attempt
 from durable_flow.runtime.history._children import end_key
 from durable_flow.runtime.history._handlers import handlers_in
-from durable_flow.runtime.history._revivals import NEEDS_REVIVE
 
 type Cause = Literal[
     "lost attempt",
@@ -108,7 +107,7 @@ async def _search(families: Families, top: Member) -> AsyncIterator[Hazard]:
                 yield hazard
         elif await families.is_overdue(top):
             yield Hazard("parent is overdue", top.workflow, member.workflow)
-        elif member.listed.state != "finished" and NEEDS_REVIVE not in member.records:
+        elif member.listed.state != "finished" and not member.reader.needs_revive:
             yield Hazard("child runs", member.workflow)  # [RUN-REVIVED-ONCE]
     async for hazard in _of_ancestors(families, top):
         yield hazard

@@ -18,6 +18,7 @@ from durable_flow._history.sagas import (
     open_undos,
     pivot_in,
 )
+from durable_flow._recovery.reasons import mentions_error
 from durable_flow._timeline.asks import open_asks
 from durable_flow._timeline.entities import (
     LineSeen,
@@ -29,13 +30,11 @@ from durable_flow._timeline.entities import (
 from durable_flow._timeline.wording import is_named_step
 from durable_flow.runtime import history
 from durable_flow.runtime._operations.retry_checks import deciding_parent
-from durable_flow.runtime.history._cancellation import HoldUp, has_ended_as_cancelled
+from durable_flow.runtime.history._cancellation import HoldUp
 from durable_flow.runtime.history._child_ids import batch_of, is_group, is_item
 from durable_flow.runtime.history._children import end_key
-from durable_flow.runtime.history._deadlines import current_deadline
 from durable_flow.runtime.history._forks import answer_keys
-from durable_flow.runtime.history._refusals import Refusal, standing_refusal
-from durable_flow.runtime.history._traces import mentions_error
+from durable_flow.runtime.history._refusals import Refusal
 from durable_flow.runtime.history.reader._inspected_call import InspectedCall
 from durable_flow.runtime.history.reader._inspection import Inspection
 from durable_flow.runtime.history.reasons import JOB_STEP, split_reason
@@ -78,7 +77,7 @@ class Member:
         started = self.written.get(keys.STARTED)
         if started is None or self.is_cancelled:
             return None
-        return current_deadline(self.records, started.at)
+        return self.reader.deadline(started.at)
 
     @property
     def is_job(self) -> bool:
@@ -186,7 +185,7 @@ class Member:
     @cached_property
     def refusal(self) -> Refusal | None:
         """Why a worker does not repeat its failure unless the retry is forced."""
-        refusal = standing_refusal(self.records) if self.is_failed else None
+        refusal = self.reader.refusal if self.is_failed else None
         return refusal if refusal is not None and refusal.may_force else None
 
     @property
@@ -282,7 +281,7 @@ class Member:
     @property
     def has_ended_as_cancelled(self) -> bool:
         """Whether its outcome is a cancellation."""
-        return has_ended_as_cancelled(self.records)
+        return self.reader.cancellation.has_ended_workflow
 
     @property
     def has_gone_on(self) -> bool:

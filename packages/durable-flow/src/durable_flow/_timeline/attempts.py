@@ -12,7 +12,7 @@ from durable_flow._timeline import lost_workers
 from durable_flow._timeline.lost_workers import Loss
 from durable_flow._timeline.waits import running_steps
 from durable_flow._timeline.wording import error_line, in_words_of_jobs
-from durable_flow.runtime.history._interruptions import Interrupted, read_interruptions
+from durable_flow.runtime.history._interruptions import Interrupted
 from durable_flow.runtime.history.reader._inspected_call import Try
 from durable_flow.runtime.history.reader._inspection import Inspection
 
@@ -73,7 +73,7 @@ class Attempts:
         # by step and position
         self._notes = defaultdict[tuple[str, int], list[tuple[Interrupted, str]]](list)
         for key, written in history.items():
-            for note in read_interruptions(key, written.value):
+            for note in self._inspection.interruptions_in(key):
                 self._notes[note.step, note.position].append((note, written.worker))
         events = list(self._inspection.events())
         calls = [event.call for event in events if event.what in ("attempt failed", "reopened")]

@@ -21,7 +21,6 @@ from durable_flow._history.entities import (
     pending_timers,
 )
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._cancellation import has_ended_as_cancelled
 from durable_flow.runtime.history._entities import (
     ENDING,
     failure_before_skip,
@@ -30,6 +29,7 @@ from durable_flow.runtime.history._entities import (
     role_of,
 )
 from durable_flow.runtime.history.messages import message_in
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 _FIRST_FEW = 5  # waiting messages
 
@@ -109,7 +109,8 @@ def is_cancel_ignored(records: History) -> bool:
     """Returns whether a line or a request has a `cancel` that does not end it."""
     if keys.CANCEL not in records or not ignores_cancel(records):
         return False
-    return not (has_failed_before_work(records) or has_ended_as_cancelled(records))
+    is_cancelled = Inspection(records).cancellation.has_ended_workflow
+    return not (has_failed_before_work(records) or is_cancelled)
 
 
 def without_ignored_cancel(history: Mapping[str, Written]) -> Mapping[str, Written]:

@@ -13,10 +13,9 @@ from durable_core.engines.records import ended_waits
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import history as history
-from durable_flow.runtime.history._records import FOR_ENGINE
 from durable_flow.runtime.history.messages import message_in
-from durable_flow.runtime.history.signals import Signal, is_signal, signals_in
-from durable_flow.runtime.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
+from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime.history.signals import Signal, is_signal
 
 
 def signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:
@@ -32,15 +31,15 @@ def signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:
     if len(shown) == len(history):
         return shown
     values = {key: written.value for key, written in history.items()}
-    signals = [signal for signal in signals_in(values) if signal.key not in FOR_ENGINE]
+    inspection = Inspection(values)
+    signals = inspection.signals
     waits = _EndedWaits(values, {signal.key for signal in signals})
     for signal in reversed(signals):
         if signal.key not in history:
             shown[signal.key] = Written(signal.value, history[signal.entry].at)
         if (name := waits.first_with_value_of(signal, after=signal.entry)) is not None:
             shown[name] = replace(history[name], token=None, worker="")
-    _, late = untaken_signals(values, values)
-    for signal in reversed(late):
+    for signal in reversed(inspection.late_signals):
         if waits.first_with_value_of(signal) is None:
             shown[f"{signal.key} (late signal)"] = Written(signal.value, history[signal.entry].at)
     return shown

@@ -26,18 +26,22 @@ from durable_core.engines.values import (
     SCALARS,
     Comparison,
     Path,
+    Refusal,
     class_of,
     comes_back,
     comparing_with,
+    difference_from_record,
     fields_of,
     form_of,
     is_plain,
     members_of,
+    name_of,
+    with_metadata,
 )
 from durable_core.errors import NotEncodable
 from durable_flow._values.parts import parts_of
 from durable_flow.runtime._values.known_keys import dropped_keys, stored_keys
-from durable_flow.runtime._values.narrowing import describe_narrowing, refuse_or_defer, with_refusal
+from durable_flow.runtime._values.narrowing import describe_narrowing, refuse_or_defer
 
 _ROOT = Path(None, "the value")
 
@@ -84,7 +88,7 @@ def note_loss(
         loss = _find_loss(declared, _Pair(_ROOT, given, read, ()))
     except Exception:  # the write or the reader raises it again
         return to_store
-    return to_store if loss is None else with_refusal(stored, declared, read, loss)
+    return to_store if loss is None else _with_refusal(stored, declared, read, loss)
 
 
 def _has_iterator(value: object) -> bool:
@@ -186,3 +190,10 @@ def _loss_of_member(declared: object, pair: _Pair) -> str | None:
         f"{pair.path} is of type {own}, and would come back as {other}: give the enums of a union "
         "values that differ"
     )
+
+
+def _with_refusal(stored: object, declared: object, read: object, reason: str) -> object:
+    """Returns a plain form that a reader refuses, unless its type loses less than `read` has."""
+    is_lost = difference_from_record(read, stored, may_add_fields=True) is None
+    refusal = Refusal(reason=reason, parser=name_of(declared), is_lost=is_lost)
+    return with_metadata(stored, {"refusal": refusal})

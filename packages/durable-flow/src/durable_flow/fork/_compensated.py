@@ -16,7 +16,7 @@ from itertools import dropwhile
 from durable_core import keys
 from durable_flow._history.sagas import ENTERED, decisions_in, noted_open
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._refusals import standing_refusal
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 
 def refuse_compensated(source: str, before: str, records: History, copied: History) -> None:
@@ -31,7 +31,7 @@ def refuse_compensated(source: str, before: str, records: History, copied: Histo
                 f"{refused}: it would keep {call!r}, whose saga is undone or cancelled. To do the "
                 "work again, start a new run under a new id"
             )
-    refusal = standing_refusal(records)
+    refusal = Inspection(records).refusal
     if refusal is not None and refusal.may_force and not _has_call(kept, refusal.follower):
         raise ValueError(
             f"{refused}: {refusal.reason}. If it has, start a new run under a new id. Otherwise "
@@ -41,7 +41,7 @@ def refuse_compensated(source: str, before: str, records: History, copied: Histo
 
 def may_have_compensated(records: History) -> bool:
     """Returns whether `refuse_compensated` may raise for any fork of a workflow."""
-    return bool(standing_refusal(records) or decisions_in(records)) or _is_cancelling(records)
+    return bool(Inspection(records).refusal or decisions_in(records)) or _is_cancelling(records)
 
 
 def _is_cancelling(records: History) -> bool:

@@ -21,7 +21,7 @@ from durable_flow.runtime.client._result import unparsed
 from durable_flow.runtime.history import parent_of
 from durable_flow.runtime.history._cancellation import CANCELLED_MENTION
 from durable_flow.runtime.history._child_ids import is_group
-from durable_flow.runtime.history._deadlines import is_cancelled_by_deadline
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,7 @@ def _status_of(end: Finished[object] | Failed | None, records: Mapping[str, obje
         return "succeeded"
     if not end.cancelled:
         return "failed"
-    return "timed_out" if is_cancelled_by_deadline(records) else "cancelled"
+    return "timed_out" if Inspection(records).cancellation.is_by_deadline else "cancelled"
 
 
 async def _find_parent(store: Store, records: Mapping[str, object]) -> str | None:

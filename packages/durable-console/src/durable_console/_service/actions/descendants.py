@@ -17,8 +17,8 @@ from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed
 from durable_flow._history.entities import line_of
 from durable_flow.runtime import history
-from durable_flow.runtime.history._children import started_by
 from durable_flow.runtime.history._entities import role_of
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 type Children = Literal["delete", "keep"]
 
@@ -122,7 +122,7 @@ async def _read(
             records = await store.checkpointer.load(one.workflow)
         if role_of(records) == "line":
             return await _requests_of(store, one.workflow)
-        children = [*started_by(records).values()]
+        children = [*Inspection(records).started_children.values()]
         if may_have_former_children(one.workflow, records):
             children += await former.of(store, one.workflow)
         return [_Relative(child, one.workflow) for child in dict.fromkeys(children)]

@@ -24,7 +24,7 @@ from durable_flow._history.sagas import UNDO
 from durable_flow._recovery.families import Families, Unreadable
 from durable_flow.fork._fork import plan_fork
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._children import started_by
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 _MARKER = "durable:"
 _FORCES = (
@@ -143,7 +143,8 @@ async def of_fork(store: Store, one: Listed, new: str, before: str) -> Confirmat
 
 def _calls_in(records: History) -> list[str]:
     """Returns the calls that have a result or a child, without a saga's undos and markers."""
-    calls = dict.fromkeys([*started_by(records), *records])  # a long list still shows children
+    children = Inspection(records).started_children
+    calls = dict.fromkeys([*children, *records])  # a long list still shows children
     own = (call for call in calls if not keys.is_reserved(call))
     return [call for call in own if not call.startswith((UNDO, _MARKER))]
 

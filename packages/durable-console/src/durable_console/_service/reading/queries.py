@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 from durable_console._service.reading import encoded, estimates
 from durable_console._service.reading.awaited_ends import is_for_end
-from durable_console._service.reading.kept_slots import kept_for
 from durable_console._service.text import formatting
 from durable_console._service.text.causes import causes, describes, with_shared_parts, without_key
 from durable_core import NotParsed, Retry, Store
@@ -38,6 +37,7 @@ from durable_flow.inputs._stored_forms import to_store
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import client as client
 from durable_flow.runtime import result, status
+from durable_flow.runtime._operations.held_children import kept_for
 from durable_flow.runtime.client._result import unparsed
 
 LATE = timedelta(minutes=1)

@@ -12,7 +12,7 @@ from durable_core.contract import Listed
 from durable_core.engines.records import command_line
 from durable_flow.runtime import history
 from durable_flow.runtime._operations.family import repeat_report
-from durable_flow.runtime.history._children import start_request_key
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 START_CHILDREN = "--start-children"
 MAY_RUN_AGAIN = "A child that has finished and passed its retention would then run again."
@@ -91,7 +91,8 @@ async def _repeat_write(
                 return f"it now has the end of its child {one.child}, whose report was lost"
             return f"its child {one.child} was retried or deleted just now: check again later"
         case Loss.CHILD | Loss.INPUT:
-            await store.checkpointer.supply(parent, start_request_key(records, one.call), None)
+            request = Inspection(records).call(one.call).start_request_key
+            await store.checkpointer.supply(parent, request, None)
             said = f"a worker will start its child {one.child}"
             if one.loss is Loss.INPUT:
                 return f"{said}, whose start was lost"

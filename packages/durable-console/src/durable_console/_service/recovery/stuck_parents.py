@@ -23,7 +23,6 @@ from durable_core.contract import Listed, State
 from durable_core.engines.records import command_line
 from durable_flow._timeline.status import ended_at
 from durable_flow.runtime import status
-from durable_flow.runtime.history._children import child_of
 from durable_flow.runtime.history.reader._inspected_call import first_attempt_key
 from durable_flow.runtime.history.reader._inspection import Inspection
 
@@ -150,9 +149,9 @@ async def _screen(store: Store, parents: Sequence[Listed]) -> Sequence[Listed]:
 async def _check(store: Store, one: Listed) -> RevivedParent | None:
     records = await store.checkpointer.load(one.workflow)
     for call in _child_calls(one):
-        if not Inspection(records).call(call).awaits_revived_child:
+        recorded = Inspection(records).call(call)
+        if (child := recorded.child) is None or not recorded.awaits_revived_child:
             continue
-        child = child_of(records, call)
         now = await store.scheduler.now()
         if end := _describe_end(await status(store, child), now):
             # The parent is read after the child, whose end may have woken it meanwhile.

@@ -9,7 +9,7 @@ from durable_console._service.reading import other_queues
 from durable_core import Store
 from durable_core.contract import Listed
 from durable_flow.runtime import history, status
-from durable_flow.runtime.history._cancellation import has_ended_as_cancelled
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 _CONCURRENT_READS = 50
 
@@ -91,7 +91,7 @@ async def _read(store: Store, node: Node) -> list[Node]:
     if node.listed is None:
         return []
     records = await store.checkpointer.load(node.workflow)
-    is_cancelled = has_ended_as_cancelled(records)
+    is_cancelled = Inspection(records).cancellation.has_ended_workflow
     node.state = "cancelled" if is_cancelled else node.listed.state
     children = history.children(records)
     return [Node(str(child), call, node.depth + 1) for call, child in children.items()]

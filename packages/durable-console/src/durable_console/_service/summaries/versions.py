@@ -10,7 +10,8 @@ from durable_console._service.reading import other_queues, queries
 from durable_core import Store, keys
 from durable_core.contract import Listed, WorkerProfile
 from durable_flow.runtime.history._profiles import has_version
-from durable_flow.runtime.history._versions import Beginning, beginning_of
+from durable_flow.runtime.history._versions import Beginning
+from durable_flow.runtime.history.reader._inspection import Inspection
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +56,8 @@ async def count_versions(store: Store, runs: Iterable[Listed]) -> list[VersionRe
     for one in runs:
         if not one.workflow.startswith(keys.OWN_WORKFLOWS):
             queue = one.other_queue or other_queues.own_queue(store)
-            beginning = beginning_of(await store.checkpointer.load(one.workflow), one)
+            records = await store.checkpointer.load(one.workflow)
+            beginning = Inspection(records).beginning(one)
             if beginning.version is not None:
                 bound.add(one.workflow)
             version = _version_to_keep(beginning, one)

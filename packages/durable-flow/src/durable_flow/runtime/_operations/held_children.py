@@ -70,6 +70,14 @@ async def is_still_held_after_failure(store: Durable, limit: str, slot: KeptSlot
     return await is_still_held(store, limit, slot, await children_in_store(store, slot.workflow))
 
 
+async def kept_for(store: Durable, limit: str, slot: KeptSlot) -> list[str]:
+    """Returns the children for which a slot stays taken: none while its holder lives."""
+    children = await _read_bequest(store, limit, slot)
+    if not children and await has_failed(store, slot.workflow):
+        children = await children_in_store(store, slot.workflow)
+    return [child for child in children if await is_still_held(store, limit, slot, [child])]
+
+
 async def children_in_store(store: Durable, workflow: str) -> list[str]:
     """Returns the children of a workflow that may not have ended."""
     with suppress(NotParsed):
@@ -134,14 +142,14 @@ async def bequeath(
 
 async def close_bequest(store: Durable, limit: str, slot: KeptSlot) -> bool:
     """Deletes the bequest of a slot, if there is one. Returns `False` while a child keeps it."""
-    if children := await read_bequest(store, limit, slot):
+    if children := await _read_bequest(store, limit, slot):
         if await is_still_held(store, limit, slot, children):
             return False
         await store.delete(_bequest_id(limit, slot))
     return True
 
 
-async def read_bequest(store: Durable, limit: str, slot: KeptSlot) -> list[str]:
+async def _read_bequest(store: Durable, limit: str, slot: KeptSlot) -> list[str]:
     """Returns the children to which a holder that has ended or is deleted has left a slot."""
     records = await store.checkpointer.load(_bequest_id(limit, slot))
     return cast("list[str]", records.get(BEQUEATHED, []))  # as `bequeath` has written it

@@ -14,14 +14,10 @@ from typing import cast
 
 from durable_core.engines.values import (
     SCALARS,
-    Refusal,
     config_of,
-    difference_from_record,
     fields_of,
     is_mapping,
     is_sequence,
-    name_of,
-    with_metadata,
 )
 from durable_core.errors import NotEncodable
 from durable_core.frozen import contextmanager
@@ -60,13 +56,6 @@ def describe_narrowing(given: type, read: type, dropped: Iterable[object]) -> st
         f"{', '.join(map(repr, dropped))}: declare {what}{own}, alone or in a union, or pass an "
         f"instance of {other}"
     )
-
-
-def with_refusal(stored: object, declared: object, read: object, reason: str) -> object:
-    """Returns a plain form that a reader refuses, unless its type loses less than `read` has."""
-    is_lost = difference_from_record(read, stored, may_add_fields=True) is None
-    refusal = Refusal(reason=reason, parser=name_of(declared), is_lost=is_lost)
-    return with_metadata(stored, {"refusal": refusal})
 
 
 def narrowed_parts(

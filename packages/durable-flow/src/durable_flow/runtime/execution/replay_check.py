@@ -43,7 +43,7 @@ from durable_flow.runtime.execution._versions import find_version
 from durable_flow.runtime.history import is_outcome_unknown
 from durable_flow.runtime.history._kinds import kind_of, with_cancel_ignored
 from durable_flow.runtime.history._order import recorded_version
-from durable_flow.runtime.history.reader._later_release import refuse_later_release
+from durable_flow.runtime.history.reader._inspection import Inspection
 from durable_flow.runtime.run import Again, Run
 
 __all__ = ["Replayed", "replay"]
@@ -226,7 +226,7 @@ async def _read_history[E](checkpointer: Checkpointer[E], workflow: str) -> dict
     if not history:
         raise LookupError(f"workflow {workflow!r} has no records")
     records = {key: written.value for key, written in history.items()}
-    refuse_later_release(workflow, records, "replay")
+    Inspection(records).refuse_later_release(workflow, "replay")
     return history
 
 

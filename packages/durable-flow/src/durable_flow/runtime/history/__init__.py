@@ -45,7 +45,7 @@ here. A fork copies only the markers in bold, except in a workflow from data for
 | `_backoffs` | the backoff of a workflow that is woken early | backoff |
 | `_retries` | a failed attempt, and a recorded failure | |
 | `_lost_attempts`, `_interruptions` | an attempt that has no end | attempt |
-| `_details`, `reasons`, `_traces` | the data and the texts of a failure | details |
+| `reasons`, `_traces` | the texts of a failure | details |
 | `_revivals` | what `revive` runs again | revivable, needs-revive, collected |
 | `_refusals` | what a retry must not go past | followed, in-handler |
 | `bad_ends`, `_handlers` | an end that has a handler | bad end |

@@ -94,20 +94,6 @@ def start_without_options(source: str, records: Mapping[str, object]) -> dict[st
     return {keys.STARTED: others} if others else {}
 
 
-def tags_at_fork_point(
-    present: Mapping[str, str], records: Mapping[str, object], copied: Mapping[str, object]
-) -> list[tuple[str, str]]:
-    """Undoes each `run.tag` of the source, and then repeats the calls that the fork has copied."""
-    calls = [key.removeprefix(keys.TAGGED) for key in records if key.startswith(keys.TAGGED)]
-    changes = [records[keys.TAGGED + call] for call in reversed(calls)]
-    tagging = set(calls)
-    changes += [value for key, value in copied.items() if key in tagging]
-    tags: dict[str, str | None] = dict(present)
-    for change in changes:
-        tags |= cast("dict[str, str | None]", change)  # as `run.tag` wrote it
-    return [(name, value) for name, value in tags.items() if value is not None]
-
-
 # The mark `life:fork`, which tells copied results from answers [RUN-FORK-ORDER]
 
 

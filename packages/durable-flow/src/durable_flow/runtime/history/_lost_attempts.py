@@ -52,9 +52,9 @@ def attempt_marker(result_type: str) -> dict[str, object]:
     return {"returns": result_type}
 
 
-def noted_result_type(records: Mapping[str, object], step: str) -> str:
+def noted_result_type(records: History, step: str) -> str:
     """Returns the type that a step's last marker names, as in `Wait.type`, or else ""."""
-    marker = records.get(keys.START + step)
+    marker = records[keys.START + step] if keys.START + step in records else None
     for key in records:
         if key.startswith(keys.ATTEMPT) and read_begun_key(key)[0] == step:
             marker = records[key]

@@ -1,11 +1,10 @@
-"""How the stored texts of a failure name its call, class or worker. A store has no such fields.
+"""How the stored texts of a failure name its step or its worker. A store has no such fields.
 
 `reasons` takes the reason of a failed step apart.
 """
 
 import re
 
-from durable_core.engines.records import step_line
 from durable_flow.runtime.history._quoted import QUOTED
 from durable_flow.runtime.history.reasons import JOB_STEP
 
@@ -43,31 +42,6 @@ def in_words_of_jobs(message: str, *, except_for: str = "") -> str:
     of_step = f"step {JOB_STEP!r} of workflow "
     kept = f"{of_step}{except_for!r}"
     return kept.join(part.replace(of_step, "job ") for part in message.split(kept))
-
-
-def is_about_unparsed(reason: str, key: str) -> bool:
-    """Returns whether a stored reason is the `NotParsed` of a record."""
-    return reason.startswith(f"NotParsed: {key!r} of workflow")
-
-
-def mentions_unparsed(reason: str, workflow: str, key: str) -> bool:
-    """As `is_about_unparsed`, but the error may be inside another, such as an exception group."""
-    return f"NotParsed: {key!r} of workflow {workflow!r}" in reason
-
-
-def mentions_error(reason: str, error: type[Exception]) -> bool:
-    """Returns whether a stored reason has the name of an exception, or one that ends like it."""
-    return f"{error.__name__}: " in reason
-
-
-def is_give_up(reason: str, trace: str, step: str) -> bool:
-    """Returns whether a failure is a `GiveUp`. Any other reason begins with its class's name."""
-    return trace.removesuffix(step_line(step)).endswith(f": {reason}\n")
-
-
-def postponed_by(reason: str) -> str:
-    """Returns the worker that a reason with `POSTPONED` names."""
-    return reason.partition(" in ")[2]
 
 
 def needs_first_version(reason: str) -> bool:

@@ -7,7 +7,6 @@ from durable_core import keys
 from durable_core.engines.failures import Details
 from durable_core.engines.records import (
     Attempt,
-    RecordedFailure,
     attempt_count,
     attempt_key,
     attempt_keys,
@@ -16,10 +15,13 @@ from durable_core.engines.records import (
     next_attempt_key,
     read_attempt,
     read_caught,
-    read_failure,
 )
-from durable_flow.runtime.history._children import child_end_key, child_failure_kind
-from durable_flow.runtime.history._lost_attempts import is_lost
+from durable_flow.runtime.history._children import (
+    child_end_key,
+    child_failure_kind,
+    start_request_key,
+)
+from durable_flow.runtime.history._lost_attempts import is_lost, noted_result_type
 from durable_flow.runtime.history._records import checkpoint_key
 from durable_flow.runtime.history._revivals import ends_with_reset
 from durable_flow.runtime.history._revived_children import (
@@ -83,12 +85,6 @@ class InspectedCall(RecordedCall):
         """The key of the failure of a step that has raised one of its `failures`."""
         return self._recorded(keys.FAILED + self.name)
 
-    @property
-    def declared_failure(self) -> RecordedFailure | None:
-        """That failure, if it is readable."""
-        key = self.declared_failure_key
-        return None if key is None else read_failure(self._records[key])
-
     def has_checkpoint(self, position: int) -> bool:
         """Returns whether the step has saved its progress so many times."""
         return checkpoint_key(self.name, position) in self._records
@@ -137,6 +133,11 @@ class InspectedCall(RecordedCall):
         caught = read_caught(last)
         return details_in(last if caught is None else caught.form)
 
+    @property
+    def noted_result_type(self) -> str:
+        """The type of its result as in `Wait.type`, if the marker of an attempt names that."""
+        return noted_result_type(self._records, self.name)
+
     def ending_of_backoff(self) -> dict[str, object]:
         """Returns the records with which an operator lets a step retry now, if it has to wait."""
         if self.has_result or self.retry_due is None:
@@ -174,6 +175,11 @@ class InspectedCall(RecordedCall):
     def child_end_key(self) -> str | None:
         """The key of the first end of its child."""
         return self._recorded(child_end_key(self._records, self.name))
+
+    @property
+    def start_request_key(self) -> str:
+        """The key of the record that asks for its lost child to be started again."""
+        return start_request_key(self._records, self.name)
 
     @property
     def child_failure(self) -> str:

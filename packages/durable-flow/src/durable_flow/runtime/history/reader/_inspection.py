@@ -1,24 +1,45 @@
 """What only flow and the console ask about a whole history."""
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Mapping, Sequence
+from datetime import datetime
 from functools import cached_property
 
 from durable_core import keys
-from durable_core.engines.records import read_caught
-from durable_core.errors import NotParsed
+from durable_core.contract import Listed
+from durable_core.engines.records import History, read_caught
+from durable_core.errors import Misconfigured, NotParsed
 from durable_flow.runtime.history._cancellation import (
     HoldUp,
     failed_cleanup_steps,
     last_hold_up,
     open_hold_up,
 )
-from durable_flow.runtime.history._interruptions import read_interruptions
+from durable_flow.runtime.history._children import has_left_child, started_by
+from durable_flow.runtime.history._context import begins_by_message, context_of
+from durable_flow.runtime.history._deadlines import current_deadline
+from durable_flow.runtime.history._interruptions import Interrupted, read_interruptions
 from durable_flow.runtime.history._lost_attempts import counted_steps, unsettled_starts
 from durable_flow.runtime.history._order import StoredOrder
+from durable_flow.runtime.history._records import (
+    FOR_ENGINE,
+    most_lapses,
+    noted_losses,
+    unnoted_losses,
+)
+from durable_flow.runtime.history._refusals import Refusal, standing_refusal
 from durable_flow.runtime.history._results import call_at_work, calls_announced_by
-from durable_flow.runtime.history._revivals import HAS_WAITED, noted_steps, tried_since_revival
+from durable_flow.runtime.history._revivals import (
+    HAS_WAITED,
+    NEEDS_REVIVE,
+    noted_steps,
+    tried_since_revival,
+)
+from durable_flow.runtime.history._versions import Beginning, beginning_of, version_by_records
 from durable_flow.runtime.history.reader._inspected_call import InspectedCall
+from durable_flow.runtime.history.reader._inspected_cancellation import InspectedCancellation
 from durable_flow.runtime.history.reader._reader import Reader
+from durable_flow.runtime.history.signals import Signal, signals_in
+from durable_flow.runtime.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
 
 class Inspection(Reader):
@@ -27,6 +48,56 @@ class Inspection(Reader):
     def call(self, name: str) -> InspectedCall:
         """See `Reader`."""
         return InspectedCall(self._records, name)
+
+    @property
+    def cancellation(self) -> InspectedCancellation:
+        """See `Reader`."""
+        return InspectedCancellation(self._records)
+
+    def refuse_later_release(self, workflow: str, action: str) -> None:
+        """Raises `Misconfigured` if the history `is_of_later_release`. `action` is a verb."""
+        if self.is_of_later_release:
+            raise Misconfigured(
+                f"workflow {workflow!r} was written by a later release of durable: upgrade this "
+                f"installation to {action} it"
+            )
+
+    # The start
+
+    @property
+    def version(self) -> int | None:
+        """The version of the workflow function, or `None` if no record shows one."""
+        return version_by_records(self._records)
+
+    def beginning(self, listed: Listed) -> Beginning:
+        """Returns how the run began. Only `listed` shows a first wait or step without a record."""
+        return beginning_of(self._records, listed)
+
+    @property
+    def delayed_by_message(self) -> datetime | None:
+        """When the run begins, if the message that has started it decides that."""
+        return begins_by_message(self._records, signals_in(self._records))
+
+    def deadline(self, started: datetime) -> datetime | None:
+        """Returns when the workflow is cancelled, given the time of its start."""
+        return current_deadline(self._records, started)
+
+    def context(self, workflow: str) -> Mapping[str, object]:
+        """Returns the context that the run was started with."""
+        return context_of(workflow, self._records, signals_in(self._records))
+
+    # Signals
+
+    @property
+    def signals(self) -> list[Signal]:
+        """The signals for the workflow's waits, oldest first."""
+        return [signal for signal in signals_in(self._records) if signal.key not in FOR_ENGINE]
+
+    @property
+    def late_signals(self) -> list[Signal]:
+        """Those that have come after their wait, and that no later wait has taken."""
+        _, late = untaken_signals(self._records, self._records)
+        return late
 
     # Data format 1
 
@@ -52,11 +123,15 @@ class Inspection(Reader):
             if key != keys.INPUT:
                 yield key
         elif key.startswith(keys.BEGAN):
-            yield from (attempt.step for attempt in read_interruptions(key, self._records[key]))
+            yield from (attempt.step for attempt in self.interruptions_in(key))
         elif key.startswith(keys.STARTING):
             yield from self.calls_announced_by(key)
         elif (name := call_at_work(key)) is not None:
             yield name
+
+    def interruptions_in(self, key: str) -> Sequence[Interrupted]:
+        """Returns the attempts without an end that a record notes, if it is of that kind."""
+        return read_interruptions(key, self._records[key])
 
     def is_caught(self, key: str) -> bool:
         """Returns whether a record is an exception on which the workflow has acted."""
@@ -87,6 +162,15 @@ class Inspection(Reader):
             else key != keys.INPUT
             for key in self._records
         )
+
+    @property
+    def started_children(self) -> dict[str, str]:
+        """The id of each child by its call, also if a crash has interrupted the start."""
+        return started_by(self._records)
+
+    def has_left_child(self, child: History) -> bool:
+        """Returns whether the run that started a child has finished, or has continued as new."""
+        return has_left_child(self._records, child)
 
     @property
     def counted_steps(self) -> set[str]:
@@ -128,7 +212,33 @@ class Inspection(Reader):
         except NotParsed:  # no worker replays it either
             return None
 
+    # Lost workers
+
+    @property
+    def most_lapses(self) -> int:
+        """The longest series of lease expiries that a crash count has noted."""
+        return most_lapses(self._records)
+
+    @property
+    def noted_losses(self) -> dict[str, int]:
+        """How many lost workers each marker was the first to note, by the marker's key."""
+        return noted_losses(self._records)
+
+    def unnoted_losses(self, lapses: int) -> int:
+        """Returns how many of a delivery's lease expiries no marker has noted yet."""
+        return unnoted_losses(self._records, lapses)
+
     # The workflow's failure
+
+    @property
+    def refusal(self) -> Refusal | None:
+        """Why a plain retry must not repeat the last permanent failure, if that is so."""
+        return standing_refusal(self._records)
+
+    @property
+    def needs_revive(self) -> bool:
+        """Whether it has ever failed with a call that only `revive` runs again."""
+        return NEEDS_REVIVE in self._records
 
     @property
     def reopened_by_retry(self) -> list[str]:
