@@ -1,0 +1,28 @@
+"""The workflow function that is running, and the threads that run it."""
+
+lazy from durable_flow.runtime._failure_report import failed_steps_in, list_names
+lazy from durable_flow.runtime._functions.versions import as_first_version, combine, version_of
+lazy from durable_flow.runtime._introspection.futures import retrieve_error, share_with_thread
+lazy from durable_flow.runtime._introspection.threads import frames_of_thread
+lazy from durable_flow.runtime._introspection.unwinding import unnoticed
+lazy from durable_flow.runtime.hooks._relay import Ended, Obstacle, Relay
+lazy from durable_flow.runtime.run._run import trusted_hooks
+
+__all__ = [  # noqa: RUF022 - by subject
+    "trusted_hooks",  # returns the hooks of a run, without the checks of `hooks_of`
+    # Versions of a workflow function
+    "version_of",  # returns the `version=` of a function
+    "combine",  # returns one function for two versions of a workflow
+    "as_first_version",  # returns a function that records no version, for test tools
+    # A workflow function in another thread
+    "Relay",  # what the pass has to know of such a thread
+    "Ended",  # raised in a task that still uses a pass that is over
+    "Obstacle",  # why the worker's cache cannot keep that workflow
+    "share_with_thread",  # tells the pass that a thread will complete a future
+    "frames_of_thread",  # returns the stack of another thread
+    # Exceptions
+    "unnoticed",  # marks a function whose `finally` is no cleanup of the workflow
+    "retrieve_error",  # keeps asyncio from logging the exception of a task
+    "failed_steps_in",  # returns the calls whose failures have caused an exception
+    "list_names",  # shortens a list of calls for an error message
+]

@@ -1,0 +1,34 @@
+"""The runtime's records that features read in a pass or in a client, where no reader is loaded."""
+
+lazy from durable_flow.runtime._operations.cautions import CHECK_LOST, is_lost_attempt
+lazy from durable_flow.runtime.history._by_hand import is_input_to_judge, parse_message
+lazy from durable_flow.runtime.history._cancellation import (
+    CANCELLED_MENTION,
+    cancel_reason,
+    given_up,
+)
+lazy from durable_flow.runtime.history._forks import start_without_options
+lazy from durable_flow.runtime.history._numbered import RESERVATION, STARTER
+lazy from durable_flow.runtime.history._reads import last_read
+lazy from durable_flow.runtime.history._records import has_begun_again
+lazy from durable_flow.runtime.history._traces import POSTPONED
+
+__all__ = [  # noqa: RUF022 - by subject
+    "has_begun_again",  # returns whether the id has had an earlier run or iteration
+    # Starts
+    "is_input_to_judge",  # returns whether an operator has typed an input that nothing has read
+    "start_without_options",  # returns the note of a start, to start the workflow again
+    "RESERVATION",  # the key with which `start_next` reserves an id
+    "STARTER",  # the key that shows which caller has then started it
+    # Messages
+    "parse_message",  # returns the message in an entry of the inbox
+    "last_read",  # returns the last entry that a call has read
+    # Cancellations
+    "cancel_reason",  # returns the reason of the request
+    "given_up",  # returns the steps that an operator has given up
+    "CANCELLED_MENTION",  # a text in each cancelled outcome, for a store's search
+    # The stored reason of a failure
+    "POSTPONED",  # how it begins if the worker lacks the workflow function
+    "is_lost_attempt",  # returns whether it says that an attempt has lost its worker
+    "CHECK_LOST",  # the advice for that case
+]

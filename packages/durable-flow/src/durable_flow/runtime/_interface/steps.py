@@ -1,0 +1,44 @@
+"""The step function that is running, and how step functions are called."""
+
+lazy from durable_flow.runtime._functions.sentry import scope_of_turn
+lazy from durable_flow.runtime._functions.step_contexts import (
+    check_factory,
+    entered,
+    innermost_factories,
+    start_checks,
+    step_context,
+    step_factories,
+)
+lazy from durable_flow.runtime._functions.streams import redirect_tell
+lazy from durable_flow.runtime._functions.threads import step_executor
+lazy from durable_flow.runtime._functions.wrapped import call_in_loop
+lazy from durable_flow.runtime._introspection.decorators import starts_event_loop
+lazy from durable_flow.runtime._operations.carrying import Attempting, attempting
+lazy from durable_flow.runtime._steps.calling import CallingStep, calling_step
+lazy from durable_flow.runtime._steps.transactional import Recorder, TransactionalStep
+lazy from durable_flow.runtime.hooks._policies import FlowPolicy
+
+__all__ = [  # noqa: RUF022 - by subject
+    # The running attempt
+    "attempting",  # a context variable with the attempt that runs the caller, if any
+    "Attempting",  # its value: the workflow, the step and the number of the attempt
+    "calling_step",  # returns the step whose function is the caller, with its store
+    "CallingStep",  # its result
+    "FlowPolicy",  # the base class with which a feature changes how its steps are retried
+    # The context managers around each attempt, or "step contexts"
+    "step_context",  # adds one for the workers that begin in a block
+    "step_factories",  # a context variable with the functions that create them
+    "innermost_factories",  # a list of those that are entered inside all others
+    "check_factory",  # refuses a function that cannot create one
+    "entered",  # enters some, for code that calls a step function itself
+    "start_checks",  # a list of checks that refuse a worker which lacks one
+    "scope_of_turn",  # gives a block its own scope in Sentry
+    # Calling a step function
+    "step_executor",  # chooses the threads for the plain functions of a block's workers
+    "redirect_tell",  # has `tell` call a function, where no pass takes its values
+    "call_in_loop",  # calls a decorated async function in the running event loop
+    "starts_event_loop",  # returns whether a decorator runs such a function in its own loop
+    # A step that writes through an ORM, in the transaction of its record
+    "TransactionalStep",  # the base class of its function
+    "Recorder",  # runs the function, and writes the record
+]
