@@ -41,6 +41,12 @@ THROUGH_FLOW = {
     "history.waiters": "Awaited",
     "hooks.wait": "Found Pause",
 }
+IN_FLOW = {
+    "_overlap": "LastRun Span",
+    "_plan": "Plan",
+    "_schedule_list": "Scheduled",
+    "_schedule_round": "Change State",
+}
 
 # Imports a package, and prints the name of each class that it then unpickles.
 UNPICKLE = """
@@ -56,12 +62,17 @@ def in_new_process(*arguments):
 
 
 @pytest.mark.parametrize(
-    ("package", "paths"), [("durable_core", IN_CORE), ("durable_flow", THROUGH_FLOW)]
+    ("imported", "package", "paths"),
+    [
+        ("durable_core", "durable_core", IN_CORE),
+        ("durable_flow", "durable_core", THROUGH_FLOW),
+        ("durable_core", "durable_flow", IN_FLOW),
+    ],
 )
-def test_each_class_is_found_under_the_path_that_a_pickle_names(package, paths):
+def test_each_class_is_found_under_the_path_that_a_pickle_names(imported, package, paths):
     classes = [(module, name) for module, names in paths.items() for name in names.split()]
-    stored = [f"cdurable_core.{module}\n{name}\n." for module, name in classes]  # in protocol 0
-    done = in_new_process(UNPICKLE, package, *stored)
+    stored = [f"c{package}.{module}\n{name}\n." for module, name in classes]  # in protocol 0
+    done = in_new_process(UNPICKLE, imported, *stored)
     assert done.stdout.split() == [name for _, name in classes], done.stderr
 
 
@@ -71,6 +82,7 @@ def test_each_class_is_found_under_the_path_that_a_pickle_names(package, paths):
         "import durable_core.events",
         "from durable_core import events",
         "from durable_core.history.reader import Event",
+        "from durable_flow._plan import Plan",
     ],
 )
 def test_a_program_cannot_import_a_former_path(statement):
