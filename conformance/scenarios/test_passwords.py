@@ -209,7 +209,7 @@ def test_no_command_prints_a_password(
     )
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr("durable_flow.worker._command.end_at_early_signal", lambda: None)
-    monkeypatch.setattr("durable_flow.worker._serving.configure_logging", lambda *_, **__: None)
+    monkeypatch.setattr("durable_flow.worker._application.configure_logging", lambda *_, **__: None)
     form = deployment.forms[0]
     wrong = [form.format(one) for one in passwords(6, deployment.ports[0])]
     for url in [form.format(quote(right, safe="")), *wrong]:

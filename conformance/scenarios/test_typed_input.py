@@ -28,10 +28,10 @@ from durable_console._web.filters import read_tags, tag_text
 from durable_core.backend.urls import normalize
 from durable_core.errors import Misconfigured
 from durable_flow.inputs import parse_answer, parse_duration, parse_time
+from durable_flow.inputs._sizes import parse_size
 from durable_flow.inputs._switches import SWITCHES
 from durable_flow.schedule import _cron
 from durable_flow.worker._arguments import parse_option
-from durable_flow.worker._limits import parse_size
 from durable_flow.worker._queues import choose_queues
 from durable_postgres._url_checks import check_is_readable
 from durable_postgres._urls import for_libpq

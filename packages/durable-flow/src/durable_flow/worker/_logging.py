@@ -1,9 +1,16 @@
 """Sets up the log of a worker process, with or without a configuration of the application."""
 
 import logging
+from functools import partial
 from typing import Final
 
-from durable_flow.runtime.events import log
+from durable_flow.runtime.events import Event, Observer, PassEnded, log
+from durable_flow.runtime.history._handlers import job_name
+from durable_flow.runtime.worker._controls import PassObserver
+
+# The log uses the names of the states, and a workflow whose pass failed may still be retried.
+_ENDINGS = {"completed": "finished", "began again": "continued as new", "failed": "pass failed"}
+_JOB_ENDINGS = _ENDINGS | {"began again": "ended, and runs again", "failed": "attempt failed"}
 
 
 class _DefaultLevel(str):
@@ -40,6 +47,11 @@ def configure_logging(level: str, *, source: str) -> None:
         logging.getLogger("psycopg.pool").setLevel(logging.WARNING)  # it logs each checkout
 
 
+def enable_log() -> None:
+    """Turns the library's log on again: `dictConfig` disables the loggers that already exist."""
+    log.disabled = False
+
+
 def _print_what_handlers_drop(layout: str) -> None:
     """Prints the library's records that are below the level of each handler of the application."""
     handlers = [*log.handlers, *(logging.root.handlers if log.propagate else ())]
@@ -50,3 +62,19 @@ def _print_what_handlers_drop(layout: str) -> None:
         handler.setFormatter(logging.Formatter(layout))
         handler.addFilter(lambda record: record.levelno < lowest)
         log.addHandler(handler)
+
+
+def logging_observer(jobs: set[str], observer: Observer | None) -> Observer:
+    """Returns an observer that also logs how each pass has ended. `jobs` are the names of jobs."""
+    if observer is None:
+        return PassObserver(_log_pass, jobs, None)
+    return partial(_log_pass, jobs, observer)
+
+
+def _log_pass(jobs: set[str], observer: Observer | None, event: Event) -> None:
+    if isinstance(event, PassEnded):
+        name = job_name(event.workflow.partition("/")[0])
+        endings = _JOB_ENDINGS if name in jobs else _ENDINGS
+        log.info("%s: %s", event.workflow, endings.get(event.ending, event.ending))
+    if observer is not None:
+        observer(event)

@@ -15,13 +15,14 @@ from durable_flow.runtime.worker._os_signals import reset_in_forks
 from durable_flow.runtime.worker._queues import ServedQueue, queue_names, views_of
 from durable_flow.runtime.worker._routing import is_postponed
 from durable_flow.runtime.worker._running import label_of
-from durable_flow.runtime.worker._settings import PassObserver, queue_of_pass
+from durable_flow.runtime.worker._settings import PassObserver, WorkflowFunction, queue_of_pass
 from durable_flow.runtime.worker._startup import default_worker_name
 
 __all__ = [
     "Loop",
     "PassObserver",
     "ServedQueue",
+    "WorkflowFunction",
     "burst_of",
     "default_worker_name",
     "delivery_of",

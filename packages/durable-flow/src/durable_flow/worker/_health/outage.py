@@ -10,6 +10,7 @@ from durable_core.frozen import contextmanager
 from durable_flow import inputs as inputs
 from durable_flow.inputs._passwords import hide_passwords
 from durable_flow.runtime.events import log
+from durable_flow.worker._logging import enable_log
 from durable_flow.worker._store import CannotOpen
 
 _PAUSE = 1.0  # seconds between two attempts
@@ -24,7 +25,7 @@ _OF_OUTAGE = {
 _OF_MISTAKE = {"redis.exceptions.AuthenticationError", "redis.exceptions.AuthorizationError"}
 
 
-class Outage(Exception):
+class StoreUnavailable(Exception):
     """The store cannot be opened now, and the worker is to try again."""
 
 
@@ -38,7 +39,7 @@ class StoreWait:
 
     @contextmanager
     def attempt(self) -> Generator[None]:
-        """A block that opens the store. Raises: `Outage` in place of such an error of a driver."""
+        """A block that opens the store, and raises `StoreUnavailable` for an outage."""
         try:
             yield
         except Exception as error:
@@ -46,14 +47,14 @@ class StoreWait:
             if not (self._may_wait and _is_outage(cause)):
                 raise
             first_line, _, _ = str(cause).partition("\n")
-            raise Outage(f"{type(cause).__name__}: {first_line}") from error
+            raise StoreUnavailable(f"{type(cause).__name__}: {first_line}") from error
 
-    def pause(self, outage: Outage) -> None:
+    def pause(self, outage: StoreUnavailable) -> None:
         """Logs each reason once, and returns when the next attempt is due."""
         reason = hide_passwords(str(outage), self._urls)
         if reason not in self._logged:
             self._logged.add(reason)
-            log.disabled = False  # `dictConfig` disables the loggers that exist when it is called
+            enable_log()
             log.warning(
                 "the store cannot be opened: %s; the worker keeps trying, and then starts", reason
             )

@@ -2,7 +2,7 @@
 
 | module | job |
 | --- | --- |
-| `application` | imports it, and takes it through each fork |
+| `application` | takes it through each fork |
 | `libraries` | closes or renews what well-known libraries keep |
 | `descriptors` | parts a fork from the supervisor's connections and files |
 | `rotation` | keeps a process from rotating a log that another has rotated |

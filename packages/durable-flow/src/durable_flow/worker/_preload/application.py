@@ -1,27 +1,12 @@
-"""Imports the application in the supervisor, and takes it through each fork."""
+"""Takes the application, which the supervisor has imported, through each fork."""
 
 import atexit
 import gc
-import multiprocessing
 import os
 import threading
-from collections.abc import Mapping
-from contextlib import suppress
-from importlib import import_module
+from collections.abc import Callable, Mapping
 
-from durable_core.backend import urls
-from durable_core.engines.stores import ENTRY_POINTS
-from durable_core.errors import Misconfigured
-
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import inputs as inputs
-from durable_flow.inputs._objects import make_working_directory_importable
-from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
-from durable_flow.runtime.events import log
-from durable_flow.runtime.worker._controls import load_registrations
-from durable_flow.worker._frameworks import Framework, load_framework
 from durable_flow.worker._limits import Limits
-from durable_flow.worker._logging import configure_logging
 from durable_flow.worker._preload import background, checks, subprocesses, threads
 from durable_flow.worker._preload.descriptors import (
     Connection,
@@ -33,28 +18,31 @@ from durable_flow.worker._preload.exit_handlers import ExitHandlers
 from durable_flow.worker._preload.libraries import Libraries
 from durable_flow.worker._preload.rotation import UnsharedRotations, share_rotations
 from durable_flow.worker._processes.child import Child
-from durable_flow.worker._serving import Settings, run_here
-from durable_flow.worker._targets import import_target, load_workflows
 
 
 class PreloadedApplication:
     """The `Application` of `_processes.fork`, which documents the methods.
 
+    Args:
+        run_worker: Runs the worker, in a fork.
+        close_own_connections: Closes the connections of the application's framework, if it has one.
+        limits: Those of each worker process.
+        atexit_in_supervisor: Whether the import's exit handlers run only in the supervisor.
+
     Raises:
-        Misconfigured: A target is wrong, or the application cannot be forked.
+        Misconfigured: The application cannot be forked.
     """
 
     def __init__(
         self,
-        settings: Settings,
-        store_options: dict[str, object],
+        run_worker: Callable[[Child], None],
+        close_own_connections: Callable[[], None] | None,
         limits: Limits,
         *,
         atexit_in_supervisor: bool,
     ) -> None:
-        checks.check_platform()
-        self._settings = settings
-        self._store_options = store_options
+        self._run_worker = run_worker
+        self._close_own_connections = close_own_connections
         self._limits = limits
         self._supervisor = os.getpid()
         self._connections: list[Connection] = []
@@ -62,7 +50,6 @@ class PreloadedApplication:
         self._native_threads: set[int] = set()
         self._busy_sockets: dict[int, threading.Thread] = {}
         self._atexit_in_supervisor = atexit_in_supervisor
-        self._framework = _import_application(settings)
         gc.unfreeze()  # the application may have frozen its objects, which hides them
         self._wait = background.wait_for_threads()
         self._libraries = Libraries()
@@ -93,8 +80,8 @@ class PreloadedApplication:
         self._native_threads = threads.list_native_threads()
 
     def _close_connections(self) -> None:
-        if self._framework:
-            self._framework.close_connections()
+        if self._close_own_connections is not None:
+            self._close_own_connections()
         self._libraries.prepare_for_fork()
 
     def serve(self) -> None:
@@ -110,7 +97,7 @@ class PreloadedApplication:
             if child.is_first:
                 self._check_connections(inherited)
                 self._warn()
-            run_here(self._settings, self._store_options, child)
+            self._run_worker(child)
 
     def _reopen_files(self) -> None:
         reopen_files_for_reading()
@@ -140,33 +127,3 @@ class PreloadedApplication:
 
     def flush_files(self) -> None:
         self._libraries.flush_files()
-
-
-def _import_application(settings: Settings) -> Framework | None:
-    """Imports what `run_here` would, and calls none of the application's factories."""
-    make_working_directory_importable()
-    framework = load_framework()
-    load_workflows(settings.targets)
-    multiprocessing.current_process().name = "supervisor"
-    configure_logging(settings.log_level, source="[%(processName)s] ")
-    app = settings.app or os.environ.get("DURABLE_APP")
-    for target in filter(None, (app, settings.observer, settings.step_context)):
-        import_target(target)
-    url = settings.store or (framework.store_url() if framework else os.environ.get("DURABLE_URL"))
-    with suppress(ImportError, Misconfigured):  # the first process says what is wrong
-        _import_store(url or "")
-    load_registrations()
-    finish_own_imports()
-    log.disabled = False  # `dictConfig` disables the loggers that exist when it is called
-    return framework
-
-
-def _import_store(url: str) -> None:
-    from importlib.metadata import entry_points, version  # slow to import
-
-    scheme = urls.normalize(url).partition(":")[0]
-    for point in entry_points(group=ENTRY_POINTS, name=scheme):
-        point.load()
-    # Python would import these late, in each process: for the worker's name, and the store's files.
-    version("durable-core")
-    import_module("importlib.readers")
