@@ -10,10 +10,10 @@ from durable_core import Store
 from durable_core.errors import DurableError, Misconfigured
 from durable_flow._bridge.other_loop import InOtherLoop
 from durable_flow._bridge.store_thread import StoreThread, is_in_event_loop, refuse_event_loop
-from durable_flow._carry import carry_in_attempt, steps_carry
-from durable_flow._joiner import Joiner
 from durable_flow.blocking import BlockingClient
+from durable_flow.context._carry import carry_in_attempt, steps_carry
 from durable_flow.jobs._current import eager_client
+from durable_flow.joining._joiner import Joiner
 from durable_flow.runtime._steps.calling import calling_step
 
 __all__ = ["current_store"]

@@ -16,10 +16,10 @@ from durable_core import Retry, keys
 from durable_core.contract import Durable
 from durable_core.engines.stores import copying, load_at_least
 from durable_core.errors import DuplicateStep, Misconfigured
-from durable_flow._carry import starts_carry
 from durable_flow._history.answers import begun_name, question_of
 from durable_flow._history.entities import RequestInput
 from durable_flow._saga.block import entered
+from durable_flow.context._carry import starts_carry
 from durable_flow.entities._address import Address
 from durable_flow.entities._errors import OnceReused
 from durable_flow.entities._messages import stored_message

@@ -17,11 +17,14 @@ from durable_core.backend.threads import call_in_background
 from durable_core.engines.failures import LIBRARY_PACKAGES
 from durable_core.engines.records import command_line
 from durable_core.errors import Cancelled, Fenced
+
+# A package comes before its modules, or two threads that import them can deadlock.
+from durable_flow import logs as logs
 from durable_flow._history.entities import WHOLE_REQUEST
-from durable_flow._repeats import inline_request
 from durable_flow.entities._declaration import Declaration
 from durable_flow.entities._draft import Draft
 from durable_flow.entities._handling import Handled, Handling
+from durable_flow.logs._repeats import inline_request
 from durable_flow.runtime._introspection.futures import share_with_thread
 from durable_flow.runtime._introspection.threads import frames_of_thread
 from durable_flow.runtime.events import log

@@ -18,8 +18,8 @@ from typing import Never, cast
 from durable_core import Retry, keys
 from durable_core.contract import Catalog, Durable
 from durable_core.engines.stores import load_at_least
-from durable_flow._carry import starts_carry
 from durable_flow._history.entities import REPLY_READ, RequestInput, line_of, prefix_of_cleanups
+from durable_flow.context._carry import starts_carry
 from durable_flow.entities._messages import digest
 from durable_flow.runtime import Again, Run, client
 from durable_flow.runtime.hooks.attempt import internal_step

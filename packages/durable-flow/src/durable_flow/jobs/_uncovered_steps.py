@@ -9,7 +9,7 @@ from collections.abc import Collection
 from typing import cast
 
 from durable_core.errors import Misconfigured
-from durable_flow._client_hooks import has_applications_context
+from durable_flow.context._client_hooks import has_applications_context
 from durable_flow.jobs._job import Job
 from durable_flow.jobs._workflow import JobWorkflow
 from durable_flow.runtime._functions.step_contexts import start_checks, step_factories

@@ -9,7 +9,10 @@ import inspect
 from collections.abc import Generator
 
 from durable_core.frozen import contextmanager
-from durable_flow._repeats import inline_request
+
+# A package comes before its modules, or two threads that import them can deadlock.
+from durable_flow import logs as logs
+from durable_flow.logs._repeats import inline_request
 from durable_flow.runtime.run.current import current_run
 from durable_flow.testing._io import hook
 from durable_flow.testing._io.excuses import is_excused

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from weakref import WeakValueDictionary
 
-from durable_flow._carry import Carry, StepContext
+from durable_flow.context._carry import Carry, StepContext
 
 _OWN_PACKAGES = "durable_core.", "durable_flow."
 

@@ -2,7 +2,7 @@
 
 The other records cannot tell. A wait leaves none, and after the last record the next line may or
 may not have run. So a turn ends with a *note*: one record with the digest and the count of each
-text that was new. The clauses are in `logs`.
+text that was new. The clauses are in the package's docstring.
 """
 
 import hashlib

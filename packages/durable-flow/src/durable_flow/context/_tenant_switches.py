@@ -15,9 +15,16 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
-from durable_flow._carry import Calling, Carry, StepContext, is_json, starts_carry, steps_carry
-from durable_flow._client_hooks import has_applications_context, hooks_with_carry
-from durable_flow._step_contexts import add_step_context
+from durable_flow.context._carry import (
+    Calling,
+    Carry,
+    StepContext,
+    is_json,
+    starts_carry,
+    steps_carry,
+)
+from durable_flow.context._client_hooks import has_applications_context, hooks_with_carry
+from durable_flow.context._step_contexts import add_step_context
 from durable_flow.runtime._functions.step_contexts import innermost_factories, step_factories
 from durable_flow.runtime._operations.carrying import attempting, carried_block
 

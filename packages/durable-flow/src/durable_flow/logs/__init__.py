@@ -20,7 +20,7 @@ import sys
 from functools import partial
 
 from durable_core.engines.failures import LIBRARY_PACKAGES
-from durable_flow._repeats import Repeats, inline_request
+from durable_flow.logs._repeats import Repeats, inline_request
 from durable_flow.runtime._operations.carrying import attempting
 from durable_flow.runtime._turns_of import turns_of
 from durable_flow.runtime.hooks.turn import Turns
