@@ -8,7 +8,7 @@ from conformance.compatibility.cases import cases_of
 from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished
 from durable_flow.runtime import result, send, signal, status
-from durable_flow.runtime.worker import _throttling
+from durable_flow.runtime.worker._failures import throttling as _throttling
 
 
 async def check_arrivals_use_no_attempt(store, billing):

@@ -16,7 +16,7 @@ from conformance.compatibility.throttles import (
 )
 from durable_core import Finished
 from durable_flow.runtime import result, signal, status
-from durable_flow.runtime.worker import _throttling
+from durable_flow.runtime.worker._failures import throttling as _throttling
 
 # In place of the minute for which a wakeup waits, so that it has not passed since the release.
 DECADES = timedelta(days=365 * 40)

@@ -12,7 +12,7 @@ from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core.keys import inbox_key
 from durable_flow import BlockingClient, GiveUp, Retry, Saga, Worker, WorkflowCache, workflow
 from durable_flow.runtime import ask, cancel, result, send, signal, start, status
-from durable_flow.runtime.worker import _throttling
+from durable_flow.runtime.worker._failures import throttling as _throttling
 
 W = "order/1"
 HOUR = timedelta(hours=1)

@@ -32,7 +32,7 @@ from durable_flow.inputs._sizes import parse_size
 from durable_flow.inputs._switches import SWITCHES
 from durable_flow.schedule import _cron
 from durable_flow.worker._arguments import parse_option
-from durable_flow.worker._queues import choose_queues
+from durable_flow.worker._queue_flags import choose_queues
 from durable_postgres._url_checks import check_is_readable
 from durable_postgres._urls import for_libpq
 from durable_redis._open import client_of

@@ -31,7 +31,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """Takes over the heartbeats in this process."""
     config.addinivalue_line("markers", "own_heartbeats(reason): `--heartbeats` does not apply")
     if config.getoption("heartbeats"):
-        forced_ticks.install(importlib.import_module("durable_flow.runtime.worker._loop"))
+        forced_ticks.install(importlib.import_module("durable_flow.runtime.worker._loop.loop"))
 
 
 @pytest.hookimpl(wrapper=True)

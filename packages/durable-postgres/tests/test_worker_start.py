@@ -35,7 +35,7 @@ async def test_a_worker_finds_orphans_and_reads_no_finished_workflow(
     url, operator, caplog, monkeypatch
 ):
     """[RUN-WORK-HELD] [CAT-TAKEN]"""
-    monkeypatch.setattr("durable_flow.runtime.worker._startup._TIMEOUT", 60.0)
+    monkeypatch.setattr("durable_flow.runtime.worker._loop.startup._TIMEOUT", 60.0)
     async with durable_postgres.open(url, lease=LONG) as store:
         await start_many(store, dict.fromkeys(f"mail/{number}" for number in range(FINISHED)))
         await Worker(store, budget=2 * LONG).settle(mail)

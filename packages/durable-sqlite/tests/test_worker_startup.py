@@ -5,7 +5,8 @@ from datetime import timedelta
 
 from durable_core.contract import Finished
 from durable_flow.runtime import Run, Worker, result, start
-from durable_flow.runtime.worker import _routing, _startup
+from durable_flow.runtime.worker._loop import routing as _routing
+from durable_flow.runtime.worker._loop import startup as _startup
 from durable_sqlite import SqliteDurable
 
 HOUR = timedelta(hours=1)

@@ -27,7 +27,7 @@ _gaps: ContextVar[Random] = ContextVar("gaps")  # of one worker, so that a test 
 
 
 def install(worker_loop: ModuleType) -> None:
-    """Has the workers of `durable_flow.runtime.worker._loop` follow the environment variable."""
+    """Has the workers of this module follow the environment variable."""
     vars(worker_loop)["sleep"] = _sleep
     BaseEventLoop._run_once = _run_once_with_ticks  # type: ignore[attr-defined]  # pyright: ignore[reportAttributeAccessIssue]
 

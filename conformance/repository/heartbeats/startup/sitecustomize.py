@@ -22,7 +22,7 @@ class _Finder:
     def find_spec(
         self, name: str, path: Sequence[str] | None, _: object = None, /
     ) -> ModuleSpec | None:
-        if name == "durable_flow.runtime.worker._loop" and (
+        if name == "durable_flow.runtime.worker._loop.loop" and (
             spec := PathFinder.find_spec(name, path)
         ):
             spec.loader = _Loader(name, str(spec.origin))

@@ -19,8 +19,8 @@ from durable_flow import workflow
 from durable_flow._timeline.timeline import build_timeline
 from durable_flow.blocking import BlockingClient
 from durable_flow.runtime import Run, Worker, cancel, raise_if_cancelled, revive, status
-from durable_flow.worker._processes.messages import Overdue
-from durable_flow.worker._processes.time_limit import _error_of
+from durable_flow.runtime.worker._processes.messages import Overdue
+from durable_flow.runtime.worker._processes.time_limit import _error_of
 from durable_split import SplitDurable
 
 ONCE = Retry(attempts=1, count_lost=True)

@@ -25,7 +25,7 @@ from durable_flow.runtime.history._entities import report_address
 @pytest.fixture(autouse=True)
 def _without_delays(monkeypatch):
     """A heartbeat could end the stalled pass before it does any harm."""
-    monkeypatch.setattr("durable_flow.runtime.worker._loop._MOVED_CLOCK", 3600)
+    monkeypatch.setattr("durable_flow.runtime.worker._loop.loop._MOVED_CLOCK", 3600)
     monkeypatch.setattr("durable_flow.entities._line._PUT_OFF", timedelta(0))
 
 

@@ -20,7 +20,7 @@ from durable_flow import Snooze, checkpoint, current_step, last_checkpoint, tell
 from durable_flow.jobs import current_job
 from durable_flow.limit import Limit
 from durable_flow.runtime import Worker, cancel, result
-from durable_flow.runtime.worker import _turn
+from durable_flow.runtime.worker._turn import turn as _turn
 
 HOUR = timedelta(hours=1)
 tenant = ContextVar("tenant", default=None)

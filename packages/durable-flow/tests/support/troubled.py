@@ -13,9 +13,10 @@ _HASTY = """
 import signal, sys
 from datetime import timedelta
 from durable_core import Retry
-from durable_flow.runtime.worker import _os_signals, _running
+from durable_flow.runtime.worker._shutdown import os_signals as _os_signals
+from durable_flow.runtime.worker._shutdown import running as _running
 from durable_flow import worker
-from durable_flow.worker._processes import recycling, supervisor
+from durable_flow.runtime.worker._processes import recycling, supervisor
 
 signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under `nohup`
 supervisor._BACKOFF = Retry(first=timedelta(seconds=0.01), most=timedelta(seconds=0.1))

@@ -12,7 +12,7 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core.backend.crossings import Senders
-from durable_flow.runtime.worker._turn import ActiveTurn
+from durable_flow.runtime.worker._turn.turn import ActiveTurn
 
 GUARDABLE = {
     *("arrive", "delete", "deliver", "deliver_or_start", "revive", "start_if_new", "start_many")

@@ -11,8 +11,8 @@ from durable_core import Failed, Finished
 from durable_core.errors import Misconfigured
 from durable_flow.context import carrying, current_step
 from durable_flow.runtime import Run, cancel, send, start
-from durable_flow.runtime.worker._crash_loops import CrashLoopDetector
-from durable_flow.runtime.worker._decisions import Fail
+from durable_flow.runtime.worker._endings.decisions import Fail
+from durable_flow.runtime.worker._failures.crash_loops import CrashLoopDetector
 from durable_flow.waiting import result_of
 
 JOB = "index/waiting:7"

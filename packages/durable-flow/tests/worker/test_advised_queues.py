@@ -7,7 +7,7 @@ import pytest
 from pasting import each_awkward_name, pasted_options
 
 from durable_flow.worker._arguments import add_arguments, add_extra_arguments
-from durable_flow.worker._queues import log_unserved
+from durable_flow.worker._queue_flags import log_unserved
 
 
 def parsed(*words):

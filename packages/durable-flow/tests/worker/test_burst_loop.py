@@ -12,7 +12,7 @@ from durable_core.errors import Misconfigured
 from durable_flow.runtime import Run, Worker, result, start, status
 from durable_flow.runtime.history import CrashCount, began_key
 from durable_flow.runtime.worker._controls import work_in_burst
-from durable_flow.worker._burst import Burst
+from durable_flow.runtime.worker._loop.burst import Burst
 
 HOUR = timedelta(hours=1)
 

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from durable_flow.worker._processes import lost_turns
+from durable_flow.runtime.worker._processes import lost_turns
 
 
 def test_only_a_subprocess_that_outlives_the_last_death_is_named(monkeypatch, caplog):

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from durable_flow.worker._processes.messages import Inbox, Report, send
+from durable_flow.runtime.worker._processes.messages import Inbox, Report, send
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="--processes needs POSIX")
 

@@ -12,8 +12,9 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_flow.runtime import Worker, start_many
-from durable_flow.worker import _collector, _serving
-from durable_flow.worker._collector import _BUSY, _DEFAULT, _RAISED
+from durable_flow.runtime.worker._processes import collector as _collector
+from durable_flow.runtime.worker._processes.collector import _BUSY, _DEFAULT, _RAISED
+from durable_flow.worker import _serving
 
 
 class Cycle:

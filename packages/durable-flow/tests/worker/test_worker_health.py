@@ -21,8 +21,8 @@ from durable_conformance.servers.fixtures import or_say_so
 from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, worker
-from durable_flow.worker._health import server as health_server
-from durable_flow.worker._health.address import Address
+from durable_flow.runtime.worker._health import server as health_server
+from durable_flow.runtime.worker._health.address import Address
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="they use --preload and /proc")
 slow = pytest.mark.slow
@@ -85,7 +85,7 @@ def open_store():
 HASTY = """
 import os, sys
 from durable_flow import worker
-from durable_flow.worker._health import pulse, state
+from durable_flow.runtime.worker._health import pulse, state
 
 if os.environ.get("IMPATIENT"):
     pulse.INTERVAL, state._MAX_SILENCE = 0.1, 2

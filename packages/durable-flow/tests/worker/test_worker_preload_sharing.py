@@ -275,7 +275,7 @@ def test_the_first_fork_waits_for_a_callback_and_not_for_an_ended_or_a_dropped_f
 
 WITH_ENDLESS_WORK = """
 import concurrent.futures, sentry_sdk, time
-from durable_flow.worker._preload import background, descriptors
+from durable_flow.runtime.worker._preload import background, descriptors
 
 background.FUTURES_PATIENCE = background.SENTRY_PATIENCE = 0.1
 never = concurrent.futures.Future()

@@ -108,7 +108,7 @@ def test_twin_the_processes_share_the_rotation_of_a_subclass(project):
 
 
 MUTANTS = """
-from durable_flow.worker._preload import rotation
+from durable_flow.runtime.worker._preload import rotation
 
 rotation._open_lock = lambda handler: os.open(handler.baseFilename, os.O_RDONLY)
 rotation.SharedRotation._rotate = lambda self: self._handler.doRollover()

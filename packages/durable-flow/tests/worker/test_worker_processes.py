@@ -18,8 +18,8 @@ from durable_conformance.servers._server import wait_until
 from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow.blocking import BlockingClient
+from durable_flow.runtime.worker._processes import command
 from durable_flow.worker import main, run
-from durable_flow.worker._processes import command
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="--processes needs POSIX")
 
@@ -84,7 +84,7 @@ import signal, sys
 from datetime import timedelta
 from durable_core import Retry
 from durable_flow import worker
-from durable_flow.worker._processes import supervisor
+from durable_flow.runtime.worker._processes import supervisor
 
 signal.signal(signal.SIGHUP, signal.SIG_DFL)
 supervisor._BACKOFF = Retry(first=timedelta(seconds=0.01))

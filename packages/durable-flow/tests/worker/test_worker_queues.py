@@ -12,7 +12,7 @@ from supervised import PATIENCE, supervised
 from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, worker
-from durable_flow.worker._queues import choose_queues
+from durable_flow.worker._queue_flags import choose_queues
 
 WAIT = timedelta(seconds=PATIENCE)
 on_posix = pytest.mark.skipif(os.name != "posix", reason="the supervisor needs Linux or macOS")

@@ -18,8 +18,8 @@ from durable_core.errors import Misconfigured
 from durable_flow import worker
 from durable_flow.blocking import BlockingClient
 from durable_flow.runtime import Worker, start
-from durable_flow.worker._processes.messages import Channel, Held
-from durable_flow.worker._processes.takeover import Takeover
+from durable_flow.runtime.worker._processes.messages import Channel, Held
+from durable_flow.runtime.worker._processes.takeover import Takeover
 
 pytestmark = pytest.mark.skipif(os.name != "posix", reason="the supervisor needs Linux or macOS")
 

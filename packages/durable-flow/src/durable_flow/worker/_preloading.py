@@ -9,12 +9,12 @@ from durable_core.engines.stores import ENTRY_POINTS
 from durable_core.errors import Misconfigured
 from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
 from durable_flow.runtime.worker._controls import load_registrations
+from durable_flow.runtime.worker._preload.application import PreloadedApplication
+from durable_flow.runtime.worker._preload.checks import check_platform
+from durable_flow.runtime.worker._processes.limits import Limits
 from durable_flow.worker._application import Settings, import_application, store_url
 from durable_flow.worker._frameworks import Framework
-from durable_flow.worker._limits import Limits
 from durable_flow.worker._logging import enable_log
-from durable_flow.worker._preload.application import PreloadedApplication
-from durable_flow.worker._preload.checks import check_platform
 from durable_flow.worker._serving import run_here
 from durable_flow.worker._targets import import_target
 

@@ -37,7 +37,7 @@ async def test_on_a_split_store_the_retries_last_as_long_as_under_messages(kind)
 
 
 async def test_a_repeat_does_not_let_endless_retries_fill_the_history(monkeypatch):
-    monkeypatch.setattr("durable_flow.runtime.worker._backoff._MOST_FOR_REPEATS", 3)
+    monkeypatch.setattr("durable_flow.runtime.worker._failures.backoff._MOST_FOR_REPEATS", 3)
     outage = await Outage(Retry(most=SECOND, attempts=sys.maxsize), is_split=True).begin()
     await outage.repeat(lambda: start(outage.store, W), 10)
     assert len(await outage.notes()) == 4

@@ -4,7 +4,7 @@ from contextlib import asynccontextmanager
 from unittest import mock
 
 from durable_flow.runtime import Worker
-from durable_flow.runtime.worker._cache import Cache
+from durable_flow.runtime.worker._cache.cache import Cache
 
 
 class LastingCache(Cache):
@@ -39,7 +39,7 @@ async def caching_in_settle(policy):
         deployed = functions
         await real_settle(worker, functions)
 
-    with mock.patch("durable_flow.runtime.worker._loop.Cache", cache_for):
+    with mock.patch("durable_flow.runtime.worker._loop.loop.Cache", cache_for):
         with mock.patch.object(Worker, "settle", settle):
             yield
     await evict_all()

@@ -8,7 +8,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core.contract import Finished
 from durable_flow.runtime import Run, Worker, start
-from durable_flow.runtime.worker import _announcements
+from durable_flow.runtime.worker._loop import announcements as _announcements
 
 
 class Listening(MemoryDurable):

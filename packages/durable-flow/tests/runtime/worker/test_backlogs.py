@@ -14,8 +14,8 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished
 from durable_core.keys import inbox_key
 from durable_flow.runtime import Again, Worker, cancel, delete, result, send, signal, start
-from durable_flow.runtime.worker import _backlogs
-from durable_flow.runtime.worker._cache import Cache
+from durable_flow.runtime.worker._cache import backlogs as _backlogs
+from durable_flow.runtime.worker._cache.cache import Cache
 
 W = "w/1"
 MANY = 15

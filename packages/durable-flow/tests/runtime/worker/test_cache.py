@@ -28,7 +28,7 @@ from durable_flow.runtime import (
 )
 from durable_flow.runtime.events import StepRecorded
 from durable_flow.runtime.run.caching import never_cache
-from durable_flow.runtime.worker._cache import Cache
+from durable_flow.runtime.worker._cache.cache import Cache
 from probe import Effect
 
 MINUTE = timedelta(minutes=1)

@@ -227,7 +227,7 @@ async def test_a_last_attempt_that_the_workflow_survives_is_reported_by_itself()
 
 async def test_a_last_attempt_is_logged_while_its_pass_goes_on(caplog, monkeypatch):
     """RUN-WORK-ONE-REPORT"""
-    monkeypatch.setattr("durable_flow.runtime.worker._failure_log._PATIENCE", 0)
+    monkeypatch.setattr("durable_flow.runtime.worker._failures.failure_log._PATIENCE", 0)
 
     async def wait_for_log() -> None:
         async with asyncio.timeout(20):

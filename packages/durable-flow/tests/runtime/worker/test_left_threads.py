@@ -15,8 +15,9 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Finished
 from durable_flow.runtime import Worker, result, start
 from durable_flow.runtime.events import Stalled, Unstalled
-from durable_flow.runtime.worker import _left_threads, _running
 from durable_flow.runtime.worker._controls import left_threads_of
+from durable_flow.runtime.worker._shutdown import left_threads as _left_threads
+from durable_flow.runtime.worker._shutdown import running as _running
 
 BRIEF = timedelta(seconds=0.02)
 PATIENCE = timedelta(seconds=60)

@@ -31,7 +31,7 @@ class SlowShop(Shop):
 
 @pytest.fixture
 def shop(monkeypatch):
-    monkeypatch.setattr("durable_flow.runtime.worker._loop._MOVED_CLOCK", 0)
+    monkeypatch.setattr("durable_flow.runtime.worker._loop.loop._MOVED_CLOCK", 0)
     return SlowShop()
 
 

@@ -9,7 +9,7 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_flow.runtime import Worker, cancel, start, status
-from durable_flow.runtime.worker import _lease
+from durable_flow.runtime.worker._turn import lease as _lease
 
 LEASE = timedelta(seconds=60)
 

@@ -12,7 +12,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import NotAsked
 from durable_core.contract import Wait
 from durable_flow.runtime import Worker, answer, result, start, status
-from durable_flow.runtime.worker._lease import RunningSteps
+from durable_flow.runtime.worker._turn.lease import RunningSteps
 
 SECOND = timedelta(seconds=1)
 

@@ -10,7 +10,7 @@ import pytest
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Finished
 from durable_flow.runtime import Run, Worker, in_thread, result, start, status
-from durable_flow.runtime.worker import _drain as drain
+from durable_flow.runtime.worker._shutdown import drain
 
 MINUTE = timedelta(minutes=1)
 
@@ -200,7 +200,7 @@ async def test_each_step_gets_the_whole_budget(monkeypatch):
     """RUN-STEP-BUDGET: also one that begins when half of the claim is used; fast steps cost no
     call.
     """
-    monkeypatch.setattr("durable_flow.runtime.worker._loop._MOVED_CLOCK", 0)
+    monkeypatch.setattr("durable_flow.runtime.worker._loop.loop._MOVED_CLOCK", 0)
     clock, began, extended = ManualClock(), [], []
     store = MemoryDurable(clock=clock)
     extend = store.checkpointer.extend

@@ -426,7 +426,7 @@ async def test_work_drain_a_third_signal_ends_an_at_most_once_step(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """RUN-WORK-DRAIN: the second one spares it."""
-    monkeypatch.setattr("durable_flow.runtime.worker._os_signals._SAME_REQUEST", 0)
+    monkeypatch.setattr("durable_flow.runtime.worker._shutdown.os_signals._SAME_REQUEST", 0)
     async with scene(signals=(signal.SIGTERM,), at_most_once=True) as at:
         for cancelled in (0, 0, 1):
             signal.raise_signal(signal.SIGTERM)

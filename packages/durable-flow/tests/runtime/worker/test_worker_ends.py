@@ -10,8 +10,8 @@ from shop import HOUR, Shop
 
 from durable_core import Cancelled, Failed, Finished, GiveUp, StepFailed, keys
 from durable_flow.runtime import cancel, send, start, status
-from durable_flow.runtime.worker._crash_loops import CrashLoopDetector
-from durable_flow.runtime.worker._decisions import Fail
+from durable_flow.runtime.worker._endings.decisions import Fail
+from durable_flow.runtime.worker._failures.crash_loops import CrashLoopDetector
 
 
 @pytest.fixture

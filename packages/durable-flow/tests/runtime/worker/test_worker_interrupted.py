@@ -18,9 +18,9 @@ from durable_core.contract import Turn
 from durable_core.errors import Fenced
 from durable_flow.runtime import Worker, WorkflowCache, serve, signal, start
 from durable_flow.runtime.events import PassBegan, PassEnded, StoreLost
-from durable_flow.runtime.worker import _os_signals
-from durable_flow.runtime.worker._cache import Cache
-from durable_flow.runtime.worker._loop import Stage
+from durable_flow.runtime.worker._cache.cache import Cache
+from durable_flow.runtime.worker._loop.loop import Stage
+from durable_flow.runtime.worker._shutdown import os_signals as _os_signals
 
 
 @pytest.fixture
@@ -165,7 +165,7 @@ async def test_a_turn_that_overtakes_the_reply_to_a_pause_waits_for_the_cache(
     monkeypatch, attempt, lapses, resumes
 ):
     """RUN-CACHE: also if an earlier reply comes meanwhile. After a failure it replays."""
-    monkeypatch.setattr("durable_flow.runtime.worker._cache._PAUSING", 60)
+    monkeypatch.setattr("durable_flow.runtime.worker._cache.cache._PAUSING", 60)
     cache = Cache(SimpleNamespace(durable=None, monotonic=time.monotonic), WorkflowCache())
     active, turn = mock.AsyncMock(kept_size=1), mock.Mock()
     turn.configure_mock(**{"holder.workflow": "w/1"})

@@ -173,7 +173,7 @@ async def test_work_held_a_second_worker_of_this_process_is_not_called_dead(
 ) -> None:
     """RUN-WORK-HELD: the predecessor in a restarted container has the same process id too."""
     checked: set[int] = set()  # as in a new process
-    monkeypatch.setattr("durable_flow.runtime.worker._startup._checked_processes", checked)
+    monkeypatch.setattr("durable_flow.runtime.worker._loop.startup._checked_processes", checked)
     durable = MemoryDurable(clock=(clock := ManualClock()), lease=timedelta(days=2))
     await start(durable, "job/1")
     await durable.begin(timedelta(0), timedelta(days=3), worker=f"{platform.node()}:{os.getpid()}")

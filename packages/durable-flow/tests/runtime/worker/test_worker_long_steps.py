@@ -27,7 +27,7 @@ async def test_within_is_asked_for_with_the_first_heartbeat(
     monkeypatch, minutes, budget, refusals, calls
 ):
     """RUN-STEP-BUDGET: the step keeps its claim, and runs once."""
-    monkeypatch.setattr("durable_flow.runtime.worker._loop._MOVED_CLOCK", 0)
+    monkeypatch.setattr("durable_flow.runtime.worker._loop.loop._MOVED_CLOCK", 0)
     clock, runs, extensions = ManualClock(), [], []
     store = MemoryDurable(clock=clock)
     real_extend = store.checkpointer.extend

@@ -27,7 +27,7 @@ async def settled(bodies, *workflows):
 @pytest.fixture(autouse=True)
 def _as_outside_tests(monkeypatch):
     monkeypatch.setattr(
-        "durable_flow.runtime.worker._routing.is_test_double",
+        "durable_flow.runtime.worker._loop.routing.is_test_double",
         lambda store: getattr(store, "is_test_double", False),
     )
 

@@ -14,7 +14,7 @@ from durable_core.contract import Pass
 from durable_flow.runtime import result, start
 from durable_flow.runtime.events import PutBack
 from durable_flow.runtime.worker import Worker
-from durable_flow.runtime.worker._suspects import Suspects
+from durable_flow.runtime.worker._failures.suspects import Suspects
 
 ZERO = timedelta(0)
 MINUTE = timedelta(minutes=1)

@@ -13,7 +13,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core.errors import Misconfigured
 from durable_flow.runtime import Worker, start
-from durable_flow.runtime.worker._failure_log import FailureLog
+from durable_flow.runtime.worker._failures.failure_log import FailureLog
 from durable_flow.runtime.worker.supervision import is_interrupted_by_stop
 
 
@@ -52,7 +52,7 @@ def test_its_name_has_no_version_if_the_package_is_not_installed():
 
 
 async def test_it_remembers_a_limited_number_of_workflows_without_a_function(monkeypatch):
-    monkeypatch.setattr("durable_flow.runtime.worker._routing._MAX_POSTPONED", 2)
+    monkeypatch.setattr("durable_flow.runtime.worker._loop.routing._MAX_POSTPONED", 2)
     store = MemoryDurable(clock=ManualClock())
     for name in "abc":
         await start(store, f"{name}/1")
@@ -92,7 +92,7 @@ def test_a_pass_keeps_a_limited_number_of_exceptions_alive(monkeypatch):
     class Refused(Exception):
         pass
 
-    monkeypatch.setattr("durable_flow.runtime.worker._failure_log._MOST_KEPT", 2)
+    monkeypatch.setattr("durable_flow.runtime.worker._failures.failure_log._MOST_KEPT", 2)
     failures, errors = FailureLog(None, None), []
     for error in (Refused() for _ in range(3)):
         failures.keep_bound(error, Context())

@@ -34,7 +34,7 @@ from durable_flow.runtime.events import (
 from durable_flow.runtime.worker import Retry, Worker
 from durable_flow.runtime.worker._controls import end_for_restart
 from durable_flow.runtime.worker._features.scheduled_runs import function_of_schedules
-from durable_flow.runtime.worker._outage import Outage
+from durable_flow.runtime.worker._loop.outage import Outage
 
 ZERO = timedelta(0)
 SECOND = timedelta(seconds=1)

@@ -85,8 +85,8 @@ class Export:
 
 @pytest.fixture(autouse=True)
 def _quick_heartbeat(monkeypatch):
-    monkeypatch.setattr("durable_flow.runtime.worker._loop._MOVED_CLOCK", 0.001)
-    monkeypatch.setattr("durable_flow.runtime.worker._turn._STOPPING", 0.01)
+    monkeypatch.setattr("durable_flow.runtime.worker._loop.loop._MOVED_CLOCK", 0.001)
+    monkeypatch.setattr("durable_flow.runtime.worker._turn.turn._STOPPING", 0.01)
 
 
 def report_of(export, **options):

@@ -15,7 +15,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished, GiveUp
 from durable_flow.runtime import history, start
-from durable_flow.runtime.worker import _os_signals
+from durable_flow.runtime.worker._shutdown import os_signals as _os_signals
 from durable_flow.runtime.worker.supervision import StopRequests
 
 ZERO = timedelta(0)
@@ -86,7 +86,9 @@ async def test_work_interrupted_attempt_runs_again_only_once():
 
 async def test_work_interrupted_also_if_the_subprocess_has_the_signal_first(monkeypatch):
     """RUN-WORK-INTERRUPTED"""
-    monkeypatch.setattr("durable_flow.runtime.worker._stop_signal._SIGNAL_DELAY", 60)
+    monkeypatch.setattr(
+        "durable_flow.runtime.worker._shutdown.interrupted_attempts._SIGNAL_DELAY", 60
+    )
     job = Job(subprocess.CalledProcessError(-TERM, "convert"))
     async with job.running():
         job.go.set()
@@ -97,7 +99,9 @@ async def test_work_interrupted_also_if_the_subprocess_has_the_signal_first(monk
 
 async def test_a_thread_is_told_if_its_subprocess_has_the_signal_first(monkeypatch):
     """RUN-WORK-INTERRUPTED"""
-    monkeypatch.setattr("durable_flow.runtime.worker._stop_signal._SIGNAL_DELAY", 60)
+    monkeypatch.setattr(
+        "durable_flow.runtime.worker._shutdown.interrupted_attempts._SIGNAL_DELAY", 60
+    )
     job = Job(subprocess.CalledProcessError(-TERM, "convert"), is_plain=True)
     async with job.running():
         job.go.set()
@@ -121,8 +125,12 @@ async def test_a_thread_is_told_of_a_signal_that_the_loop_has_yet_to_handle():
 @pytest.mark.parametrize("is_loop_blocked", [False, True])
 async def test_a_thread_gets_its_answer_if_no_signal_comes(monkeypatch, is_loop_blocked):
     """RUN-WORK-INTERRUPTED"""
-    monkeypatch.setattr("durable_flow.runtime.worker._stop_signal._SIGNAL_DELAY", 0.01)
-    monkeypatch.setattr("durable_flow.runtime.worker._stop_signal._LOOP_DELAY", 0.05)
+    monkeypatch.setattr(
+        "durable_flow.runtime.worker._shutdown.interrupted_attempts._SIGNAL_DELAY", 0.01
+    )
+    monkeypatch.setattr(
+        "durable_flow.runtime.worker._shutdown.interrupted_attempts._LOOP_DELAY", 0.05
+    )
     job = Job(subprocess.CalledProcessError(-TERM, "convert"), is_plain=True)
     async with job.running() as worker:
         job.go.set()
@@ -168,7 +176,7 @@ async def test_work_waits_are_named(caplog):
 
 async def test_work_waits_for_a_thread_with_a_warning(caplog, monkeypatch):
     """RUN-WORK-WAITS"""
-    monkeypatch.setattr("durable_flow.runtime.worker._running._STOPPING", 0)
+    monkeypatch.setattr("durable_flow.runtime.worker._shutdown.running._STOPPING", 0)
     job = Job(is_plain=True)
     job.store = MemoryDurable(clock=ManualClock())
     async with job.running(grace=ZERO):

@@ -60,7 +60,7 @@ class Bench(Workbench):
 
 @pytest.fixture
 def bench(monkeypatch):
-    monkeypatch.setattr("durable_flow.runtime.worker._running._STOPPING", 0)
+    monkeypatch.setattr("durable_flow.runtime.worker._shutdown.running._STOPPING", 0)
     return Bench()
 
 

@@ -49,7 +49,7 @@ _ONLY_REPORTED = (BaseException, FrameType)
 # the modules of the engine whose objects keep exceptions, or are in their frames with a step's
 # function and arguments. Test: `test_a_failed_step_does_not_make_a_queue_look_shared`.
 _BEHIND_FAILURES = (
-    "durable_flow.runtime.worker._failure_log",
+    "durable_flow.runtime.worker._failures.failure_log",
     "durable_flow.runtime._engine.steps.attempt",
 )
 

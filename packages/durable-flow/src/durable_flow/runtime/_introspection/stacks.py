@@ -22,7 +22,7 @@ from typing import NamedTuple
 # These call a function in a thread for a step, whose context variables they have as `context`.
 _CALLERS = {
     ("durable_flow.runtime._functions.threads", "call"),
-    ("durable_flow.runtime.worker._left_threads", "_run"),
+    ("durable_flow.runtime.worker._shutdown.left_threads", "_run"),
 }
 # These call the function itself.
 _STEP_CALLERS = (

@@ -9,31 +9,24 @@ from collections.abc import Callable
 from durable_core.contract import Delivery
 from durable_flow.runtime.worker import Worker
 from durable_flow.runtime.worker._features import load_registrations
-from durable_flow.runtime.worker._left_threads import LeftThreads
-from durable_flow.runtime.worker._loop import Loop, TakesTurns
-from durable_flow.runtime.worker._os_signals import reset_in_forks
-from durable_flow.runtime.worker._queues import ServedQueue, queue_names, views_of
-from durable_flow.runtime.worker._routing import is_postponed
-from durable_flow.runtime.worker._running import label_of
-from durable_flow.runtime.worker._settings import PassObserver, WorkflowFunction, queue_of_pass
-from durable_flow.runtime.worker._startup import default_worker_name
+from durable_flow.runtime.worker._loop.loop import TakesTurns
+from durable_flow.runtime.worker._loop.queues import queue_names, views_of
+from durable_flow.runtime.worker._loop.routing import is_postponed
+from durable_flow.runtime.worker._loop.startup import default_worker_name
+from durable_flow.runtime.worker._settings import PassObserver, queue_of_pass
+from durable_flow.runtime.worker._shutdown.left_threads import LeftThreads
 
 __all__ = [
-    "Loop",
     "PassObserver",
-    "ServedQueue",
-    "WorkflowFunction",
     "burst_of",
     "default_worker_name",
     "delivery_of",
     "end_for_restart",
     "is_postponed",
-    "label_of",
     "left_threads_of",
     "load_registrations",
     "queue_names",
     "queue_of_pass",
-    "reset_in_forks",
     "share_name",
     "views_of",
     "work_in_burst",

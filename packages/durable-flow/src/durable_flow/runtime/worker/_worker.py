@@ -23,15 +23,15 @@ from durable_flow.runtime.client import Store, monotonic_of, open
 from durable_flow.runtime.events import Observer, Serving, notify
 from durable_flow.runtime.execution import BUDGET
 from durable_flow.runtime.run.caching import WorkflowCache
-from durable_flow.runtime.worker._drain import Grace
 from durable_flow.runtime.worker._features import load_registrations
-from durable_flow.runtime.worker._left_threads import LeftThreads
-from durable_flow.runtime.worker._loop import Loop, Stage, TakesTurns
-from durable_flow.runtime.worker._os_signals import call_on_signals, quiet_interrupt
-from durable_flow.runtime.worker._queues import ServedQueue, on_view, queue_names, views_of
-from durable_flow.runtime.worker._routing import Postponement, Router, Unrouted, by_name
+from durable_flow.runtime.worker._loop.loop import Loop, Stage, TakesTurns
+from durable_flow.runtime.worker._loop.queues import ServedQueue, on_view, queue_names, views_of
+from durable_flow.runtime.worker._loop.routing import Postponement, Router, Unrouted, by_name
+from durable_flow.runtime.worker._loop.startup import default_worker_name
 from durable_flow.runtime.worker._settings import FunctionsOrJobs, WorkflowFunctions
-from durable_flow.runtime.worker._startup import default_worker_name
+from durable_flow.runtime.worker._shutdown.drain import Grace
+from durable_flow.runtime.worker._shutdown.left_threads import LeftThreads
+from durable_flow.runtime.worker._shutdown.os_signals import call_on_signals, quiet_interrupt
 
 _RETRY = Retry()
 _CACHE = WorkflowCache()

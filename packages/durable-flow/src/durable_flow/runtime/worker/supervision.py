@@ -5,8 +5,8 @@ from collections.abc import Collection
 from durable_core.errors import Misconfigured
 from durable_flow.runtime._steps.calling import calling_step
 from durable_flow.runtime.worker import Worker
-from durable_flow.runtime.worker._os_signals import StopRequests
-from durable_flow.runtime.worker._running import RunningStep
+from durable_flow.runtime.worker._shutdown.os_signals import StopRequests
+from durable_flow.runtime.worker._shutdown.running import RunningStep
 
 __all__ = ["Control", "RunningStep", "StopRequests", "is_interrupted_by_stop"]
 

@@ -32,7 +32,7 @@ async def test_what_an_older_worker_has_decided_stays(names, is_cancelled, polic
     if is_cancelled:
         await cancel(shop.store, ID)
     with monkeypatch.context() as patch:
-        skipped = "durable_flow.runtime.worker._turn.record_ended_children"
+        skipped = "durable_flow.runtime.worker._turn.turn.record_ended_children"
         patch.setattr(skipped, lambda _: asyncio.sleep(0), raising=False)
         await shop.settle({"booking": booking}, 2 * HOUR)
     await signal(shop.store, ID, "closed", True)

@@ -28,7 +28,7 @@ from durable_flow._registered import WITH_WORKER
 from durable_flow.runtime._marks import is_of_closed_limit as is_waived
 from durable_flow.runtime.history._child_ids import is_group
 from durable_flow.runtime.history._kinds import kind_of, with_cancel_ignored
-from durable_flow.runtime.worker._decisions import Decision
+from durable_flow.runtime.worker._endings.decisions import Decision
 from durable_flow.runtime.worker._features import groups, parent
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.registration import Chore, Registration, Route

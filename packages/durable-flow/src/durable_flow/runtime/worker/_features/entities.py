@@ -22,7 +22,7 @@ from durable_flow.runtime.history._entities import (
 )
 from durable_flow.runtime.hooks._entities import Handover, LineOutcome, LineRestart, LineTurn
 from durable_flow.runtime.hooks.note import Notes
-from durable_flow.runtime.worker._decisions import Decision, Finish, HandBack, Pause, Paused
+from durable_flow.runtime.worker._endings.decisions import Decision, Finish, HandBack, Pause, Paused
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.registration import Registration
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from datetime import timedelta
 
-from durable_flow.runtime.worker._decisions import Decision, Fail, Finish
+from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Finish
 
 
 class Feature:

@@ -1,6 +1,6 @@
 """Lets a group of `run.children` hand on its idle slots when a turn ends. [RUN-CHILDREN-STUCK]"""
 
-from durable_flow.runtime.worker._decisions import Decision, Fail, Finish, Pause
+from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Finish, Pause
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.view import TurnView
 

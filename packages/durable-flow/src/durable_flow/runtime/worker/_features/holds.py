@@ -19,7 +19,7 @@ from durable_flow.runtime._operations.holds import slots_of
 from durable_flow.runtime.execution._holds import free_all
 from durable_flow.runtime.history._holds import Held, open_holds
 from durable_flow.runtime.run import Again
-from durable_flow.runtime.worker._decisions import Decision, Fail, Finish, HandBack
+from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Finish, HandBack
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.registration import Chore, Registration
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView

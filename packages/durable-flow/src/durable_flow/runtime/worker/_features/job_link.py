@@ -59,7 +59,7 @@ from durable_flow.runtime.history.bad_ends import (
     revival_key,
 )
 from durable_flow.runtime.history.starts import start_note
-from durable_flow.runtime.worker._decisions import Decision, Fail, Finish, HandBack, Pause
+from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Finish, HandBack, Pause
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.job_notes import JobNotes
 from durable_flow.runtime.worker._features.later_calls import follow_run, join_equal_calls

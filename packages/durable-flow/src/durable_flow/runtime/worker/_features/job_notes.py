@@ -10,7 +10,7 @@ from durable_core.errors import Fenced
 from durable_core.keys import CANCEL
 from durable_flow.runtime._marks import is_of_closed_limit
 from durable_flow.runtime.history._jobs import AT_CLOSED_LIMIT, CANCELLED_JOB, TRIED
-from durable_flow.runtime.worker._decisions import Decision, Fail, Finish, HandBack
+from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Finish, HandBack
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
 from durable_flow.runtime.worker._settings import queue_of_pass

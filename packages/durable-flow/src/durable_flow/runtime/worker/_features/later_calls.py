@@ -22,9 +22,9 @@ from durable_flow.runtime.history._records import LAST_END
 from durable_flow.runtime.history.signals import Signal
 from durable_flow.runtime.history.waiters import end_record
 from durable_flow.runtime.run import Again
-from durable_flow.runtime.worker._decisions import Finish
+from durable_flow.runtime.worker._endings.decisions import Finish
+from durable_flow.runtime.worker._endings.next_run import end_cancellation, next_run
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
-from durable_flow.runtime.worker._next_run import end_cancellation, next_run
 
 
 async def join_equal_calls(records: TurnNotes) -> None:

@@ -21,8 +21,8 @@ from durable_flow.runtime.history._cancellation import cancel_reason
 from durable_flow.runtime.history._children import starting_link
 from durable_flow.runtime.history._records import last_failure_id, reported_trace
 from durable_flow.runtime.history._revivals import is_failure_revived
-from durable_flow.runtime.worker._decisions import Decision, Fail, Finish
-from durable_flow.runtime.worker._failure_line import RetryRefused
+from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Finish
+from durable_flow.runtime.worker._failures.failure_line import RetryRefused
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.view import TurnView
 

@@ -6,7 +6,7 @@ from datetime import timedelta
 from typing import Never
 
 from durable_core.contract import Durable
-from durable_flow.runtime.worker._decisions import Decision
+from durable_flow.runtime.worker._endings.decisions import Decision
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
 from durable_flow.runtime.worker._settings import WorkerSettings, WorkflowFunction

@@ -11,7 +11,7 @@ from durable_core.engines.failures import log, reason_of
 from durable_core.errors import DurableError
 from durable_flow.runtime.history._schedules import SCHEDULES_TURN, admission_key, schedule_name_of
 from durable_flow.runtime.hooks.note import Notes
-from durable_flow.runtime.worker._decisions import Pause
+from durable_flow.runtime.worker._endings.decisions import Pause
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.registration import Registration
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView

@@ -15,9 +15,9 @@ from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
 from durable_flow.runtime.execution._holds import HoldersNotes, free_ended
 from durable_flow.runtime.history._holds import Held
 from durable_flow.runtime.history.signals import Signal
-from durable_flow.runtime.worker._decisions import Fail
-from durable_flow.runtime.worker._lease import Lease
+from durable_flow.runtime.worker._endings.decisions import Fail
 from durable_flow.runtime.worker._settings import WorkerSettings
+from durable_flow.runtime.worker._turn.lease import Lease
 
 
 class TurnNotes(HoldersNotes, Protocol):

@@ -15,8 +15,8 @@ from durable_flow.runtime.events import PassBegan, PassEnded, notify
 from durable_flow.runtime.history._entities import DELETES
 from durable_flow.runtime.hooks._entities import Histories, LineRestart
 from durable_flow.runtime.hooks.note import Notes
-from durable_flow.runtime.worker._lease import Lease
 from durable_flow.runtime.worker._settings import WorkerSettings, may_log_messages
+from durable_flow.runtime.worker._turn.lease import Lease
 
 
 class WorkersTurn:

@@ -1,0 +1,193 @@
+"""Logs each failure of one turn once, with the context variables of the failed attempt.
+
+[RUN-WORK-BOUND] The failure of an attempt is logged with the attempt's context variables as of when
+    the exception left the step function, inside the step contexts. No other failure is logged with
+    those variables. Data that a workflow function gives to Sentry is on no report of another
+    workflow.
+[RUN-WORK-ONE-REPORT] If the last attempt of a step makes the workflow fail immediately, both
+    failures are one log record. If the workflow goes on, the attempt has a separate log record.
+[RUN-WORK-LOG-CLEANUP] If a retry is refused for a step that has followed the failure, the log names
+    both, also without messages, and ends with `durable show` instead of `durable retry`.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextvars import Context, copy_context
+from datetime import timedelta
+from functools import partial
+
+from durable_core.contract import Delivery
+from durable_core.engines.failures import is_exception_group, log, reason_of
+from durable_core.engines.steps import requested_delay
+from durable_core.errors import EffectTorn, OutcomeUnknown, StepFailed
+from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._failure_report import failed_steps_in
+from durable_flow.runtime._operations.cautions import may_have_been_acted_on
+from durable_flow.runtime.hooks._policies import StepPolicies
+from durable_flow.runtime.worker._failures.failure_line import log_failure
+from durable_flow.runtime.worker._settings import WorkerSettings, may_log_messages
+
+_MOST_KEPT = 1_000  # failed attempts: a workflow may catch any number in one pass
+_PATIENCE = 5.0  # seconds that the record of a last attempt waits for the end of its pass
+
+
+class FailureLog:
+    """Exceptions are keyed by `id`, because exceptions may be unhashable, or equal and distinct."""
+
+    def __init__(self, settings: WorkerSettings, delivery: Delivery) -> None:
+        self._settings = settings
+        self._delivery = delivery
+        self.caution = ""  # what to know before the workflow is retried
+        self.refusal = ""  # why a retry would repeat nothing
+        self.records: Records | None = None  # once the turn has them
+        self.policies: StepPolicies | None = None  # once the turn has a pass
+        self._bound: dict[int, tuple[BaseException, Context]] = {}
+        # by the label of the attempt
+        self._last_attempts: dict[str, tuple[Exception, Context]] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    def keep_bound(self, error: BaseException, bound: Context) -> None:
+        """Remembers the context variables of the attempt that has raised an error."""
+        self._bound[id(error)] = error, bound
+        if len(self._bound) > _MOST_KEPT:
+            del self._bound[next(iter(self._bound))]
+
+    def log_attempt(self, label: str, error: Exception, again_in: timedelta | None) -> None:
+        """Logs a failed attempt of a step with `retry`. The last attempt's log is deferred."""
+        bound = self._bound_for(error)
+        if again_in is not None:
+            self._bound.pop(id(error), None)
+            self._log(bound, reason_of(error), error, again_in, step=label)
+            self._warn_if_cut(label, error, again_in)
+            return
+        self._last_attempts[label] = error, bound
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(_PATIENCE, self._log_last_attempts)
+
+    def log_background(
+        self, label: str, error: Exception, again_in: timedelta | None, without_retry: str
+    ) -> None:
+        """Logs the failure of a step in a background task."""
+        bound = self._bound_for(error)
+        self._log(bound, reason_of(error), error, again_in, step=label, without_retry=without_retry)
+        self._warn_if_worker_cuts(label, error, again_in)
+
+    def end_pass(self) -> None:
+        """Keeps the last attempts until the turn is acknowledged, however long that takes."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _may_retry_harm(self, error: BaseException | None) -> bool:
+        """Returns whether work may have been done or compensated, here or in a parent."""
+        if self.caution or self.refusal or isinstance(error, OutcomeUnknown | EffectTorn):
+            return True
+        if self.records is None:
+            return False
+        failed = set[str]() if error is None else set(failed_steps_in(error))
+        return may_have_been_acted_on(self.records, failed)
+
+    def log_pass(
+        self, reason: str, error: BaseException | None, again_in: timedelta | None
+    ) -> None:
+        """Logs a failed pass, in place of the last attempt behind the failure."""
+        raised = None
+        causes = set(map(id, _causes_of(error, is_explicit=True)))
+        for label, (last, _) in self._last_attempts.items():
+            if id(last) in causes:
+                raised = last if isinstance(error, StepFailed) else None
+                del self._last_attempts[label]
+                break
+        self._log_last_attempts()
+        self._log(self._bound_for(error), reason, error, again_in, raised=raised)
+        self._warn_if_worker_cuts("the workflow", error, again_in)
+
+    def close(self) -> None:
+        """Logs the remaining failures, and drops the exceptions, whose frames refer to the pass."""
+        self._log_last_attempts()
+        self._bound.clear()
+        self.records = None
+
+    def _log_last_attempts(self) -> None:
+        self.end_pass()
+        waiting, self._last_attempts = self._last_attempts, {}
+        for label, (error, bound) in waiting.items():
+            self._log(bound, reason_of(error), error, None, step=label)
+
+    def _bound_for(self, error: BaseException | None) -> Context:
+        for cause in _causes_of(error, is_explicit=False):
+            if id(cause) in self._bound:
+                return self._bound[id(cause)][1]
+        return copy_context()
+
+    def _warn_if_worker_cuts(
+        self, label: str, error: BaseException | None, again_in: timedelta | None
+    ) -> None:
+        """Compares with the policy itself, because a deadline shortens `again_in` too."""
+        most = getattr(self._settings.retry, "most", None)  # a policy needs only `again_in`
+        if error is not None and again_in is not None and most is not None:
+            self._warn_if_cut(label, error, max(most, again_in), policy="the worker's")
+
+    def _warn_if_cut(
+        self, label: str, error: BaseException, delay: timedelta, policy: str = "its"
+    ) -> None:
+        """Says that a retry comes sooner than the exception has asked for."""
+        asked = requested_delay(error)
+        if asked > delay.total_seconds():
+            log.warning(
+                "%s: %s has failed with retry_after=%s, which is cut to %g s. To wait that long, "
+                "raise `most` in %s Retry",
+                self._delivery.workflow,
+                label,
+                asked,
+                delay.total_seconds(),
+                policy,
+                extra={"durable_workflow": self._delivery.workflow},
+            )
+
+    def _log(
+        self,
+        bound: Context,
+        reason: str,
+        error: BaseException | None,
+        again_in: timedelta | None,
+        *,
+        step: str = "",
+        without_retry: str = "not tried again",
+        raised: BaseException | None = None,
+    ) -> None:
+        is_permanent = again_in is None and not step
+        emit = partial(
+            log_failure,
+            self._delivery,
+            reason,
+            error,
+            again_in,
+            raised=raised,
+            may_retry_harm=is_permanent and self._may_retry_harm(error),
+            policies=self.policies,
+        )
+        messages = may_log_messages(self._settings)
+        is_in_reason = messages and self.refusal in reason
+        cautions = [self.caution, "" if is_in_reason else self.refusal]
+        caution = "" if step else "; ".join(filter(None, cautions))
+        bound.copy().run(
+            emit, messages=messages, step=step, without_retry=without_retry, caution=caution
+        )
+
+
+def _causes_of(error: BaseException | None, *, is_explicit: bool) -> Iterator[BaseException]:
+    """Yields an error and the causes: by `raise … from`, or also by exception context.
+
+    A group stands for its first exception, as in the log's line.
+    """
+    seen: set[int] = set()
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
+        yield error
+        if is_exception_group(error):
+            error = error.exceptions[0]
+        elif is_explicit or error.__cause__ is not None:
+            error = error.__cause__
+        else:
+            error = error.__context__

@@ -1,0 +1,57 @@
+"""Shows that a worker's event loop turns, and whether the worker serves."""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable
+from typing import Literal, Never, Self
+
+from durable_flow.runtime.worker import Worker
+from durable_flow.runtime.worker._controls import is_running, is_serving
+
+type Phase = Literal["starting", "serving", "halted"]
+"""A worker is halted while it drains or is stalled, and after its end."""
+
+INTERVAL = 5.0  # seconds between two reports of the same phase
+_TICK = 0.1  # seconds
+
+
+class Pulse:
+    """A block in the event loop, during which `report` is called regularly and at each change.
+
+    It uses a timer, because a job that cancels all tasks would end a task.
+
+    Attributes:
+        worker: The worker, once there is one.
+    """
+
+    def __init__(self, report: Callable[[Phase], None] | None) -> None:
+        self.worker: Worker[Never] | None = None
+        self._report = report
+        self._phase: Phase = "starting"
+        self._reported_at = -math.inf
+        self._timer: asyncio.TimerHandle | None = None
+
+    def __enter__(self) -> Self:
+        if self._report:
+            self._tick(self._report)
+        return self
+
+    def __exit__(self, *raised: object) -> None:
+        if self._timer:
+            self._timer.cancel()
+        if self._report and self._phase == "serving":
+            self._report("halted")
+
+    def _tick(self, report: Callable[[Phase], None]) -> None:
+        self._timer = asyncio.get_running_loop().call_later(_TICK, self._tick, report)
+        phase = self._find_phase()
+        if phase != self._phase or time.monotonic() - self._reported_at >= INTERVAL:
+            self._phase = phase
+            self._reported_at = time.monotonic()
+            report(phase)
+
+    def _find_phase(self) -> Phase:
+        if self.worker is not None and is_running(self.worker):
+            return "serving" if is_serving(self.worker) else "halted"
+        return "starting" if self._phase == "starting" else "halted"

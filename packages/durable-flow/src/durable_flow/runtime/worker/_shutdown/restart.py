@@ -1,0 +1,24 @@
+"""Ends the process when its store needs a restart, even if a step never returns."""
+
+import threading
+
+from durable_flow.runtime.events import log
+from durable_flow.runtime.worker._shutdown.exit import exit_now
+
+_TIME_TO_EXIT = 10.0  # seconds after the grace period; a worker takes up to 5 to give up its turns
+
+
+def begin_exit_countdown(grace: float) -> None:
+    """Ends the process if it has not ended by itself soon after the grace period.
+
+    After a signal the sender kills a process that takes too long. Here nobody would. It is never
+    called off, because Python's exit waits for the threads that steps have left.
+    """
+    timer = threading.Timer(grace + _TIME_TO_EXIT, _exit)
+    timer.daemon = True
+    timer.start()
+
+
+def _exit() -> None:
+    log.error("the process ends with steps that are still running, because it needs a restart")
+    exit_now(1)
