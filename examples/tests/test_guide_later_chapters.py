@@ -194,173 +194,48 @@ async def test_an_invoice_is_shipped_or_called_off(shop, skip, paid_after):
     await simulate(scenario, [order], skip=skip, fail_on_io=True)
 
 
-async def test_a_repeated_click_adds_one_item(shop):
-    add, basket = shop.baskets.add, shop.baskets.basket
+async def test_a_repeated_click_spends_once_and_gets_its_first_reply(shop):
+    wallets = shop.wallets
+    spend, wallet = wallets.spend, wallets.wallet
 
     async def scenario(sim):
-        for _ in range(2):
-            assert await add(sim.store, "ada", "tea", "click-1") == "1 in the basket"
-            assert await add(sim.store, "ada", "jam", "click-1") == "conflict"
-            assert await add(sim.store, "ada", "jam", "click-2") == "2 in the basket"
+        for deposit in range(2):  # the second would cover the refused click
+            await wallet.send(sim.store, "ada", wallets.Deposit(900), once=deposit)
+            assert await spend(sim.store, "ada", 500, "click-1") == "paid"
+            assert await spend(sim.store, "ada", 100, "click-1") == "conflict"
+            assert await spend(sim.store, "ada", 500, "click-2") == "not enough credit"
             await sim.run(until=3 * DAY)
-        assert await basket.state(sim.store, "ada") == ["tea", "jam"]
+        assert await wallet.state(sim.store, "ada") == wallets.Wallet(1300)
 
-    await simulate(scenario, [basket], fail_on_io=True)
-
-
-async def test_a_full_basket_refuses_an_item_and_keeps_the_order_of_the_others(shop):
-    add, basket = shop.baskets.add, shop.baskets.basket
-    items = [f"tea {number}" for number in range(50)]
-
-    async def scenario(sim):
-        for item in items:
-            await basket.send(sim.store, "ada", item, once=item)
-        sim.clock.advance(DAY)
-        assert await add(sim.store, "ada", "jam", "click-1") == "full"
-        assert await add(sim.store, "bob", "jam", "click-1") == "1 in the basket"
-        assert await basket.state(sim.store, "ada") == items
-
-    await simulate(scenario, [basket], fail_on_io=True)
+    await simulate(scenario, [wallet], fail_on_io=True)
 
 
 @with_and_without_faults
-async def test_a_hold_expires_on_time_while_no_worker_runs(shop, skip):
-    hold = shop.holds.hold
+async def test_a_deposit_moves_the_expiry_and_an_empty_wallet_has_none(shop, skip):
+    wallet, deposit, spend = shop.expiry.wallet, shop.wallets.Deposit, shop.wallets.Spend
 
     async def scenario(sim):
         mails = effects_of(sim, shop, shop.jobs)
         for customer in "ada", "bob":
-            await hold.send(sim.store, customer, shop.holds.Open(customer), once="open")
-        sim.clock.advance(29 * MINUTE)
-        await hold.send(sim.store, "ada", "take", once="take")
-        sim.clock.advance(2 * MINUTE)
-        await hold.send(sim.store, "bob", "take", once="take")
-        await hold.send(sim.store, "bob", shop.holds.Open("bob"), once="open again")
-        await sim.run(until=DAY)
-        assert (await hold.state(sim.store, "ada")).status == "taken"
-        assert (await hold.state(sim.store, "bob")).status == "expired"
-        assert list(mails) == ["mail to bob: Your hold has expired"] or (
+            await wallet.send(sim.store, customer, deposit(900), once="first")
+        await sim.run(until=300 * DAY)
+        await wallet.send(sim.store, "ada", deposit(100), once="second")
+        await wallet.send(sim.store, "bob", spend(900), once="second")
+        await sim.run(until=364 * DAY)
+        assert not mails
+        await sim.run(until=2 * DAY)
+        assert (await wallet.state(sim.store, "ada")).cents == 0
+        assert list(mails) == ["mail to ada: 1000 cents have expired"] or (
             sim.cancelled and not mails
         )
 
-    await simulate(scenario, [hold, shop.jobs.mail], skip=skip, fail_on_io=True)
-
-
-async def test_a_hold_is_taken_although_the_take_has_overtaken_the_open(shop):
-    hold = shop.holds.hold
-
-    async def scenario(sim):
-        await hold.send(sim.store, "ada", "take", once="take")
-        await hold.send(sim.store, "ada", shop.holds.Open("ada"), once="open")
-        await sim.run(until=DAY)
-        assert (await hold.state(sim.store, "ada")).status == "taken"
-
-    await simulate(scenario, [hold, shop.jobs.mail], skip=NO_FAULTS)
-
-
-@with_and_without_faults
-async def test_missed_newsletters_are_skipped(shop, skip):
-    news = shop.newsletters
-
-    async def scenario(sim):
-        mails = effects_of(sim, shop, news)
-        await news.newsletter.send(sim.store, "ada", news.Switched(True, sim.clock.now()), once=1)
-        await sim.run(until=8 * DAY)
-        sim.clock.advance(35 * DAY)
-        await sim.run(until=DAY)
-        assert len(mails) == 2 or (sim.cancelled and len(mails) == 1)
-
-    await simulate(scenario, [news.newsletter, news.send_news], skip=skip, fail_on_io=True)
-
-
-@pytest.mark.parametrize("order", list(itertools.permutations(range(4))), ids=str)
-async def test_a_reminder_counts_from_the_first_failure_in_any_order(shop, order):
-    debts = shop.debts
-
-    async def scenario(sim):
-        mails = effects_of(sim, shop, debts)
-        began = sim.clock.now()
-        await sim.run(until=4 * HOUR)
-        for hour in order:  # failed, paid, failed, failed
-            payment = debts.Payment(hour == 1, began + hour * HOUR)
-            await debts.debt.send(sim.store, "ada", payment, once=hour)
-        await sim.run(until=3 * DAY - 2 * HOUR - MINUTE)
-        assert not mails
-        await sim.run(until=2 * MINUTE)
-        assert len(mails) == 1
-
-    await simulate(scenario, [debts.debt, debts.remind], skip=NO_FAULTS)
-
-
-@with_and_without_faults
-async def test_each_debt_gets_one_reminder_unless_it_is_paid_while_no_worker_runs(shop, skip):
-    debts = shop.debts
-
-    async def scenario(sim):
-        mails, ids = effects_of(sim, shop, debts), itertools.count()
-
-        async def report(is_paid, ago=timedelta()):
-            payment = debts.Payment(is_paid, sim.clock.now() - ago)
-            await debts.debt.send(sim.store, "ada", payment, once=next(ids))
-
-        await report(False)
-        await sim.run(until=4 * DAY)
-        await report(False, ago=5 * DAY)  # an earlier failure of the same debt
-        await sim.run(until=DAY)
-        await report(True)
-        await sim.run(until=DAY)
-        await report(False)
-        await sim.run(until=DAY)
-        sim.clock.advance(4 * DAY)
-        await report(True)
-        await sim.run(until=DAY)
-        assert len(mails) == 1 or (sim.cancelled and not mails)
-
-    await simulate(scenario, [debts.debt, debts.remind], skip=skip, fail_on_io=True)
-
-
-async def test_a_payment_in_time_counts_although_its_webhook_is_late(shop):
-    debts = shop.debts
-
-    async def scenario(sim):
-        mails, began = effects_of(sim, shop, debts), sim.clock.now()
-        await debts.debt.send(sim.store, "ada", debts.Payment(False, began), once="failed")
-        paid = debts.Payment(True, began + debts.TO_PAY - MINUTE)
-        await sim.run(until=paid.at - began + debts.WEBHOOK_DELAY)
-        await debts.debt.send(sim.store, "ada", paid, once="paid")
-        await sim.run(until=7 * DAY)
-        assert not mails
-
-    await simulate(scenario, [debts.debt, debts.remind], skip=NO_FAULTS)
-
-
-async def test_an_overdue_reminder_is_not_sent_for_a_newer_debt(shop):
-    debts = shop.debts
-
-    async def bounce(to: str, text: str, key: str) -> None:
-        raise ConnectionError
-
-    async def scenario(sim):
-        debts.send_mail = bounce
-        await debts.debt.send(sim.store, "ada", debts.Payment(False, sim.clock.now()), once="old")
-        await sim.run(until=3 * DAY + HOUR)
-        for is_paid, once in (True, "paid"), (False, "new"):
-            payment = debts.Payment(is_paid, sim.clock.now())
-            await debts.debt.send(sim.store, "ada", payment, once=once)
-            sim.clock.advance(MINUTE)
-        mails = effects_of(sim, shop, debts)
-        await sim.run(until=2 * DAY)
-        assert not mails
-        await sim.run(until=DAY)
-        assert len(mails) == 1
-
-    await simulate(scenario, [debts.debt, debts.remind], skip=NO_FAULTS)
+    await simulate(scenario, [wallet, shop.jobs.mail], skip=skip, fail_on_io=True)
 
 
 @with_and_without_faults
 @pytest.mark.parametrize("customer", ["ada", "bob"])
 async def test_a_withdrawal_is_paid_once_or_comes_back(shop, skip, customer):
-    wallets, pay_out = shop.wallets, shop.services.pay_out
+    wallets, pay_out = shop.payouts, shop.services.pay_out
 
     async def scenario(sim):
         shop.services.done.clear()
@@ -380,60 +255,6 @@ async def test_a_withdrawal_is_paid_once_or_comes_back(shop, skip, customer):
 
 
 @with_and_without_faults
-async def test_a_member_who_leaves_while_no_worker_runs_is_not_charged_again(shop, skip):
-    club = shop.clubs.club
-
-    async def scenario(sim):
-        effects = effects_of(sim, shop, shop.clubs)
-        await club.send(sim.store, "ada", "join", once="join")
-        await sim.run(until=73 * DAY)
-        sim.clock.advance(2 * DAY)
-        await club.send(sim.store, "ada", "leave", once="leave")
-        await club.send(sim.store, "ada", "join", once="late")
-        await sim.run(until=90 * DAY)
-        kinds, expected = [one.split()[0] for one in effects], ["mail", "charge"] * 2 + ["mail"]
-        assert kinds == (expected[: len(kinds)] if sim.cancelled else expected)
-        assert (await club.state(sim.store, "ada")).status == "ended"
-
-    functions = [club, shop.clubs.announce, shop.clubs.collect]
-    await simulate(scenario, functions, skip=skip, fail_on_io=True)
-
-
-@pytest.mark.parametrize("is_down", ["workers", "mail"])
-async def test_a_member_has_three_days_after_a_late_announcement(shop, is_down):
-    clubs = shop.clubs
-
-    async def bounce(to: str, text: str, key: str) -> None:
-        raise ConnectionError
-
-    async def scenario(sim):
-        await clubs.club.send(sim.store, "ada", "join", once="join")
-        await sim.run(until=10 * DAY)
-        if is_down == "mail":
-            clubs.send_mail = bounce
-            await sim.run(until=DAY + HOUR)
-        sim.clock.advance(5 * DAY)
-        effects = effects_of(sim, shop, clubs)
-        await sim.run(until=3 * DAY - MINUTE)
-        assert list(effects) == ["mail to ada: We will charge you in three days"]
-        await sim.run(until=HOUR)
-        assert list(effects)[1:] == ["charge ada 900"]
-
-    await simulate(scenario, [clubs.club, clubs.announce, clubs.collect], skip=NO_FAULTS)
-
-
-async def test_a_declined_card_ends_a_membership(shop):
-    club = shop.clubs.club
-
-    async def scenario(sim):
-        await club.send(sim.store, "bob", "join", once="join")
-        await sim.run(until=15 * DAY)
-        assert (await club.state(sim.store, "bob")).status == "ended"
-
-    await simulate(scenario, [club, shop.clubs.announce, shop.clubs.collect], skip=NO_FAULTS)
-
-
-@with_and_without_faults
 @may_not_ship
 @pytest.mark.parametrize(("item", "cents"), [("tea", 300), ("piano", 300), ("tea", 901)])
 async def test_credit_is_spent_exactly_if_the_order_ships(shop, skip, item, cents):
@@ -449,20 +270,6 @@ async def test_credit_is_spent_exactly_if_the_order_ships(shop, skip, item, cent
         assert len(parcels) == int((item, cents) == ("tea", 300)) or sim.cancelled
 
     await simulate(scenario, [wallet, order], skip=skip, fail_on_io=True)
-
-
-@with_and_without_faults
-async def test_an_outbox_keeps_the_order_of_mails(shop, skip):
-    outbox, texts = shop.outboxes.outbox, ["picked up", "in transit", "delivered"]
-
-    async def scenario(sim):
-        mails = effects_of(sim, shop, shop.outboxes)
-        for text in texts:
-            await outbox.send(sim.store, "ada", text, once=text)
-        await sim.run(until=2 * DAY)
-        assert list(mails) == [f"mail to ada: {text}" for text in texts]
-
-    await simulate(scenario, [outbox], skip=skip, fail_on_io=True)
 
 
 @pytest.mark.slow

@@ -28,13 +28,13 @@ TESTED = {
     "test_guide_first_chapters.py": {"04-jobs.md": "<script>", "06-waiting.md": "decide"},
     "test_guide_later_chapters.py": {
         "08-payments.md": "cancel_order",
-        "09-entities.md": "add pay announce collect give_back credit_order",
+        "09-entities.md": "spend pay give_back credit_order",
     },
     "test_guide_sagas.py": {"sagas.md": "may_hand_over"},
     "test_guide_production.py": {"11-production.md": "place"},
     "test_guide_handing_over.py": {"steps.md": "hand_over"},
     "test_guide_entities.py": {
-        "entities.md": "pay_out refund take_back pay_invoice send_offer welcome",
+        "entities.md": "pay_out refund take_back",
         "versioning.md": "migrate",
     },
     "test_guide_applications.py": {
