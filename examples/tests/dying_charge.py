@@ -14,10 +14,9 @@ from durable_flow.runtime import Worker
 from examples.tests.pages import Page
 
 
-async def charge(item: str, payment: str) -> str:
+async def charge(item: str, payment: str) -> None:
     print(payment, flush=True)
     os.kill(os.getpid(), signal.SIGKILL)
-    return f"receipt for {item}"
 
 
 async def main(url: str) -> None:

@@ -1,13 +1,13 @@
-"""The guides' options of schedules and children, endless retries, and one child for a key."""
+"""The guides' options of schedules, endless retries, and one child for a key."""
 
 from datetime import timedelta
 
 import pytest
 
 from durable_conformance.memory import Memory
-from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
+from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Finished
-from durable_flow.runtime import Worker, revive, workflows
+from durable_flow.runtime import Worker, revive
 from durable_flow.schedule import trigger
 from examples.tests.pages import Flaky, Page, settled
 
@@ -22,20 +22,6 @@ async def test_a_statement_needs_only_the_workers_of_its_queue():
     await Worker(MemoryDurable(memory=memory, queue="billing")).settle(statement)
     (run,) = await statement.runs(store, tags={"customer": "acme"})
     assert run.status == "succeeded"
-
-
-async def test_a_gift_is_released_at_the_deadline_of_its_checkout(capsys):
-    page, store = Page("starting"), MemoryDurable(clock=(clock := ManualClock()))
-    gift = page["gift"]
-    await gift.start(store, 1, 7)
-    await settled(store, clock, [gift, page["checkout"]], hours=25)
-    assert await gift.result(store, 1) == Finished("no gift: its deadline has passed")
-    assert capsys.readouterr().out == "the piano is in stock again\n"
-    assert len(await workflows(store, tags={"customer": 7})) == 1
-
-
-async def test_a_gift_survives_crashes():
-    await crash_everywhere(Page("starting")["gift"], {"buy": "invoiced"}, value=7)
 
 
 @pytest.mark.slow

@@ -43,11 +43,6 @@ FORMS = {
         [f"bought a hotel in {town}" for town in "abc"],
         ["no offer", *(f"bought a hotel in {town}" for town in "bc")],
     ),
-    "itinerary": (
-        "reserve b",
-        list(map(list, itertools.permutations("abc"))),
-        [["a", "c"], ["c", "a"]],
-    ),
     "cruise": ("reserve b", [CONFIRMED], [WITHOUT_B]),
 }
 FAILING = ("chapter", "trip", "tour")  # the others go on after a failure
@@ -219,8 +214,6 @@ class Trial:
             assert self.effects[-1:] == ["refund"], self
         if self.form == "first_offer":
             assert len(self.done("buy")) <= 1, self
-        elif self.form == "itinerary" and isinstance(ended, Finished):
-            assert self.done("notify") == set(ITEMS), self
 
     def check_saga(self, ended):
         if ended == Finished(True):

@@ -261,7 +261,7 @@ async def test_cancel_ends_a_loop_over_batches(agency):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("form", ["excursions", "package", "first_offer", "itinerary", "cruise"])
+@pytest.mark.parametrize("form", ["excursions", "package", "first_offer", "cruise"])
 async def test_a_form_runs_and_passes_a_crash_test_without_a_warning(agency, form, caplog, recwarn):
     await agency.start(agency.page[form], ["car", "boat"])
     assert not caplog.messages

@@ -13,11 +13,11 @@ import pytest
 
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import Finished, Retry, StepFailed
+from durable_core import Finished, Retry
 from durable_flow import BlockingClient, workflow
 from durable_flow.fork import fork
 from durable_flow.runtime import Run, Worker, cancel, result, revive
-from examples.tests.pages import GUIDE, Page, settled
+from examples.tests.pages import GUIDE, Page
 
 ONCE = Retry(attempts=1)
 
@@ -272,31 +272,6 @@ def test_a_copy_with_heartbeats_outlasts_the_budget_until_it_is_cancelled(is_can
 
 async def cancelled_request() -> str:
     raise asyncio.CancelledError
-
-
-@pytest.mark.parametrize(
-    ("step", "argument", "kind"),
-    [
-        ("run_command", sys.exit, None),
-        ("run_command", partial(sys.exit, 2), "RuntimeError"),
-        ("call_library", cancelled_request, "ConnectionError"),
-        ("call_library", partial(asyncio.sleep, 600), "TimeoutError"),
-    ],
-)
-async def test_retry_counts_an_exit_that_the_step_translates(durable, clock, step, argument, kind):
-    function = Page("steps")[step]
-    timeout = timedelta(seconds=0.01 if kind == "TimeoutError" else 60)
-
-    @workflow
-    async def report(run: Run) -> str | None:
-        try:
-            return await run.step("call", function, argument, retry=ONCE, timeout=timeout)
-        except StepFailed as failed:
-            return failed.kind
-
-    await report.start(durable, 1)
-    await settled(durable, clock, report)
-    assert await report.result(durable, 1) == Finished(kind)
 
 
 async def exiting() -> None:

@@ -327,25 +327,6 @@ async def test_only_a_signal_without_once_learns_that_it_is_late(durable, once, 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_late", [False, True])
-async def test_a_gift_is_either_invoiced_or_released(is_late):
-    page = Page("starting")
-
-    async def scenario(sim):
-        effects = Effects(page, keyed=["release"])
-        await page["gift"].start(sim.store, 1, 7)
-        await sim.run(until=HOUR)
-        if not is_late and not sim.cancelled:
-            (child,) = await page["checkout"].runs(sim.store)
-            await page["checkout"].signal(sim.store, child.key, "invoice", 9)
-        is_invoiced = await sim.run(until="gift/1") == Finished("invoiced")
-        assert is_invoiced or is_late or sim.cancelled
-        assert effects.standing["release"] == (0 if is_invoiced else 1)
-
-    await simulate(scenario, [page["gift"], page["checkout"]])
-
-
-@pytest.mark.slow
 async def test_each_attempt_bills_the_tenant_that_its_caller_has_chosen():
     page, billed = Page("context"), set()
     client = BlockingClient(

@@ -109,10 +109,13 @@ def project_for(request, tmp_path, tmp_path_factory):
 
 
 JOB_RECIPES = """# shop/tests.py, at the end
+from datetime import timedelta
+from unittest import mock
+
 from asgiref.sync import sync_to_async
 
-from durable_flow.django.testing import InMemoryWorker
-from shop.tasks import deliver, follow_rates
+from durable_flow.django.testing import InMemoryWorker, simulate
+from shop.tasks import collect, deliver, follow_rates
 from shop.tasks import collect_all, on_change, on_invoice_due, reindex, remind, set_reminder, verify
 
 DAY = timedelta(days=1)

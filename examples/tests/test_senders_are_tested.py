@@ -12,7 +12,7 @@ SENDS = re.compile(
     r"\.(start|start_many|start_next|signal|answer|send|ask|cancel|a?delay)\(\s*[^)\s]"
 )
 # These serve no request: they are scripts and tests, and a job that commits exactly once.
-NO_HANDLERS = re.compile(r"main|scenario|late_confirmation|collected_goods|test_\w+|\w+Test|rename")
+NO_HANDLERS = re.compile(r"main|scenario|late_confirmation|test_\w+|\w+Test|rename")
 
 # The senders of each source, under the file whose tests repeat their requests.
 TESTED = {
