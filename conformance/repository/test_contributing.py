@@ -46,6 +46,7 @@ def test_the_pages_for_contributors_link_to_files_that_exist():
         ROOT / "CONTRIBUTING.md",
         ROOT / "ARCHITECTURE.md",
         ROOT / "conformance/benchmarks/README.md",
+        ROOT / "conformance/repository/README.md",
         ROOT / ".ci/README.md",
         ROOT / "packages/durable-flow/src/durable_flow/runtime/_engine/README.md",
         *ROOT.glob("conformance/scenarios/*/README.md"),
