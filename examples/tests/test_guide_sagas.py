@@ -16,10 +16,11 @@ from durable_flow.runtime import cancel
 from examples.tests.effects import strike_calls
 from examples.tests.pages import GUIDE, Page
 from examples.tests.redelivery import NO_FAULTS
-from examples.tests.test_reference_sagas import CONVERSION, with_conversion
+from examples.tests.test_senders_are_tested import sources
 
-FILES = GUIDE / "sagas.md", Path(__file__).with_name("former_sagas.py")
-SOURCE = "".join(file.read_text() for file in FILES) + CONVERSION
+HERE = Path(__file__).parent
+FILES = GUIDE / "sagas.md", HERE / "former_sagas.py", HERE / "refunds_by_hand.py"
+SOURCE = "".join(file.read_text() for file in FILES)
 HOUR = timedelta(hours=1)
 ACTIONS = ("reserve", "charge", "ship", "send_invoice", "create_machine")
 UNDOES = {
@@ -121,7 +122,19 @@ async def all_or_nothing(page, name, refused, sim):
 
 @pytest.fixture
 def page():
-    return with_conversion(Page("sagas").add_file("former_sagas.py"))
+    return Page("sagas").add_file("former_sagas.py").add_file("refunds_by_hand.py")
+
+
+def test_each_saga_of_the_manual_has_a_point_of_no_return():
+    pattern = r"^( *)(?:async )?with .*Saga\(run\).*\n((?:\1 .*\n)+)"
+    blocks = [
+        (source, body)
+        for source, code in sources()
+        if not source.endswith(".py")
+        for _, body in re.findall(pattern, code, re.MULTILINE)
+    ]
+    assert blocks
+    assert [source for source, body in blocks if "saga.finish" not in body] == []
 
 
 def test_each_saga_of_the_page_is_simulated():
