@@ -10,7 +10,7 @@ from django.db import transaction
 
 from durable_core.backend.settings import check_switch
 from durable_core.contract import Client, JoinedReader
-from durable_flow._bridge.writes import AnyWorkflow
+from durable_flow._bridge.targets import AnyWorkflow
 from durable_flow.runtime.history._start_checks import describe_start
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.workflows import Key, Started, Workflow

@@ -45,6 +45,26 @@ class TypedWorkflow[Input, T](Protocol):
         ...
 
 
+class TakesInput[**Arguments, T](Protocol):
+    """A `TypedWorkflow`, whose `Literal` input pyright would widen in a protocol of the input."""
+
+    @property
+    def returns(self) -> Callable[[object], T]:
+        """The parser of the result."""
+        ...
+
+    def check_input(
+        self, workflow: str, /, *args: Arguments.args, **kwargs: Arguments.kwargs
+    ) -> object:
+        """Refuses an input that the function could not read."""
+        ...
+
+
+def queue_of_child(workflow: object, given: str | None) -> str | None:
+    """Returns the queue that a call gives to a child, or else the one that a job has declared."""
+    return getattr(workflow, "_declared_queue", None) if given is None else given
+
+
 def resolve_child(
     key: str, workflow: object, args: tuple[object, ...], returns: Parser[object]
 ) -> tuple[str, object, Parser[object]]:

@@ -1,5 +1,6 @@
 """Compares a value with the type that is declared for it."""
 
+lazy from durable_flow.runtime._functions.workflow_functions import TakesInput
 lazy from durable_flow.runtime._values.given import Given
 lazy from durable_flow.runtime._values.known_keys import dropped_keys, stored_keys
 lazy from durable_flow.runtime._values.narrowing import (
@@ -17,7 +18,7 @@ lazy from durable_flow.runtime._values.typos import (
 )
 lazy from durable_flow.runtime._values.wait_types import split_type
 lazy from durable_flow.runtime.history._by_hand import refuse_typos
-lazy from durable_flow.runtime.run._run import Askable, TakesInput
+lazy from durable_flow.runtime.run._run import Askable
 
 __all__ = [  # noqa: RUF022 - by subject
     # Annotations of calls

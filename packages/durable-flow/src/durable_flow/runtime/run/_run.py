@@ -25,7 +25,9 @@ from durable_core.run import Run as SmallRun
 from durable_flow.runtime._functions.arguments import NOTHING, AsyncStepFunction, StepFunction
 from durable_flow.runtime._functions.workflow_functions import (
     NOT_GIVEN,
+    TakesInput,
     TypedWorkflow,
+    queue_of_child,
     resolve_child,
 )
 from durable_flow.runtime._step_options import EachOptions, Options, Returns
@@ -67,26 +69,6 @@ def _check_entity(method: str, key: str, entity: object) -> None:
             f"run.{method}({key!r}, ...) takes an @entity, not {shortened(entity)}: write "
             f"run.{method}(name, entity, key, message), or run.child for a workflow"
         )
-
-
-def _queue_for(workflow: object, given: str | None) -> str | None:
-    """Returns the queue that a call gives to a child, or else the one that a job has declared."""
-    return getattr(workflow, "_declared_queue", None) if given is None else given
-
-
-class TakesInput[**Arguments, T](Protocol):
-    """A `TypedWorkflow`, whose `Literal` input pyright would widen in a protocol of the input."""
-
-    @property
-    def returns(self) -> Callable[[object], T]:
-        """The parser of the result."""
-        ...
-
-    def check_input(
-        self, workflow: str, /, *args: Arguments.args, **kwargs: Arguments.kwargs
-    ) -> object:
-        """Refuses an input that the function could not read."""
-        ...
 
 
 class Run[E = Never](SmallRun[E]):
@@ -540,7 +522,7 @@ class Run[E = Never](SmallRun[E]):
             label = await run.child("ship", shipment, order_id, address)  # a `@workflow`
             ```
         """
-        if (queue := as_queue(_queue_for(workflow, queue))) is not None:
+        if (queue := as_queue(queue_of_child(workflow, queue))) is not None:
             check_name(queue, f"the queue of {key!r}", workflow=self.workflow)
         check_cancellable(key, cancellable)
         with deferring_refusals() as refusals:
@@ -734,7 +716,7 @@ class Run[E = Never](SmallRun[E]):
         """
         check_cancellable(key, cancellable)
         options = StartOptions(deadline=deadline, tags=tags)
-        queue = _queue_for(workflow, queue)
+        queue = queue_of_child(workflow, queue)
         return await self._pass.patterns.children(
             key, workflow, items, returns, at_once, queue, return_failures, cancellable, options
         )
