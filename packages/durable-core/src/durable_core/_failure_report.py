@@ -12,7 +12,7 @@ from durable_core.history._formats import step_line
 from durable_core.keys import storable
 
 MAX_REASON = 4_000
-_MAX_TRACE = 16_000
+MAX_TRACE = 16_000
 _MAX_LEAVES = 10
 
 
@@ -78,7 +78,7 @@ def trace_of(error: BaseException) -> str:
         _strip_library_frames(error)
         step = step_of(error)
         where = "" if step is None else step_line(step)
-        return storable("".join(traceback.format_exception(error)) + where)[-_MAX_TRACE:]
+        return storable("".join(traceback.format_exception(error)) + where)[-MAX_TRACE:]
     except Exception:  # as in `reason_of`
         return ""
 

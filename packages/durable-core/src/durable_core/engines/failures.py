@@ -10,6 +10,7 @@ lazy from durable_core._details import (
 lazy from durable_core._exceptions import WithAttributes
 lazy from durable_core._failure_report import (
     MAX_REASON,
+    MAX_TRACE,
     is_exception_group,
     is_marked_final,
     is_raised_by_workflow,
@@ -35,6 +36,7 @@ lazy from durable_core._marks import mark_step, needs_restart, step_of, take_dec
 __all__ = [
     "LIBRARY_PACKAGES",
     "MAX_REASON",
+    "MAX_TRACE",
     "Details",
     "WithAttributes",
     "attach_details",

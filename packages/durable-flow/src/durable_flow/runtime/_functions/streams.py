@@ -179,6 +179,11 @@ class Stream:
             )
 
 
+def name_of_entries(step: str, attempt: int) -> str:
+    """Returns the name under which an attempt of a step publishes. The first attempt is 1."""
+    return step if attempt == 1 else f"{step}, attempt {attempt}"
+
+
 def step_of_entry(name: str) -> str:
     """Returns the key of the step that has published under a name, at whichever attempt."""
     return re.sub(r", attempt \d+$", "", name)

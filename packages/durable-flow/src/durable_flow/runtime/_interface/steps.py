@@ -9,7 +9,7 @@ lazy from durable_flow.runtime._functions.step_contexts import (
     step_context,
     step_factories,
 )
-lazy from durable_flow.runtime._functions.streams import redirect_tell
+lazy from durable_flow.runtime._functions.streams import name_of_entries, redirect_tell
 lazy from durable_flow.runtime._functions.threads import step_executor
 lazy from durable_flow.runtime._functions.wrapped import call_in_loop
 lazy from durable_flow.runtime._introspection.decorators import starts_event_loop
@@ -36,6 +36,7 @@ __all__ = [  # noqa: RUF022 - by subject
     # Calling a step function
     "step_executor",  # chooses the threads for the plain functions of a block's workers
     "redirect_tell",  # has `tell` call a function, where no pass takes its values
+    "name_of_entries",  # returns the name under which an attempt publishes those values
     "call_in_loop",  # calls a decorated async function in the running event loop
     "starts_event_loop",  # returns whether a decorator runs such a function in its own loop
     # A step that writes through an ORM, in the transaction of its record

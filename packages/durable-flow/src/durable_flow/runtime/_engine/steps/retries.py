@@ -7,6 +7,7 @@ from durable_core.contract import Recorded
 from durable_core.engines.failures import details_of
 from durable_core.engines.records import next_attempt
 from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._functions.streams import name_of_entries
 from durable_flow.runtime.hooks._policies import FlowPolicy
 
 _UNLIMITED = 10**9  # attempts: from here on, a limit only stands for "forever"
@@ -39,7 +40,7 @@ async def record_failed_attempt(
         details = details_of(error)
         recorded = await records.record_attempt(key, attempt, took, details, is_lost=is_lost)
 
-    records.stream.names[key] = f"{key}, attempt {number + 1}"
+    records.stream.names[key] = name_of_entries(key, number + 1)
     if records.hooks.on_failure is not None:
         of_step = "" if policy.label else f" of step {key!r}"
         of_all = "" if retry.attempts >= _UNLIMITED else f" of {retry.attempts}"
