@@ -23,10 +23,10 @@ from durable_core.engines.failures import (
     reason_of,
     trace_of,
 )
-from durable_core.engines.records import kind_of, note_codec
+from durable_core.engines.records import note_codec
 from durable_core.engines.steps import SOON
 from durable_core.engines.stores import finishes_with
-from durable_core.errors import Cancelled, DurableError, Fenced, NotParsed, Unread
+from durable_core.errors import Cancelled, DurableError, Fenced, NotParsed
 from durable_flow.runtime._engine.children.unrecorded import record_ended_children
 from durable_flow.runtime._engine.pass_warnings import log_hidden
 from durable_flow.runtime._engine.passes import HeadStart, WorkerPass
@@ -62,6 +62,11 @@ from durable_flow.runtime.worker._endings.decisions import (
 from durable_flow.runtime.worker._endings.finalization import Finalizer
 from durable_flow.runtime.worker._endings.next_run import may_run_again, restore_cancellation
 from durable_flow.runtime.worker._endings.pass_results import decide_finish, decide_pause
+from durable_flow.runtime.worker._endings.refusals import (
+    decide_after_refusal,
+    is_claim_lost,
+    summarize_error,
+)
 from durable_flow.runtime.worker._failures.background import BackgroundRetries
 from durable_flow.runtime.worker._failures.backoff import is_woken_early
 from durable_flow.runtime.worker._failures.crash_loops import CrashLoopDetector
@@ -81,10 +86,8 @@ from durable_flow.runtime.worker._features import (
 from durable_flow.runtime.worker._loop.outage import Outage
 from durable_flow.runtime.worker._loop.queues import ServedQueue
 from durable_flow.runtime.worker._settings import (
-    WorkerSettings,
     WorkflowFunction,
     heartbeat_interval,
-    may_log_messages,
     step_observer,
 )
 from durable_flow.runtime.worker._shutdown.drain import Grace, PassShutdown
@@ -699,12 +702,12 @@ class ActiveTurn[E]:
                 continue
             except (Exception, Fenced) as raised:
                 error = raised
-            if not _is_lost(error):
-                self._store_error = _summary_of(error, self._settings)
+            if not is_claim_lost(error):
+                self._store_error = summarize_error(error, self._settings)
             if isinstance(error, Exception) and needs_restart(error):  # [RUN-WORK-RESTART]
                 self._outage.note_failure("renew", error)
                 return None
-            if isinstance(error, DurableError) or _is_lost(error):
+            if isinstance(error, DurableError) or is_claim_lost(error):
                 refusals = _MAX_REFUSALS
             else:
                 failures += 1
@@ -713,33 +716,19 @@ class ActiveTurn[E]:
                         refusals += 1
                     await sleep(self._outage.delay(failures))
             if refusals >= _MAX_REFUSALS:
-                self.decision = self._decide_after_refusal(self.decision, error)
+                self.decision = decide_after_refusal(
+                    self.decision,
+                    error,
+                    self._retries,
+                    active=self._pass,
+                    records=self._records,
+                    features=self._features,
+                )
                 refusals = 0
                 if self.decision is not None:
                     at_end = pick_at_end(self.view, self.decision.ending)
                     finalizer.features = at_end + self._features
         return None
-
-    def _decide_after_refusal(self, refused: Decision, error: BaseException) -> Decision | None:
-        """Returns the decision to send instead of a decision that the store refuses, if any."""
-        if _is_lost(error):
-            is_revivable = self._pass is not None and self._pass.has_final_failure
-            needs_revive = self._records is not None and NEEDS_REVIVE in self._records
-            is_reported = any(feature.has_reported for feature in self._features)
-            if isinstance(refused, Fail) and (is_reported or is_revivable or needs_revive):
-                # The lease expires. From that the next pass knows that nobody revived the workflow,
-                # and fails in the same way.
-                return None
-            return None if isinstance(refused, HandBack) else CLAIM_LOST
-        if not isinstance(refused, Finish):
-            return None
-        if isinstance(error, Unread):
-            # the next pass checks the inbox again, and reads the message [RUN-RECEIVE-NONE]
-            if self._pass is not None and self._pass.has_unrecorded_reads:
-                return HandBack("a message arrived that the workflow has not read")
-            return replace(refused, has_unread=True)
-        reason = f"the outcome was refused: {reason_of(error)}"
-        return self._retries.decide(reason[:MAX_REASON], error)
 
     def _report(self, accepted: Decision | None) -> None:
         if (passed_over := self.view.passed_over) is not None:
@@ -768,17 +757,3 @@ def _after_failed_load(workflow: str, error: Exception) -> HandBack:
     reason = reason_of(error)
     log.warning("%s: its records cannot be read, it will be retried: %s", workflow, reason)
     return HandBack("the store is unavailable", SOON)
-
-
-def _summary_of[E](error: BaseException, settings: WorkerSettings[E]) -> str:
-    """Returns an error's type and first line. Postgres goes on with the statement and the row."""
-    first_line, _, _ = reason_of(error).partition("\n")
-    return first_line if may_log_messages(settings) else kind_of(error)
-
-
-def _is_lost(error: BaseException) -> bool:
-    """Returns whether another pass may have the workflow.
-
-    A `Fenced` with a reason means that the store failed. [RUN-STORE]
-    """
-    return isinstance(error, Fenced) and error.reason is None
