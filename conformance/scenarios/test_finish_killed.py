@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from conformance.scenarios.place import Place
+from conformance.scenarios.rotation import on_stores_in_turn
 from durable_core import Finished, GiveUp, Retry
 from durable_flow import BlockingRun, Saga, workflow
 from durable_flow.runtime import Run, Worker, cancel, result, start
@@ -85,8 +86,8 @@ async def run_until_killed(place: Place, killed: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("killed", "is_refused", "books"),
-    [
+    ("shared_place", "killed", "is_refused", "books"),
+    on_stores_in_turn(
         ("after ship", False, SHIPPED),
         ("after charge", False, REFUNDED),
         ("above finish", False, REFUNDED),
@@ -95,7 +96,8 @@ async def run_until_killed(place: Place, killed: str) -> None:
         ("before invoice", False, SHIPPED),
         ("before ship", True, REFUNDED),
         ("before refund", True, REFUNDED),
-    ],
+    ),
+    indirect=["shared_place"],
 )
 async def test_a_cancel_after_a_kill_keeps_the_books_right(shared_place, killed, is_refused, books):
     """RUN-SAGA-BEGIN, RUN-SAGA-FINISH, RUN-SAGA-PAST"""
@@ -111,14 +113,15 @@ async def test_a_cancel_after_a_kill_keeps_the_books_right(shared_place, killed,
 
 
 @pytest.mark.parametrize(
-    ("killed", "before", "after", "books"),
-    [
+    ("shared_place", "killed", "before", "after", "books"),
+    on_stores_in_turn(
         ("above finish_on", [], ["unlocked", "cancel", "parked"], RIDDEN),
         ("above finish_on", [], ["cancel", "unlocked", "parked"], REFUNDED),
         ("above finish_on", ["unlocked"], ["cancel", "parked"], RIDDEN),
         ("below finish_on", ["unlocked"], ["cancel", "parked"], RIDDEN),
         ("before invoice", ["unlocked", "parked"], ["cancel"], RIDDEN),
-    ],
+    ),
+    indirect=["shared_place"],
 )
 async def test_after_a_kill_a_signal_counts_if_it_has_come_first(
     shared_place, killed, before, after, books

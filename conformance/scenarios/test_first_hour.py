@@ -19,6 +19,7 @@ import pytest
 from conformance.scenarios import first_hour
 from conformance.scenarios.first_hour import Offer, Order
 from conformance.scenarios.place import Place
+from conformance.scenarios.rotation import on_stores_in_turn
 from durable_conformance.testing import crash_everywhere
 from durable_core import Failed, Finished, NotAsked, Store
 from durable_flow.runtime import Run, Worker, answer, cancel, result, start, status, told
@@ -193,21 +194,22 @@ async def store(shared_place: Place) -> AsyncIterator[Store]:
 
 
 @pytest.mark.skipif(os.name != "posix", reason="needs signals")
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    "done",
-    [
+    ("shared_place", "done"),
+    on_stores_in_turn(
         a_retry_keeps_its_count,
         many_at_once,
-        pytest.param(typed_values, marks=pytest.mark.slow),
-        pytest.param(a_schedule, marks=pytest.mark.slow),
+        typed_values,
+        a_schedule,
         a_cancellation,
-        pytest.param(a_child_that_fails, marks=pytest.mark.slow),
+        a_child_that_fails,
         an_answer,
-        pytest.param(a_stream, marks=pytest.mark.slow),
-        pytest.param(a_limit, marks=pytest.mark.slow),
-        pytest.param(a_plain_id, marks=pytest.mark.slow),
-    ],
-    ids=lambda done: done.__name__,
+        a_stream,
+        a_limit,
+        a_plain_id,
+    ),
+    indirect=["shared_place"],
 )
 async def test_it_survives_workers_that_are_killed(
     store: Store, shared_place: Place, done: Callable[[Store], Awaitable[None]]

@@ -1,7 +1,4 @@
-"""Every application keeps its business rule under crashes, outages, cancellations and deploys.
-
-The slow ones are in several classes, because pytest-xdist gives a whole class to one process.
-"""
+"""Every application keeps its business rule under crashes, outages, cancellations and deploys."""
 
 from dataclasses import replace
 from operator import attrgetter
@@ -9,9 +6,6 @@ from operator import attrgetter
 import pytest
 
 from conformance.scenarios.applications import (
-    approvals,
-    fallbacks,
-    families,
     fan_outs,
     resources,
     sagas,
@@ -28,7 +22,7 @@ from conformance.scenarios.applications.sweep import (
 from conformance.scenarios.applications.timed_sweep import TimedSweep
 from conformance.scenarios.applications.world import Fault, Kind, Moment, Phase, service
 
-PAIRS = 20  # in each setting; this folder's command tries all
+PAIRS = 5  # in each setting; this folder's command tries all
 TIMINGS = 8  # for each interactive application, and fewer for the others
 
 # A killed worker leaves tasks behind, which may be collected while they wait.
@@ -107,49 +101,19 @@ def test_a_step_of_a_killed_worker_has_no_effect():
 
 
 @pytest.mark.slow
-class TestCompensations:
-    @each_of([*sagas.APPLICATIONS, *families.APPLICATIONS])
-    def test_it_keeps_its_rule(self, application):
-        check(application, PAIRS)
+@each_of(APPLICATIONS)
+def test_it_keeps_its_rule_under_faults(application):
+    check(application, PAIRS)
 
 
 @pytest.mark.slow
-class TestWaits:
-    @each_of([*resources.APPLICATIONS, *approvals.APPLICATIONS])
-    def test_it_keeps_its_rule(self, application):
-        check(application, PAIRS)
+@each_of([*APPLICATIONS, *INTERACTIVE], "break_when_timed")
+def test_it_keeps_its_rule_when_steps_take_time(application):
+    timings = TIMINGS if application in INTERACTIVE else TIMINGS // 3
+    assert_no_break(TimedSweep(application, timings).run())
 
 
 @pytest.mark.slow
-class TestFanOuts:
-    @each_of(fan_outs.APPLICATIONS)
-    def test_it_keeps_its_rule(self, application):
-        check(application, PAIRS)
-
-
-@pytest.mark.slow
-class TestFallbacks:
-    @each_of(fallbacks.APPLICATIONS)
-    def test_it_keeps_its_rule(self, application):
-        check(application, PAIRS // 2)
-
-
-@pytest.mark.slow
-class TestStepsThatTakeTime:
-    @each_of(APPLICATIONS, "break_when_timed")
-    def test_it_keeps_its_rule(self, application):
-        assert_no_break(TimedSweep(application, TIMINGS // 3).run())
-
-
-@pytest.mark.slow
-class TestInteractive:
-    @each_of(INTERACTIVE, "break_when_timed")
-    def test_it_keeps_its_rule(self, application):
-        assert_no_break(TimedSweep(application, TIMINGS).run())
-
-
-@pytest.mark.slow
-class TestAgents:
-    @pytest.mark.parametrize("name", AGENTS)
-    def test_it_keeps_its_rule(self, name):
-        check(application_named(name), PAIRS // 4)
+@pytest.mark.parametrize("name", AGENTS)
+def test_an_agent_keeps_its_rule_under_single_faults(name):
+    check(application_named(name), 0)

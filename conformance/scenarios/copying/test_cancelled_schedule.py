@@ -4,14 +4,13 @@ import pytest
 
 import durable_core
 import durable_flow.runtime
-from conformance.scenarios.copying.support import copy, from_each_store
+from conformance.scenarios.copying.support import copy
 from durable_flow.schedule import schedule, schedules
 from durable_flow.schedule._memo import note_cancellation
 
 pytestmark = pytest.mark.slow
 
 
-@from_each_store
 async def test_it_is_created_again_paused_in_the_target(old, new):
     async with durable_core.open(old) as source:
         await schedule(source, "report", "@yearly")

@@ -173,7 +173,6 @@ async def test_the_numbers_of_start_next_go_on_although_all_runs_were_purged(old
         assert (await deploy.start_next(store, "shop", "c")).key == "shop#3"
 
 
-@from_each_store
 async def test_a_parent_that_has_started_a_child_gets_its_result(old, new):
     """The parent's claim has the stamp of that start."""
     began = asyncio.Event()
@@ -195,7 +194,6 @@ async def test_a_parent_that_has_started_a_child_gets_its_result(old, new):
         assert await durable_flow.runtime.result(store, "order/1") == Finished("by sea")
 
 
-@from_each_store
 async def test_a_lost_attempt_still_counts(old, new):
     began = asyncio.Event()
 

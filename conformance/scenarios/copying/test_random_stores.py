@@ -191,6 +191,7 @@ class Filler:
             waits = {"after": read, "waiting": waiting}
             await self.call_one(
                 partial(store.finish, renewed, self.value()),
+                partial(store.finish_with, renewed, self.key(), 1, self.value(), took=HOUR),
                 partial(store.restart, renewed, self.value(), after=self.pick(None, read)),
                 partial(store.file_and_restart, renewed, 1, {}, self.finished(), due, **waits),
                 partial(store.pause, renewed, due, waiting=waiting),

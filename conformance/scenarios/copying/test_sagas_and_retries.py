@@ -8,7 +8,7 @@ import pytest
 from polling import until
 
 import durable_core
-from conformance.scenarios.copying.support import MINUTE, NOW, copy, from_each_store
+from conformance.scenarios.copying.support import MINUTE, NOW, copy
 from durable_core import Finished, GiveUp, Retry
 from durable_flow._history.finishes import finishes_in
 from durable_flow._history.sagas import decisions_in, left_out_in, open_undos
@@ -22,7 +22,6 @@ async def is_suspended(store, workflow):
     return (await status(store, workflow)).state in ("waiting", "sleeping")
 
 
-@from_each_store
 async def test_a_half_undone_saga_runs_only_its_remaining_undo(old, new):
     done, refunding = [], asyncio.Event()
 
@@ -63,7 +62,6 @@ async def test_a_half_undone_saga_runs_only_its_remaining_undo(old, new):
     assert copied == records
 
 
-@from_each_store
 async def test_a_cancel_in_the_copy_waits_for_a_finish_that_has_begun(old, new):
     done, shipping = [], asyncio.Event()
 
@@ -93,7 +91,6 @@ async def test_a_cancel_in_the_copy_waits_for_a_finish_that_has_begun(old, new):
     assert done == ["ship", "invoice"]
 
 
-@from_each_store
 async def test_the_copy_knows_what_a_saga_owes_and_what_it_has_left_out(old, new):
     tried = []
 
@@ -126,7 +123,6 @@ async def test_the_copy_knows_what_a_saga_owes_and_what_it_has_left_out(old, new
     assert tried == ["label", "void", "refund"]
 
 
-@from_each_store
 async def test_the_unused_retry_of_a_parent_serves_the_next_failure_of_its_child(old, new):
     tried = []
 

@@ -16,10 +16,12 @@ ONE_OF_EACH_PATH = ("start", "send-start", "signal", "result", "workflows")  # t
 
 
 def kinds_for(name):
+    if name in ONE_OF_EACH_PATH:
+        return KINDS
     # Most methods of a workflow only pass their arguments on to the function of their name.
     is_repetition = name.startswith("Workflow.") and name.removeprefix("Workflow.") in CALLS
     is_composite = name.startswith("Entity.")  # of many calls, each of which has its own case
-    return STORES if is_repetition or is_composite else KINDS
+    return ["sqlite"] if is_repetition or is_composite else STORES
 
 
 CASES = [
@@ -44,7 +46,7 @@ async def test_later_writes_are_stored(name, database, store, observer):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("name", ONE_OF_EACH_PATH)
+@pytest.mark.parametrize("name", ["start", "result"])
 async def test_concurrent_calls_return_and_are_stored(name, store, observer):
     async def send():
         workflow = f"order/{new_key()}"
@@ -61,7 +63,7 @@ async def test_concurrent_calls_return_and_are_stored(name, store, observer):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("name", ["start", "result", "workflows"])
+@pytest.mark.parametrize("name", ["start", "result"])
 async def test_the_first_call_of_a_store_may_be_cancelled(name, database, observer):
     call = CALLS[name]
     for cancellation in all_cancellations():

@@ -1,4 +1,4 @@
-"""Each kind of fault that the explorer has found is absent on SQLite, Postgres and Redis.
+"""Each kind of fault that the explorer has found is absent on a real store.
 
 These need a killed process, the log or the CLI. The others are stories, in `failed_families.py`.
 """
@@ -24,7 +24,10 @@ from durable_core import Cancelled, Failed, StepFailed
 from durable_flow import workflow
 from durable_flow.runtime import Run, Worker
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.parametrize("shared_place", ["postgres"], indirect=True),
+]
 
 
 @pytest.fixture

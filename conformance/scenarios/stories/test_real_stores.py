@@ -1,9 +1,10 @@
-"""Each advised recovery works in real time, with workers on SQLite, Postgres and Redis."""
+"""Each advised recovery works in real time, with workers on SQLite, Postgres or Redis."""
 
 from contextlib import AsyncExitStack
 
 import pytest
 
+from conformance.scenarios.rotation import on_stores_in_turn
 from conformance.scenarios.stories.library import STORIES
 from conformance.scenarios.stories.real_stage import RealStage
 from conformance.scenarios.stories.stage import FAILED, Stage
@@ -17,7 +18,9 @@ pytestmark = pytest.mark.slow
 RECOVERIES = [story for story in STORIES.values() if story.is_recovery]
 
 
-@pytest.mark.parametrize("story", RECOVERIES, ids=str)
+@pytest.mark.parametrize(
+    ("shared_place", "story"), on_stores_in_turn(*RECOVERIES), indirect=["shared_place"], ids=str
+)
 async def test_a_recovery_works_on_real_workers(story, shared_place):
     async with AsyncExitStack() as exits:
         await RealStage(shared_place, exits).perform(story)

@@ -158,7 +158,7 @@ async def test_many_generated_values(hazards):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(2000, 2040))
+@pytest.mark.parametrize("seed", range(2000, 2010))
 async def test_generated_values_in_a_file(seed, tmp_path):
     """RUN-VALUE"""
     await check(

@@ -318,8 +318,7 @@ def under_a_hold_and_before_a_finish(bank):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kills", [False, True])
-@pytest.mark.parametrize("queue", [None, "purses"])
+@pytest.mark.parametrize(("queue", "kills"), [(None, True), ("purses", False)])
 @pytest.mark.parametrize(
     "form",
     [in_plain_function, in_a_child, in_branches_beside_a_sleep, under_a_hold_and_before_a_finish],

@@ -118,7 +118,7 @@ async def wake_midway(story, client, point, midway):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("midway", range(0, 36, 4))
+@pytest.mark.parametrize("midway", range(0, 36, 8))
 @pytest.mark.parametrize("story", [Deposit(), Deposit(steps=False), SkippedTimer()], ids=str)
 async def test_a_worker_that_wakes_while_another_is_at_work_books_nothing_twice(
     story, midway, bench

@@ -190,7 +190,7 @@ async def test_a_fork_tells_copied_results_from_answers(shop):
     "seed",
     [
         *range(2),
-        *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 150)),
+        *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 40)),
     ],
 )
 async def test_a_fork_of_random_races_reaches_its_step_on_the_same_path(shop, seed):

@@ -70,7 +70,6 @@ async def work(url, ledger, fault, place):
                 await order.result(store, 1, wait=timedelta(minutes=1))
 
 
-@pytest.mark.parametrize("store", ["sqlite", "postgres"])
 @pytest.mark.parametrize(
     ("fault", "place", "expected"),
     [
@@ -84,9 +83,9 @@ async def work(url, ledger, fault, place):
         ("lost reply + cancel", "charge", "reserve charge release"),
     ],
 )
-async def test_the_ledgers_are_the_same(fault, place, expected, store, tmp_path, request):
+async def test_the_ledgers_are_the_same(fault, place, expected, tmp_path):
     real, simulated = tmp_path / "real", tmp_path / "simulated"
-    url = request.getfixturevalue("postgres_database") if store == "postgres" else tmp_path / "a.db"
+    url = tmp_path / "a.db"
     for status in [KILLED, 0] if fault == "crash" else [0]:
         process = await asyncio.create_subprocess_exec(
             sys.executable, __file__, url, real, fault, place

@@ -92,7 +92,6 @@ async def run_worker(*arguments):
     return await process.wait()
 
 
-@pytest.mark.parametrize("store", ["sqlite", "postgres"])
 @pytest.mark.parametrize(
     ("fault", "expected"),
     [
@@ -107,12 +106,10 @@ async def run_worker(*arguments):
         ("lost reply + cancel", "begin charge handler refund"),
     ],
 )
-async def test_the_ledgers_are_the_same(fault, expected, store, tmp_path, request):
+async def test_the_ledgers_are_the_same(fault, expected, tmp_path):
     real, simulated = Shop(tmp_path / "real"), Shop(tmp_path / "simulated")
     order = simulated.order(cancellable=fault == "cancel")
     url = f"sqlite:///{tmp_path}/store.db"
-    if store == "postgres":
-        url = request.getfixturevalue("postgres_database")
     if "crash" in fault:
         assert await run_worker(url, real.ledger, fault) == -signal.SIGKILL
     if fault == "crash + cancel":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 import subprocess
 import sys
@@ -204,26 +205,20 @@ def test_calling_a_workflow_like_a_function_says_what_to_write():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("checker", [["mypy", "--strict"], ["pyright"]], ids=["mypy", "pyright"])
-@pytest.mark.parametrize(
-    "name",
-    [
-        f"typed_{topic}.txt"
-        for topic in ("program", "jobs", "sagas", "imports", "entities", "guides")
-    ],
-)
-def test_type_checkers_refuse_exactly_the_wrong_lines(checker, name, tmp_path):
-    source = (Path(__file__).parents[1] / "support" / name).read_text()
-    (tmp_path / "program.py").write_text(source)
+def test_type_checkers_refuse_exactly_the_wrong_lines(checker, tmp_path):
+    programs, wrong = [], set()
+    for topic in "program", "jobs", "sagas", "imports", "entities", "guides":
+        source = (Path(__file__).parents[1] / f"support/typed_{topic}.txt").read_text()
+        programs.append(name := f"typed_{topic}.py")
+        (tmp_path / name).write_text(source)
+        lines = enumerate(source.splitlines(), 1)
+        wrong |= {f"{name}:{number}" for number, line in lines if line.endswith("# wrong")}
     if checker == ["pyright"]:
         checker = [*checker, "--pythonpath", sys.executable]
-    else:  # one cache for all cases, so that mypy reads the library once
-        checker = [*checker, "--cache-dir", tmp_path.parent / "mypy"]
-    command = [sys.executable, "-m", *checker, "program.py"]
+    command = [sys.executable, "-m", *checker, *programs]
     report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
-    errors = [line for line in report.splitlines() if "program.py:" in line and " error" in line]
-    refused = {int(line.partition("program.py:")[2].partition(":")[0]) for line in errors}
-    lines = enumerate(source.splitlines(), 1)
-    assert refused == {number for number, line in lines if line.endswith("# wrong")}, report
+    refused = set(re.findall(r"(typed_\w+\.py:\d+)\b.* error", report))
+    assert refused == wrong, report
 
 
 @pytest.mark.parametrize("method", ["result", "status"])

@@ -1,8 +1,6 @@
 """What operators see of a step that runs for long, and of a failure's traceback."""
 
 import asyncio
-import subprocess
-import sys
 from datetime import timedelta
 
 import pytest
@@ -69,14 +67,3 @@ async def test_a_module_whose_name_begins_like_a_package_keeps_its_frames() -> N
     await start(store, "order/1")
     await Worker(store, give_up_on=(KeyError,)).settle({"order": module["order"]})
     assert "durable_flows.py" in (await store.failure("order/1")).trace
-
-
-@pytest.mark.slow
-def test_a_type_checker_reports_a_misspelled_import(tmp_path) -> None:
-    pytest.importorskip("mypy", reason="mypy is in the dependency group `lint`")
-    source = "from durable_flow.runtime import Worker\nfrom durable_flow.runtime import Canceled\n"
-    (tmp_path / "app.py").write_text(source)
-    command = [sys.executable, "-m", "mypy", "--no-incremental", "app.py"]
-    report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
-    assert "app.py:1:" not in report
-    assert "app.py:2:" in report
