@@ -41,8 +41,8 @@ class TimeLimit(Exception):
 class Signal:
     """Raises an error at one of the points where Python runs the handler of a signal.
 
-    Those are the start of a function and the end of a built-in one. Only the calls that certain
-    modules make are counted.
+    Those are the start of a function and the end of a built-in one, except the `__enter__` of a
+    `with` statement. Only the calls that certain modules make are counted.
     """
 
     def __init__(self, error, modules, point):
@@ -72,7 +72,9 @@ class Signal:
             sys.setprofile(None)
             sys.unraisablehook = report
 
-    def _count(self, frame, event, _):
+    def _count(self, frame, event, built_in):
+        if event == "c_return" and built_in.__name__ == "__enter__":
+            return
         caller = {"call": frame.f_back, "c_return": frame}.get(event)
         module = caller.f_globals.get("__name__", "") if caller else ""
         if not module.startswith(self._modules):

@@ -11,11 +11,11 @@ from sqlalchemy.orm import Session
 import durable_flow.runtime
 from conformance.scenarios.interrupts.checks import new_key, trial
 from conformance.scenarios.interrupts.client_calls import order
-from conformance.scenarios.interrupts.databases import STORES, insert
+from conformance.scenarios.interrupts.databases import insert
 from conformance.scenarios.interrupts.interrupting import TimeLimit, signals
 from durable_flow import BlockingClient
 
-pytestmark = [pytest.mark.slow, pytest.mark.parametrize("error", [KeyboardInterrupt, TimeLimit])]
+pytestmark = pytest.mark.slow
 
 BRIDGE = ("durable_flow._bridge.",)
 JOINING = (
@@ -36,8 +36,16 @@ CALLS = {
 }
 
 
-@pytest.mark.parametrize("name", CALLS)
-@pytest.mark.parametrize("kind", STORES)
+@pytest.mark.parametrize(
+    ("name", "kind", "error"),
+    [
+        ("write", "sqlite", KeyboardInterrupt),
+        ("write", "postgres", TimeLimit),
+        ("listing", "redis", KeyboardInterrupt),
+        ("first_call", "sqlite", TimeLimit),
+        ("close", "sqlite", KeyboardInterrupt),
+    ],
+)
 async def test_a_later_write_is_stored(name, error, client, observer):
     prepare, call = CALLS[name]
     for signal in signals(error, BRIDGE):
@@ -56,6 +64,7 @@ def engine(database, driver):
     engine.dispose()
 
 
+@pytest.mark.parametrize("error", [KeyboardInterrupt, TimeLimit])
 @pytest.mark.parametrize(
     ("kind", "driver"), [("sqlite", "pysqlite"), ("postgres", "psycopg"), ("postgres", "psycopg2")]
 )

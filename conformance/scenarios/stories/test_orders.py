@@ -9,9 +9,11 @@ from conformance.scenarios.stories.disturbances import Stall
 from conformance.scenarios.stories.library import STORIES
 from conformance.scenarios.stories.search import Trial, try_everywhere, try_once
 
-CASES = [(story, setup) for story in STORIES.values() for setup in story.setups]
-
-each_case = pytest.mark.parametrize(("story", "setup"), CASES, ids=str)
+# The stories take their setups in turn. This folder's command tries each story in all of them.
+CASES = [
+    (story, story.setups[number % len(story.setups)])
+    for number, story in enumerate(STORIES.values())
+]
 
 
 def check(trials: Iterable[Trial]) -> None:
@@ -26,7 +28,6 @@ def test_a_story_ends_rightly_when_nothing_disturbs_it(story):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(1200)
-@each_case
+@pytest.mark.parametrize(("story", "setup"), CASES, ids=str)
 def test_a_story_ends_rightly_whichever_call_stalls(story, setup):
     check(try_everywhere(story, setup, Stall))
