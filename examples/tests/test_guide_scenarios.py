@@ -266,10 +266,11 @@ async def test_an_item_is_either_invoiced_or_released(ending):
         if ending == "cancel before it begins":
             await checkout.cancel(sim.store, 1)
         await sim.run(until=HOUR)
-        if ending == "invoice" and not sim.cancelled:
+        is_sent = ending == "invoice" and not sim.cancelled
+        if is_sent:
             await checkout.signal(sim.store, 1, "invoice", 9)
         is_invoiced = await sim.run(until=checkout.id(1)) == Finished("invoiced")
-        assert is_invoiced == (ending == "invoice" and not sim.cancelled)
+        assert is_invoiced == is_sent
         assert effects.standing["release"] == (0 if is_invoiced else 1)
 
     await simulate(scenario, [checkout])
