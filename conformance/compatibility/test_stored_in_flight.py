@@ -12,9 +12,9 @@ from conformance.compatibility.jobs import EVERY_MINUTE, INVOICE, WAITERS, Jobs,
 from conformance.compatibility.test_stored import check_unchanged
 from conformance.compatibility.write import observe
 from durable_core import Failed, Finished
+from durable_flow.entities._records.roles import role_of
 from durable_flow.jobs._cron import apply_crons
 from durable_flow.runtime import Worker
-from durable_flow.runtime.history._entities import role_of
 from durable_flow.schedule import schedules
 
 MINUTE = timedelta(minutes=1)

@@ -31,8 +31,10 @@ ALLOWED = {
     # `crash_everywhere` edits the order
     "testing/_order_records.py": {"ORDER"},
     # the line of an entity is not replayed: it writes this key itself, for a restart to see
-    "entities/_line.py": {"CANCELLED"},
-    "entities/_held_up.py": {"CANCELLED"},
+    "_line/lines.py": {"CANCELLED"},
+    "_line/held_up.py": {"CANCELLED"},
+    # a request that has begun its cleanup no longer ignores a `cancel`
+    "_records/roles.py": {"CANCELLED"},
     # the labels in the log of raw records
     "_cli/tables.py": {"AGAIN", "FAILED", "START", "UNTIL"},
     # the key in an observer's `StepRecorded`, which is no history

@@ -12,7 +12,7 @@ from conformance.scenarios import batch_worker
 from conformance.scenarios.batch_worker import POISON, audit, ledger
 from conformance.scenarios.place import Place
 from durable_core import Failed, Finished
-from durable_flow.entities import _line
+from durable_flow.entities._line import lines as _line
 from durable_flow.runtime import Worker, result
 
 pytestmark = pytest.mark.slow
@@ -93,8 +93,8 @@ async def test_a_batch_that_a_failover_has_lost_makes_no_call(kind, started, tmp
         await make_call(*arguments)
 
     monkeypatch.setattr(_line, "make_call", call_after_loss)
-    monkeypatch.setattr("durable_flow.entities._batches._LONGEST", 60)
-    monkeypatch.setattr("durable_flow.entities._batches.SLICE", LONG)
+    monkeypatch.setattr("durable_flow.entities._line.batches._LONGEST", 60)
+    monkeypatch.setattr("durable_flow.entities._line.batches.SLICE", LONG)
     async with place.open() as store:
         for number in numbers[:10]:
             await ledger.send(store, 1, number, once=number)

@@ -25,7 +25,8 @@ from durable_flow.runtime import Worker
 
 START = datetime(2024, 1, 1, tzinfo=UTC)  # of a `ManualClock`
 _LEASE = timedelta(seconds=3)
-_REQUEST_THREAD = "durable_flow.entities._request_thread"
+# Where the releases and the current source have it
+_REQUEST_THREADS = "durable_flow.entities._request.thread", "durable_flow.entities._request.thread"
 _AFTERMATH = 40  # seconds that the workflows get after the last move
 # Random ids, the microseconds in the id of a timer, and the token in that of an `on_failure`.
 _GENERATED_ID = re.compile(
@@ -141,16 +142,24 @@ async def _end(*tasks: asyncio.Task[None]) -> None:
             raise outcome
 
 
+def _exists(module: str) -> bool:
+    try:
+        return find_spec(module) is not None
+    except ModuleNotFoundError:  # its parent is no package
+        return False
+
+
 def _awaiting_requests() -> AbstractContextManager[object]:
     """After a crash, a request without steps runs in a thread. No time may pass meanwhile."""
-    if find_spec(_REQUEST_THREAD) is None:  # the release has no such thread
+    module = next(filter(_exists, _REQUEST_THREADS), None)
+    if module is None:  # the release has no such thread
         return nullcontext()
 
     def start_and_join(start: MethodType, _: object) -> None:
         start()
         start.__self__.join()
 
-    return mock.patch(f"{_REQUEST_THREAD}.call_in_background", start_and_join)
+    return mock.patch(f"{module}.call_in_background", start_and_join)
 
 
 def play(script: Script, stop: Stop, watch: Callable[[Stage], None] = lambda _: None) -> Ending:

@@ -7,8 +7,8 @@ feature whatever the application has imported, and a process that only sends loa
 WITH_WORKER = (
     "durable_flow.runtime.worker._features.holds:REGISTRATION",
     "durable_flow.runtime.worker._features.closed_limits:REGISTRATION",
-    "durable_flow.runtime.worker._features.job_link:REGISTRATION",
-    "durable_flow.runtime.worker._features.entities:REGISTRATION",
+    "durable_flow.jobs._worker.registration:REGISTRATION",
+    "durable_flow.entities._worker:REGISTRATION",
     "durable_flow.runtime.worker._features.scheduled_runs:REGISTRATION",
 )
 """The `Registration` of each feature, which a worker imports when it starts.

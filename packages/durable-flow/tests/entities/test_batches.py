@@ -81,7 +81,7 @@ def commits(monkeypatch):
             return is_filed
 
         monkeypatch.setattr(MemoryDurable, name, counted)
-    monkeypatch.setattr("durable_flow.entities._line.files", lambda _: True)
+    monkeypatch.setattr("durable_flow.entities._line.lines.files", lambda _: True)
     return sizes
 
 

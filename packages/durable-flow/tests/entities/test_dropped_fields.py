@@ -23,7 +23,7 @@ from pydantic import (
 
 from durable_core import GiveUp
 from durable_flow import entity
-from durable_flow._history.entities import ONCE
+from durable_flow.entities._records.forms import ONCE
 from durable_flow.runtime import Run, send
 
 
@@ -246,7 +246,7 @@ async def test_twin_a_field_that_is_read_is_not_logged(annotation, message, capl
 
 
 async def test_a_sender_cannot_fill_the_log_with_names_of_fields(caplog, monkeypatch):
-    monkeypatch.setattr("durable_flow.entities._messages._MOST_LOGGED", 3)
+    monkeypatch.setattr("durable_flow.entities._sending.messages._MOST_LOGGED", 3)
     await Plan(Cancel).handle(*({name: 1} for name in "abcdef"))
     assert len(caplog.messages) == 3
 

@@ -9,8 +9,8 @@ from entity_bench import DAY, HOUR, Bench
 
 from durable_core import Finished
 from durable_flow import current_request, entity, workflow
-from durable_flow._history.entities import Line
-from durable_flow.entities._calls import make_call
+from durable_flow.entities._records.forms import Line
+from durable_flow.entities._request.calls import make_call
 from durable_flow.runtime import Run
 
 

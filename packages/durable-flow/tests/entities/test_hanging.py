@@ -16,7 +16,7 @@ from durable_conformance.testing import simulate
 from durable_core import Fenced, GiveUp
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, CurrentRequest, Refused, Retry, entity, workflow
-from durable_flow.jobs._deadlocks import find_suspect
+from durable_flow.jobs._running.deadlocks import find_suspect
 from durable_flow.runtime import Run, cancel, delete, revive, workflows
 
 A_WHILE = timedelta(seconds=4)  # more than a twentieth of the lease

@@ -3,8 +3,8 @@
 import pytest
 from entity_bench import DAY, Bank
 
+from durable_flow.entities._records.roles import report_address
 from durable_flow.runtime import cancel, delete, revive
-from durable_flow.runtime.history._entities import report_address
 
 BACKLOG = range(1_000, 1_250)
 

@@ -12,7 +12,7 @@ from polling import until
 from durable_conformance.memory import MemoryDurable
 from durable_core import Fenced
 from durable_flow import result_of, workflow
-from durable_flow.jobs import _deadlocks
+from durable_flow.jobs._running import deadlocks as _deadlocks
 from durable_flow.runtime import Run
 from durable_flow.runtime.client import workflows
 

@@ -4,7 +4,7 @@ import pytest
 from entity_bench import DAY, Bench
 
 from durable_flow import current_request, entity, workflow
-from durable_flow._history.entities import Line
+from durable_flow.entities._records.forms import Line
 from durable_flow.runtime import Run
 
 LARGE = "x" * 50_000

@@ -9,7 +9,7 @@ from entity_bench import DAY, START, Alarm, Bench, Diary
 from pydantic import BaseModel
 
 from durable_flow import entity
-from durable_flow.entities import _timer_index
+from durable_flow.entities._state import timer_index as _timer_index
 from durable_flow.runtime import Run
 
 used = Counter()

@@ -9,8 +9,8 @@ from workbench import split
 
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, current_request, entity, workflow
+from durable_flow.entities._records.roles import ENDING, skipped_ending
 from durable_flow.runtime import Run, start
-from durable_flow.runtime.history._entities import ENDING, skipped_ending
 
 
 async def without_message(run: Run) -> None: ...

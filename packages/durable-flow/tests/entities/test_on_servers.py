@@ -86,7 +86,7 @@ async def test_a_worker_that_stalls_at_any_call_changes_nothing(
     story, open_store, bench, monkeypatch
 ):
     """RUN-ENTITY-STALL, RUN-CROSSING"""
-    monkeypatch.setattr("durable_flow.entities._line._PUT_OFF", timedelta(0))
+    monkeypatch.setattr("durable_flow.entities._line.lines._PUT_OFF", timedelta(0))
 
     async def outlast_leases():
         await past(store, await store.scheduler.now() + 1.5 * SHORT_LEASE)

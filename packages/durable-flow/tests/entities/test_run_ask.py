@@ -137,7 +137,7 @@ async def test_a_reply_comes_back_as_it_was(reply, is_notified, monkeypatch):
     shop, got = Shop(), []
     if not is_notified:
         monkeypatch.setattr(
-            "durable_flow.entities._handling.with_answer", lambda report, *_: report
+            "durable_flow.entities._request.handling.with_answer", lambda report, *_: report
         )
 
     @entity
@@ -382,7 +382,7 @@ async def test_a_request_that_is_swept_before_its_line_answers_is_not_taken_for_
     """RUN-ENTITY-RUN-ASK-LOOK"""
     shop = Shop(queue="accounts")
     await shop.run(shop.pay, 5)
-    with patch("durable_flow.entities._calls.starts_carry", side_effect=ConnectionError):
+    with patch("durable_flow.entities._request.calls.starts_carry", side_effect=ConnectionError):
         await shop.work(queue="accounts")
     await shop.purge()
     assert await shop.ids("account/1/") == []

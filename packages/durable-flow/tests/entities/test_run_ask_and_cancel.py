@@ -173,7 +173,7 @@ async def test_beside_a_failing_shielded_step_only_that_step_may_be_given_up(cap
 async def test_a_call_whose_send_is_retried_is_not_to_be_given_up(caplog):
     """RUN-CANCEL-WAITS"""
     shop = Shop()
-    with patch("durable_flow.entities._address.deliver", side_effect=ConnectionError):
+    with patch("durable_flow.entities._sending.address.deliver", side_effect=ConnectionError):
         await shop.run(shop.pay, 5)
         await cancel(shop.store, "pay/1")
         await shop.work()

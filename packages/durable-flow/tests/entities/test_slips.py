@@ -14,7 +14,8 @@ from entity_bench import DAY, HOUR, START, Bench
 from durable_core import GiveUp, NotParsed, Retry, SizeLimits, set_limits
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, BlockingRun, current_request, entity
-from durable_flow.entities import _calls, _current
+from durable_flow.entities import _current
+from durable_flow.entities._request import calls as _calls
 from durable_flow.runtime import Run, cancel
 
 

@@ -18,15 +18,15 @@ from stall_stories import (
 from stalls import Stall
 
 from durable_conformance.memory import MemoryDurable
+from durable_flow.entities._records.roles import report_address
 from durable_flow.runtime import Worker, revive
-from durable_flow.runtime.history._entities import report_address
 
 
 @pytest.fixture(autouse=True)
 def _without_delays(monkeypatch):
     """A heartbeat could end the stalled pass before it does any harm."""
     monkeypatch.setattr("durable_flow.runtime.worker._loop.loop._MOVED_CLOCK", 3600)
-    monkeypatch.setattr("durable_flow.entities._line._PUT_OFF", timedelta(0))
+    monkeypatch.setattr("durable_flow.entities._line.lines._PUT_OFF", timedelta(0))
 
 
 def stall_beside(store, point):

@@ -9,7 +9,7 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished
 from durable_flow.blocking import BlockingClient
-from durable_flow.jobs import _workflow
+from durable_flow.jobs._running import workflow as _workflow
 from durable_flow.runtime import Worker
 
 client = BlockingClient("sqlite:///never-opened.db")

@@ -212,7 +212,7 @@ def test_on_failure_is_called_if_the_job_is_cancelled_just_after_its_failure(ben
     site = Site(bench, on_failure=lambda text: failed.append(text))
     handle = site.delay("bad a")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("durable_flow.runtime.worker._features.job_link.JobLink._make_due", cut_off)
+        patch.setattr("durable_flow.jobs._worker.link.JobLink._make_due", cut_off)
         site.settle()
     handle.cancel()
     site.settle()

@@ -13,8 +13,8 @@ from durable_console._service.confirmations.confirmation import Confirmation
 from durable_console._service.text.formatting import one_line
 from durable_core import Store
 from durable_core.engines.records import command_line
-from durable_flow._history.withdrawals import why_not_rerun
 from durable_flow._recovery.members import Member
+from durable_flow.jobs._records.withdrawals import why_not_rerun
 
 
 @click.command()

@@ -24,8 +24,8 @@ from durable_core.contract import Listed
 from durable_core.engines.records import shell_option
 from durable_core.errors import DurableError, Misconfigured
 from durable_flow.inputs._objects import make_working_directory_importable
+from durable_flow.jobs._records.handlers import job_name
 from durable_flow.runtime import status
-from durable_flow.runtime.history._handlers import job_name
 from durable_flow.runtime.history.reader import Reader
 
 # These load the engine, which no other command needs.

@@ -1,11 +1,11 @@
 """What a cancellation or a deletion does to a workflow, to its children, and to a request."""
 
-from durable_flow._history.entities import WHOLE_REQUEST, has_failed_before_work
 from durable_flow._recovery.families import Families
 from durable_flow._recovery.members import Member
 from durable_flow._timeline.waits import running_steps
+from durable_flow.entities._records.forms import WHOLE_REQUEST, has_failed_before_work
+from durable_flow.entities._records.roles import ENDING, can_give_up
 from durable_flow.runtime.history._children import end_key
-from durable_flow.runtime.history._entities import ENDING, can_give_up
 from durable_flow.runtime.history.reasons import JOB_STEP
 
 

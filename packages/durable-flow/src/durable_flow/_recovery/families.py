@@ -13,8 +13,8 @@ from durable_flow._recovery.members import Member
 from durable_flow._recovery.reasons import is_about_unparsed, is_give_up
 from durable_flow._timeline.status import has_catalog, read_history, read_status
 from durable_flow._timeline.timeline import find_failed_step
+from durable_flow.entities._records.roles import role_of
 from durable_flow.runtime.history._child_ids import is_group
-from durable_flow.runtime.history._entities import role_of
 
 type Progress = Callable[[int], object]
 

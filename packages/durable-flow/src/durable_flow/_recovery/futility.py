@@ -6,7 +6,7 @@ from typing import Literal
 
 from durable_flow._recovery.families import Families, Unreadable
 from durable_flow._recovery.members import Member
-from durable_flow._timeline.asks import unanswered_asks
+from durable_flow.entities._records.seen_asks import unanswered_asks
 
 _FINAL_ENDS = "Cancelled", "Deleted"  # of a child
 

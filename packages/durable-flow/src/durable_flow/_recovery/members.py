@@ -19,15 +19,15 @@ from durable_flow._history.sagas import (
     pivot_in,
 )
 from durable_flow._recovery.reasons import mentions_error
-from durable_flow._timeline.asks import open_asks
-from durable_flow._timeline.entities import (
+from durable_flow._timeline.wording import is_named_step
+from durable_flow.entities._records.seen import (
     LineSeen,
     RequestSeen,
     is_cancel_ignored,
     read_line,
     read_request,
 )
-from durable_flow._timeline.wording import is_named_step
+from durable_flow.entities._records.seen_asks import open_asks
 from durable_flow.runtime import history
 from durable_flow.runtime._operations.retry_checks import deciding_parent
 from durable_flow.runtime.history._cancellation import HoldUp

@@ -25,7 +25,7 @@ from durable_flow.django._test_databases import (
     close_before_copy_or_drop,
     keep_parallel_copy_on_disk,
 )
-from durable_flow.jobs._uncovered_steps import refuse_uncovered_steps
+from durable_flow.jobs._running.uncovered_steps import refuse_uncovered_steps
 from durable_flow.runtime._functions.step_contexts import start_checks
 
 __all__ = ["DurableConfig"]

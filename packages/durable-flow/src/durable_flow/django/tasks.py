@@ -41,7 +41,7 @@ from durable_core.errors import Cancelled, DurableError, Misconfigured
 from durable_core.parsing import parsed
 from durable_flow._history.ids import new_key
 from durable_flow.django._client import client
-from durable_flow.jobs._long_step import WITHIN, parse_within, path_of, raise_if_interrupted
+from durable_flow.jobs._running.long_step import WITHIN, parse_within, path_of, raise_if_interrupted
 from durable_flow.runtime import Run, status
 from durable_flow.runtime._steps.calling import calling_step
 from durable_flow.workflows import workflow

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 from typing import cast
 
 from durable_core import keys
-from durable_flow._history.entities import Call, RequestInput, line_id
 from durable_flow.entities._current import CurrentRequest
-from durable_flow.entities._draft import RequestNotes
+from durable_flow.entities._records.forms import Call, RequestInput, line_id
+from durable_flow.entities._request.draft import RequestNotes
 from durable_flow.workflows import Key
 from durable_flow.workflows._keys import id_of
 

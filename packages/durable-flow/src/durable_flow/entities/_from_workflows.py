@@ -16,25 +16,22 @@ from durable_core import Retry, keys
 from durable_core.contract import Durable
 from durable_core.engines.stores import copying, load_at_least
 from durable_core.errors import DuplicateStep, Misconfigured
-from durable_flow._history.answers import begun_name, question_of
-from durable_flow._history.entities import RequestInput
 from durable_flow._saga.block import entered
 from durable_flow.context._carry import starts_carry
-from durable_flow.entities._address import Address
 from durable_flow.entities._errors import OnceReused
-from durable_flow.entities._messages import stored_message
+from durable_flow.entities._records.answers import begun_name, question_of
+from durable_flow.entities._records.forms import RequestInput
+from durable_flow.entities._records.roles import role_of
+from durable_flow.entities._sending.address import Address
+from durable_flow.entities._sending.messages import stored_message
 from durable_flow.runtime import Run
-from durable_flow.runtime._introspection.futures import retrieve_error
-from durable_flow.runtime._introspection.unwinding import unnoticed
-from durable_flow.runtime._operations.carrying import attempting
+from durable_flow.runtime._interface.passes import retrieve_error, trusted_hooks, unnoticed
+from durable_flow.runtime._interface.steps import FlowPolicy, attempting
+from durable_flow.runtime._interface.values import deferring_refusals
 from durable_flow.runtime._turns_of import turns_of
-from durable_flow.runtime._values.narrowing import deferring_refusals
 from durable_flow.runtime.events import log
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._entities import role_of
-from durable_flow.runtime.hooks._policies import FlowPolicy
 from durable_flow.runtime.hooks.attempt import internal_step
-from durable_flow.runtime.run._run import trusted_hooks
 from durable_flow.workflows import Key
 
 

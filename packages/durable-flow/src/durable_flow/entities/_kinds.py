@@ -4,9 +4,9 @@ from typing import Never
 
 from durable_core import keys
 from durable_core.contract import Durable
-from durable_flow.runtime._operations.entities import end_request
+from durable_flow.entities._records.roles import WHOLE_REQUEST, ignores_cancel, is_skipped
+from durable_flow.entities._request.endings import end_request
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._entities import WHOLE_REQUEST, ignores_cancel, is_skipped
 from durable_flow.runtime.history._kinds import Kind
 
 
@@ -27,7 +27,7 @@ class _OfEntity(Kind):
 class _Line(_OfEntity):
     async def delete(self, store: Durable[Never], workflow: str, records: History) -> int:
         # It loads jobs and workflows. Every worker would perform a `lazy import` when it starts.
-        from durable_flow.entities._deleting import delete_key
+        from durable_flow.entities._erasing.deleting import delete_key
 
         return await delete_key(store, workflow)
 

@@ -15,11 +15,11 @@ from datetime import datetime
 from durable_core import GiveUp, errors
 from durable_core.contract import Finished
 from durable_core.engines.records import command_line
-from durable_flow._history.answers import read_answer
 from durable_flow.entities import _errors
 from durable_flow.entities._from_workflows import EntityCall
 from durable_flow.entities._questions import OpenQuestion, asked_in_request
-from durable_flow.runtime.history._entities import role_of
+from durable_flow.entities._records.answers import read_answer
+from durable_flow.entities._records.roles import role_of
 
 
 class Refused(_errors.Refused, GiveUp):

@@ -13,9 +13,9 @@ from datetime import datetime
 
 from durable_core import keys
 from durable_core.errors import TooLarge
-from durable_flow._history.entities import line_of
 from durable_flow.entities._from_workflows import EntityCall, Posting
-from durable_flow.runtime.history._entities import role_of
+from durable_flow.entities._records.forms import line_of
+from durable_flow.entities._records.roles import role_of
 from durable_flow.runtime.hooks.note import Notes
 
 

@@ -10,8 +10,8 @@ from durable_flow.jobs._eager_mode import eager_run
 from durable_flow.jobs._eager_runs import EagerRun, EagerRuns, Submission, current_runs
 from durable_flow.jobs._enqueuing import KeyKind, Request
 from durable_flow.jobs._handle import EagerHandle
-from durable_flow.jobs._workflow import JobWorkflow
-from durable_flow.runtime.history._start_checks import describe_start, pairs_in
+from durable_flow.jobs._running.workflow import JobWorkflow
+from durable_flow.runtime._interface.clients import describe_start, pairs_in
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.workflows import Key, Started
 from durable_flow.workflows._numbered import REPLACED, check_fixed_key, key_of_run

@@ -13,13 +13,12 @@ from durable_core import Store, keys
 from durable_core.contract import Start, Tags, offers
 from durable_core.engines.stores import copying
 from durable_core.errors import Misconfigured
-from durable_flow._history.reruns import rerun_message
-from durable_flow._history.withdrawals import why_not_rerun
-from durable_flow.runtime._operations.simulated import refuse_real_store
+from durable_flow.jobs._records.notes import CANCELLED_JOB
+from durable_flow.jobs._records.reruns import rerun_message
+from durable_flow.jobs._records.withdrawals import why_not_rerun
+from durable_flow.runtime._interface.clients import refuse_real_store, starter_of
+from durable_flow.runtime._interface.records import start_without_options
 from durable_flow.runtime.history._cancellation import has_ended_as_cancelled
-from durable_flow.runtime.history._forks import start_without_options
-from durable_flow.runtime.history._jobs import CANCELLED_JOB
-from durable_flow.runtime.history._start_checks import starter_of
 from durable_flow.runtime.history.starts import StartNote, start_note
 
 

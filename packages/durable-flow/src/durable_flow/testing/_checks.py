@@ -8,9 +8,9 @@ from typing import cast
 from durable_core.contract import Failed, Finished, HasDetails
 from durable_core.errors import Cancelled, with_details
 from durable_core.frozen import add_note
+from durable_flow.entities._testing import replies_in
 from durable_flow.runtime.history.reader import Reader
 from durable_flow.testing._driver import Ending, Stuck
-from durable_flow.testing._entities import replies_in
 from durable_flow.testing._passes import Completed
 
 

@@ -12,11 +12,11 @@ from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
 from durable_core.frozen import AsyncTransparent
 from durable_core.parsing import Parser, parsed, returned_by
+from durable_flow.entities._testing import refuse_entity
 from durable_flow.runtime.run import Again, Run
 from durable_flow.testing._checks import Ended, Runs
 from durable_flow.testing._crashes import Crashes, describe_faults
 from durable_flow.testing._driver import Body, Raised
-from durable_flow.testing._entities import refuse_entity
 from durable_flow.testing._io.search import IoSearch
 from durable_flow.testing._passes import Completed
 from durable_flow.testing._real_store import RealStore, stores_for

@@ -6,10 +6,10 @@ from typing import cast
 
 from durable_core.contract import Checkpointer, Durable
 from durable_core.errors import DurableError
+from durable_flow.entities._testing import refuse_entity
 from durable_flow.runtime.client import monotonic_of
 from durable_flow.runtime.execution import BUDGET, StepInterceptor
 from durable_flow.runtime.run import Run
-from durable_flow.testing._entities import refuse_entity
 from durable_flow.testing._passes import ALIVE, Outcome, resume
 
 

@@ -12,11 +12,11 @@ from durable_core import Failed, Finished
 from durable_core.contract import Listed, Wait
 from durable_core.errors import Misconfigured
 from durable_core.keys import MAX_DURATION
+from durable_flow.entities._testing import asked_line, failed_request_of, is_line, is_request
 from durable_flow.runtime import Run, Worker, result
 from durable_flow.runtime.history.starts import start_note
 from durable_flow.runtime.history.waiters import AWAITED_END, awaited_by
 from durable_flow.runtime.worker._controls import is_postponed
-from durable_flow.testing._entities import asked_line, failed_request_of, is_line, is_request
 
 type _Function = Callable[[Run[MemoryEffect]], Awaitable[object]]
 

@@ -4,8 +4,8 @@ import logging
 from functools import partial
 from typing import Final
 
+from durable_flow.jobs._records.handlers import job_name
 from durable_flow.runtime.events import Event, Observer, PassEnded, log
-from durable_flow.runtime.history._handlers import job_name
 from durable_flow.runtime.worker._controls import PassObserver
 
 # The log uses the names of the states, and a workflow whose pass failed may still be retried.

@@ -14,9 +14,6 @@ from typing import Never, cast
 
 from durable_core import Durable
 from durable_core.errors import Misconfigured, shortened
-
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import jobs as jobs
 from durable_flow.entities import Entity
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._job import Job

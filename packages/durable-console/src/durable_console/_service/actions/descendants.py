@@ -15,9 +15,9 @@ from durable_console._service.reading.former_children import (
 from durable_console._service.text.formatting import count
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed
-from durable_flow._history.entities import line_of
+from durable_flow.entities._records.forms import line_of
+from durable_flow.entities._records.roles import role_of
 from durable_flow.runtime import history
-from durable_flow.runtime.history._entities import role_of
 from durable_flow.runtime.history.reader._inspection import Inspection
 
 type Children = Literal["delete", "keep"]

@@ -11,8 +11,8 @@ from durable_console._service.text.formatting import count
 from durable_core import Store
 from durable_core.contract import Listed
 from durable_core.engines.records import command_line, shell_option
-from durable_flow._history.entities import line_of
-from durable_flow.runtime.history._entities import Role
+from durable_flow.entities._records.forms import line_of
+from durable_flow.entities._records.roles import Role
 
 
 async def check_start(store: Store, workflow: str) -> None:

@@ -16,8 +16,8 @@ from durable_console._service.text.formatting import as_text, count, shortened
 from durable_core import Store
 from durable_core.contract import Listed
 from durable_core.engines.records import command_line
-from durable_flow._history.entities import WHOLE_REQUEST
 from durable_flow._recovery.families import Families, Unreadable
+from durable_flow.entities._records.forms import WHOLE_REQUEST
 from durable_flow.runtime.history.reasons import JOB_STEP
 
 ENDS_WORK = Hazard.DROPS_WORK, Hazard.IS_FINAL

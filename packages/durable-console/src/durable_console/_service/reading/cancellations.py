@@ -9,8 +9,8 @@ from durable_console._service.reading.screening import may_have_record
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Excerpts, Listed, RecordSearch, offers
 from durable_core.engines.stores import prefers
-from durable_flow._timeline.entities import is_cancel_ignored
 from durable_flow._timeline.waits import running_steps
+from durable_flow.entities._records.seen import is_cancel_ignored
 from durable_flow.runtime.history.reader import Reader
 
 _STOPPING = timedelta(seconds=5)  # after the request, in which a step may end by itself

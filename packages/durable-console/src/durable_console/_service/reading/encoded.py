@@ -9,8 +9,8 @@ from typing import cast
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Failure, Listed, Written
 from durable_core.history.sealing import Sealer, is_sealed, label_of
-from durable_flow._history.jobs import ENQUEUED_BY, POSITIONAL
 from durable_flow._timeline.status import read_history
+from durable_flow.jobs._records.forms import ENQUEUED_BY, POSITIONAL
 from durable_flow.runtime import status
 from durable_flow.runtime.history._by_hand import BY_HAND
 

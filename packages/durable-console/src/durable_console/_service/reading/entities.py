@@ -8,8 +8,8 @@ from durable_console._service.reading.queries import name_of
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed
 from durable_core.engines.stores import load_at_least
-from durable_flow._timeline.entities import is_busy_line, is_idle_line
-from durable_flow.runtime.history._entities import Role, role_of
+from durable_flow.entities._records.roles import Role, role_of
+from durable_flow.entities._records.seen import is_busy_line, is_idle_line
 
 _AT_ONCE = 50  # reads
 _SAMPLE = 3  # runs that show whether a name is that of an entity

@@ -10,9 +10,9 @@ from durable_console._service.reading.entities import has_name_of_entity
 from durable_console._service.reading.queries import FAILING
 from durable_core import Store, keys
 from durable_core.contract import Listed
-from durable_flow._history.entities import key_in, line_id
-from durable_flow._history.entity_keys import list_keys
-from durable_flow._timeline.entities import is_idle_line
+from durable_flow.entities._records.forms import key_in, line_id
+from durable_flow.entities._records.listing import list_keys
+from durable_flow.entities._records.seen import is_idle_line
 from durable_flow.runtime import status
 
 _AT_ONCE = 25  # keys

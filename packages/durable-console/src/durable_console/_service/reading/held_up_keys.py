@@ -14,7 +14,7 @@ from durable_console._service.reading.queries import FAILING, LATE, name_of
 from durable_console._service.text.formatting import count
 from durable_core import Store
 from durable_core.contract import Listed, State
-from durable_flow._history.entities import line_of
+from durable_flow.entities._records.forms import line_of
 
 _PAGE = 200
 _MOST_PAGES = 10  # of each state

@@ -10,7 +10,7 @@ from durable_console._service.reading.other_queues import may_be_due
 from durable_console._service.reading.queries import name_of
 from durable_core import Store
 from durable_core.contract import Listed, Locator, offers
-from durable_flow._timeline.entities import is_idle_line
+from durable_flow.entities._records.seen import is_idle_line
 
 _PAGE = 200
 _MOST_PAGES = 10

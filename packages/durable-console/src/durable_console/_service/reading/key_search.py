@@ -6,7 +6,7 @@ from durable_console._service.reading.entity_keys import KeySeen, read_key
 from durable_console._service.reading.search import WorkflowFilter
 from durable_console._service.reading.spellings import bare, respell
 from durable_core import Store
-from durable_flow._history.entities import key_in, line_id
+from durable_flow.entities._records.forms import key_in, line_id
 
 
 async def find_key(store: Store, name: str, typed: str) -> KeySeen | None:

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from durable_console._service.reading.queries import name_of
 from durable_core import Store, keys
-from durable_flow._timeline.entities import is_busy_line, is_idle_line
+from durable_flow.entities._records.seen import is_busy_line, is_idle_line
 
 _PAGE = 10
 _PAGE_WITHOUT_NAMES = 200  # after an id without a slash, of which nothing can be skipped

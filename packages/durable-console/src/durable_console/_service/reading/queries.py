@@ -29,7 +29,7 @@ from durable_core.engines.records import shell_option, signal_of
 from durable_core.engines.values import without_metadata
 from durable_core.errors import Misconfigured
 from durable_flow._history.limits import period_of, split_size, without_suffix
-from durable_flow._timeline.entities import is_idle_line
+from durable_flow.entities._records.seen import is_idle_line
 from durable_flow.inputs import parse_time
 from durable_flow.inputs._answers import read_typed
 from durable_flow.inputs._stored_forms import to_store

@@ -10,7 +10,7 @@ from durable_console._service.reading.entities import read_role
 from durable_console._service.reading.search import WorkflowFilter
 from durable_core import NotParsed, Store, keys
 from durable_core.engines.stores import load_at_least
-from durable_flow._history.entities import key_in, line_id, line_of
+from durable_flow.entities._records.forms import key_in, line_id, line_of
 
 _MOST_READINGS = 5  # of where the key ends and the `once` begins
 

@@ -7,9 +7,9 @@ from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.search import WorkflowFilter
 from durable_core import Store
 from durable_core.contract import Listed
-from durable_flow._history.circles import Circle, find_circle
-from durable_flow._history.entities import line_of
-from durable_flow._timeline.entities import is_busy_line
+from durable_flow.entities._records.circles import Circle, find_circle
+from durable_flow.entities._records.forms import line_of
+from durable_flow.entities._records.seen import is_busy_line
 
 MOST_SEARCHED = 20_000  # sleeping workflows
 _PAGE = 1_000

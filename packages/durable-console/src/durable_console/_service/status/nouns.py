@@ -14,7 +14,7 @@ from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed
 from durable_flow._timeline.status import read_history
 from durable_flow._timeline.timeline import Timeline, build_timeline
-from durable_flow.runtime.history._handlers import job_name
+from durable_flow.jobs._records.handlers import job_name
 from durable_flow.runtime.history.reasons import JOB_STEP, split_reason
 
 type Noun = Literal["job", "workflow"]

@@ -12,7 +12,7 @@ from durable_console._service.summaries.listing import Listing
 from durable_console._web.filters import Search, respelled
 from durable_console._web.presenters.frame import Tab
 from durable_core.contract import Listed
-from durable_flow._timeline.entities import is_idle_line
+from durable_flow.entities._records.seen import is_idle_line
 
 _MOST_OBSTACLES = 3
 

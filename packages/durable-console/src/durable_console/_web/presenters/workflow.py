@@ -17,10 +17,10 @@ from durable_console._web.presenters.phrases import awaits, running
 from durable_console._web.presenters.shortlist import Shortlist
 from durable_console._web.presenters.steps import StepChart
 from durable_core.contract import Listed, Written
-from durable_flow._history.entities import has_failed_before_work
-from durable_flow._timeline.entities import ThenCall, TimedMessage
 from durable_flow._timeline.waits import overdue_steps, snoozes_until
 from durable_flow._timeline.wording import error_first
+from durable_flow.entities._records.forms import has_failed_before_work
+from durable_flow.entities._records.seen import ThenCall, TimedMessage
 
 _MOST_HANDLERS = 5
 _MOST_MESSAGES = 20

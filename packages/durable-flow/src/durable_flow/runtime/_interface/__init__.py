@@ -7,6 +7,7 @@ flow's version, so these names may change in any release.
 | --- | --- |
 | `steps` | the running attempt, step contexts, and calls of step functions |
 | `passes` | the hooks of a run, and workflow functions in other threads |
+| `turns` | a feature's part in the turns of a worker |
 | `clients` | the parts of `start`, `send` and `result` |
 | `context` | the context that a start takes along |
 | `values` | compares a value with its declared type |

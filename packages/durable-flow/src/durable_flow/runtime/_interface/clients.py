@@ -4,7 +4,7 @@ lazy from durable_flow.runtime._operations.envelopes import blaming
 lazy from durable_flow.runtime._operations.simulated import refuse_real_store
 lazy from durable_flow.runtime.client._message import deliver
 lazy from durable_flow.runtime.client._repeated_starts import begun_again
-lazy from durable_flow.runtime.client._result import unparsed
+lazy from durable_flow.runtime.client._result import end_of_call, unparsed
 lazy from durable_flow.runtime.client._start import log_other_inputs, logging_later
 lazy from durable_flow.runtime.history._start_checks import describe_start, pairs_in, starter_of
 
@@ -21,5 +21,6 @@ __all__ = [  # noqa: RUF022 - by subject
     # Messages and results
     "deliver",  # adds a message to an inbox
     "blaming",  # names the caller's value if the store refuses the record around it
+    "end_of_call",  # returns the kept end of the run that has served a message with `start=`
     "unparsed",  # has `result` return the stored value as it is
 ]

@@ -5,16 +5,19 @@ lazy from durable_flow.runtime.history._by_hand import is_input_to_judge, parse_
 lazy from durable_flow.runtime.history._cancellation import (
     CANCELLED_MENTION,
     cancel_reason,
+    cancelled_outcome,
     given_up,
 )
 lazy from durable_flow.runtime.history._forks import start_without_options
 lazy from durable_flow.runtime.history._numbered import RESERVATION, STARTER
 lazy from durable_flow.runtime.history._reads import last_read
 lazy from durable_flow.runtime.history._records import has_begun_again
+lazy from durable_flow.runtime.history._results import call_at_work
 lazy from durable_flow.runtime.history._traces import POSTPONED
 
 __all__ = [  # noqa: RUF022 - by subject
     "has_begun_again",  # returns whether the id has had an earlier run or iteration
+    "call_at_work",  # returns the call that a marker shows to have begun
     # Starts
     "is_input_to_judge",  # returns whether an operator has typed an input that nothing has read
     "start_without_options",  # returns the note of a start, to start the workflow again
@@ -25,6 +28,7 @@ __all__ = [  # noqa: RUF022 - by subject
     "last_read",  # returns the last entry that a call has read
     # Cancellations
     "cancel_reason",  # returns the reason of the request
+    "cancelled_outcome",  # returns the outcome of a workflow that ends as cancelled
     "given_up",  # returns the steps that an operator has given up
     "CANCELLED_MENTION",  # a text in each cancelled outcome, for a store's search
     # The stored reason of a failure

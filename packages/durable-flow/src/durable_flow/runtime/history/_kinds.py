@@ -66,6 +66,12 @@ def kind_of(records: History) -> Kind:
     return _ORDINARY
 
 
+def load_kinds() -> None:
+    """Imports the rules of all features, so that no pass has to."""
+    for feature in KINDS:
+        _kinds_of(feature)
+
+
 @cache
 def _kinds_of(feature: str) -> Mapping[str, Kind]:
     kinds: Mapping[str, Kind] = resolve_name(KINDS[feature])

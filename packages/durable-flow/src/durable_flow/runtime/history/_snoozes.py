@@ -1,4 +1,4 @@
-"""What the engine knows of a job's snooze. `durable_flow._history.snoozes` has the rest."""
+"""What the engine knows of a job's snooze. `durable_flow.jobs._records.snoozes` has the rest."""
 
 from durable_core import keys
 

@@ -3,7 +3,7 @@
 A *bad end* is a permanent failure, or the end of a cancelled workflow. The worker notes a bad end
 under `life:bad end:<n>`, and starts the handler: a separate workflow. A pass that runs the workflow
 again after that failure notes `life:bad end:<n>, revived`.
-`durable_flow.runtime.worker._features.job_link` has the other half.
+`durable_flow.jobs._worker.link` has the other half.
 """
 
 from durable_core import keys

@@ -1,9 +1,9 @@
 """The members of the turn hook that only flow uses."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Protocol
 
-from durable_flow.runtime.hooks._entities import RequestTurn
+from durable_flow.runtime.history import History
 from durable_flow.runtime.hooks._relay import FindObstacle, Relay
 from durable_flow.runtime.hooks.turn import Turns
 
@@ -12,8 +12,21 @@ class FlowTurns(Turns, Protocol):
     """What `durable_flow.runtime._turns_of.turns_of` returns."""
 
     @property
-    def request(self) -> RequestTurn:
-        """The turn of a workflow that is the request of an entity."""
+    def handover(self) -> object:
+        """What a feature has left with `TurnView.hand_to_pass`, or `None`, as without a worker."""
+        ...
+
+    @property
+    def earlier(self) -> History:
+        """The records that earlier turns have left. Their values are not copies."""
+        ...
+
+    @property
+    def calls(self) -> Collection[str]:
+        """The names of the calls that the function has made so far, whatever became of them.
+
+        A replayed call counts. Whether a call that has raised has a record is up to the engine.
+        """
         ...
 
     def chosen_context(self, workflow: str, /) -> Mapping[str, object] | None:

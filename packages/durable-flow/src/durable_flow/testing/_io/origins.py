@@ -7,12 +7,12 @@ from types import FrameType
 from typing import NamedTuple
 
 from durable_conformance import memory
-from durable_flow.entities import _inline
+from durable_flow.entities._line import inline
 from durable_flow.runtime.execution.frames import calls_workflow, runs_workflows
 from durable_flow.testing._changes import is_application
 from durable_flow.testing._io.kinds import Kind
 
-_runners = {_inline.__name__}
+_runners = {inline.__name__}
 # All that these call is allowed. Not listed are the modules that run the application's own code:
 # the engine, loguru's `catch`, and the integrations of Sentry and OpenTelemetry.
 _exempt_modules = {

@@ -16,9 +16,9 @@ from datetime import datetime, timedelta
 
 from durable_core import keys
 from durable_core.contract import Listed, Turn
+from durable_flow.entities._testing import records_of
 from durable_flow.runtime.history import parent_of
 from durable_flow.runtime.history.starts import start_note
-from durable_flow.testing._entities import records_of
 from durable_flow.testing._simulation.faults import Fault, Point
 from durable_flow.testing._simulation.trial import Absence, OwnStore, Trial
 from durable_flow.testing._skipping import list_queued, list_timers, queues_with_work

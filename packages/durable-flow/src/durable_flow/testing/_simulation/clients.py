@@ -11,7 +11,7 @@ from durable_conformance.memory import Memory, MemoryCheckpointer, MemorySchedul
 from durable_core import keys
 from durable_core.backend.loop_guard import Home
 from durable_core.contract import Entry, Start, Turn
-from durable_flow.testing._entities import is_request
+from durable_flow.entities._testing import is_request
 from durable_flow.testing._io.hook import note_store_call
 from durable_flow.testing._simulation.transactions import JoinableStore
 from durable_flow.testing._simulation.trial import OwnStore, Refused, Trial

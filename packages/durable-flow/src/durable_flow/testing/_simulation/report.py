@@ -7,8 +7,8 @@ from itertools import groupby
 
 from durable_core import Failed, Finished, keys
 from durable_core.contract import Listed
+from durable_flow.entities._testing import is_line, is_request
 from durable_flow.runtime import result
-from durable_flow.testing._entities import is_line, is_request
 from durable_flow.testing._simulation.advice import advise
 from durable_flow.testing._simulation.faults import name_of, sentence_for
 from durable_flow.testing._simulation.frames import raising_line

@@ -4,11 +4,8 @@ import sys
 from typing import cast
 
 from durable_core import keys
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import jobs as jobs
 from durable_flow.jobs._cron import apply_crons
-from durable_flow.jobs._workflow import JobWorkflow
+from durable_flow.jobs._running.workflow import JobWorkflow
 from durable_flow.testing._simulation.trial import OwnStore, Trial
 from durable_flow.testing._skipping import Functions, each_of
 

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 
 from durable_core.errors import Misconfigured
-from durable_flow.testing._entities import is_request
+from durable_flow.entities._testing import is_request
 from durable_flow.testing._simulation.advice import has_left_transaction
 from durable_flow.testing._simulation.faults import (
     CANCEL_IN_OUTAGE,

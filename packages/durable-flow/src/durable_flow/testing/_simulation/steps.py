@@ -6,10 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
 from durable_core import Retry, keys
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import jobs as jobs
-from durable_flow.jobs._step import JobStep
+from durable_flow.jobs._running.step import JobStep
 from durable_flow.jobs._waiting_key import WaitingRun
 from durable_flow.runtime.execution.transactional import TransactionalStep
 from durable_flow.runtime.history.reasons import JOB_STEP

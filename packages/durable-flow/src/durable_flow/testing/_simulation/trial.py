@@ -13,9 +13,9 @@ from durable_core import keys
 from durable_core.backend.loop_guard import Home
 from durable_core.contract import Listed
 from durable_core.errors import Misconfigured
+from durable_flow.entities._testing import works_for_entity
 from durable_flow.runtime import cancel, result
 from durable_flow.runtime.history import children, parent_of
-from durable_flow.testing._entities import works_for_entity
 from durable_flow.testing._io.origins import Watch
 from durable_flow.testing._simulation.faults import NO_FAULT, Fault, Plan, Point
 from durable_flow.testing._simulation.services import Call, Service

@@ -14,14 +14,14 @@ from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryEffect
 from durable_core import keys
 from durable_core.contract import Listed, Pass, Turn, Wait
 from durable_core.errors import Misconfigured
-from durable_flow.runtime import Worker
-from durable_flow.runtime.worker._controls import is_postponed
-from durable_flow.testing._entities import (
+from durable_flow.entities._testing import (
     asked_line,
     failed_request_of,
     is_idle_line,
     is_line,
 )
+from durable_flow.runtime import Worker
+from durable_flow.runtime.worker._controls import is_postponed
 from durable_flow.testing._io.hook import enter_worker
 from durable_flow.testing._simulation.absences import Absences
 from durable_flow.testing._simulation.faults import Fault

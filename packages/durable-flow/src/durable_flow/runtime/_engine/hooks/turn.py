@@ -1,6 +1,6 @@
 """Implements the turn hook."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Never, cast
 
 from durable_core import keys
@@ -10,7 +10,7 @@ from durable_flow.runtime._operations.waiters import waiters_among
 
 if TYPE_CHECKING:
     from durable_flow.runtime._engine.passes import ActivePass
-    from durable_flow.runtime.hooks._entities import RequestTurn
+    from durable_flow.runtime.history import History
     from durable_flow.runtime.hooks._relay import FindObstacle, Relay
     from durable_flow.runtime.hooks.note import Notes
     from durable_flow.runtime.hooks.turn import TurnListener
@@ -49,12 +49,16 @@ class TurnsOfPass:
         self._active.calls.never_keep()
 
     @property
-    def request(self) -> RequestTurn:
-        from durable_flow.runtime._engine.hooks.request import (
-            RequestOfPass,  # few workflows are requests
-        )
+    def handover(self) -> object:
+        return self._active.records.handover
 
-        return RequestOfPass(self._active)
+    @property
+    def earlier(self) -> History:
+        return self._active.records.loaded
+
+    @property
+    def calls(self) -> Collection[str]:
+        return self._active.replay.called
 
     def chosen_context(self, workflow: str, /) -> Mapping[str, object] | None:
         outer = self._active._around_worker  # pyright: ignore[reportPrivateUsage]

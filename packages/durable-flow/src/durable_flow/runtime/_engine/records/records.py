@@ -71,7 +71,6 @@ if TYPE_CHECKING:
 
     from durable_flow.runtime._engine.records.step_events import StepEvents
     from durable_flow.runtime.events import Observer
-    from durable_flow.runtime.hooks._entities import Handover
 else:
     from functools import cached_property
 
@@ -109,8 +108,8 @@ class Records[E = Never]:
 
     cut_off: tuple[Interrupted, ...] = ()  # attempts for a worker to note, when the turn ends
     backlog: Backlog | None = None  # the front of the loaded records, if the worker knows it
-    handover: Handover | None = None  # the worker sets it for an entity's request
-    read_upto: str = ""  # the last message read in this pass; `Waits` or a line's worker sets it
+    handover: object = None  # what a feature's part in the worker leaves for its part in the pass
+    read_upto: str = ""  # the last message read in this pass; `Waits` or a `DirectTurn` sets it
     last_entry: str = ""  # a signal or a message
     _unchecked_entries = 0  # messages and signals since the unread ones were counted
     _attempt_records = 0  # as last counted

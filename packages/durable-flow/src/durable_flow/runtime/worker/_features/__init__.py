@@ -8,11 +8,9 @@ features that it uses. The other functions here serve where no feature has been 
 | --- | --- |
 | `registration` | how a feature says which turns it takes part in |
 | `feature`, `view` | the moments of a turn, and what a feature sees of it |
+| `direct_turn` | lets a feature do a workflow's work without a pass |
 | `parent` | reports the end of a child |
 | `groups` | hands on the idle slots of `run.children` |
-| `job_notes` | notes what `withdraw` and `rerun` need |
-| `job_link`, `later_calls` | starts `on_failure`, and the next run of a `waiting_key` |
-| `entities`, `workers_turn` | runs the line of a key, and commits a request |
 | `scheduled_runs` | finds the function of a schedule, and holds back its retried runs |
 | `holds` | frees the slots of `run.hold` |
 | `closed_limits` | retries without end at a `Limit` of 0 |
@@ -27,7 +25,7 @@ from durable_core.keys import CANCEL, PARENT, STARTED
 from durable_flow._registered import WITH_WORKER
 from durable_flow.runtime._marks import is_of_closed_limit as is_waived
 from durable_flow.runtime.history._child_ids import is_group
-from durable_flow.runtime.history._kinds import kind_of, with_cancel_ignored
+from durable_flow.runtime.history._kinds import kind_of, load_kinds, with_cancel_ignored
 from durable_flow.runtime.worker._endings.decisions import Decision
 from durable_flow.runtime.worker._features import groups, parent
 from durable_flow.runtime.worker._features.feature import Feature
@@ -56,6 +54,7 @@ __all__ = [
 @cache
 def load_registrations() -> tuple[Registration, ...]:
     """Imports the worker's side of each feature. A worker does that before its first turn."""
+    load_kinds()
     return tuple(resolve_name(path) for path in WITH_WORKER)
 
 

@@ -16,7 +16,8 @@ from durable_flow.runtime.execution._holds import HoldersNotes, free_ended
 from durable_flow.runtime.history._holds import Held
 from durable_flow.runtime.history.signals import Signal
 from durable_flow.runtime.worker._endings.decisions import Fail
-from durable_flow.runtime.worker._settings import WorkerSettings
+from durable_flow.runtime.worker._endings.next_run import NextRun, end_cancellation, next_run
+from durable_flow.runtime.worker._settings import WorkerSettings, may_log_messages, queue_of_pass
 from durable_flow.runtime.worker._turn.lease import Lease
 
 
@@ -72,6 +73,16 @@ class TurnView:
         """For the worker: drops all that may refer back to the turn, as a traceback does."""
         self._records = self._pass = self.passed_over = None
 
+    @property
+    def queue(self) -> str | None:
+        """The queue from which the worker has taken the turn, if its store says which that is."""
+        return queue_of_pass.get()
+
+    @property
+    def may_log_messages(self) -> bool:
+        """Whether the log may show the message of an exception, and not only its type."""
+        return may_log_messages(self.settings)
+
     # The records
 
     @property
@@ -81,14 +92,26 @@ class TurnView:
 
     @property
     def engines_records(self) -> Records:
-        """The `notes` with their engine's type, through which an entity meets the engine."""
+        """The `notes` with their engine's type, for the parts of the worker."""
         assert self._records is not None
         return self._records
+
+    def hand_to_pass(self, handover: object) -> None:
+        """Leaves an object that the workflow function finds as `handover` of its turn hook."""
+        self.engines_records.handover = handover
 
     async def load_notes(self) -> TurnNotes:
         """Loads the records for a turn that has none."""
         loaded = await self.store.checkpointer.load(self.workflow)
         return Records(self.store.checkpointer, self.lease.claim, loaded, None)
+
+    async def next_run(self, after: str) -> NextRun | None:
+        """Returns the run that a message with `start=` after this entry begins, if there is one."""
+        return await next_run(self.engines_records, after)
+
+    async def end_cancellation(self) -> None:
+        """Keeps a cancellation of this run from applying to the next one."""
+        await end_cancellation(self.engines_records)
 
     async def carry_over(
         self, after: str, *, used: Collection[Signal], added: Collection[Signal]

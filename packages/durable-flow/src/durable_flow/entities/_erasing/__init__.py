@@ -1,0 +1,1 @@
+"""Deletes a key with its requests, which are the receipts of its messages."""

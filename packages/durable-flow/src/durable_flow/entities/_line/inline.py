@@ -1,0 +1,36 @@
+"""Runs a request of an entity with `steps=False` in its line, and writes nothing."""
+
+from durable_core import keys
+from durable_core.contract import Failed
+
+# A package comes before its modules, or two threads that import them can deadlock.
+from durable_flow import logs as logs
+from durable_flow.entities._declaration import Declaration
+from durable_flow.entities._records.forms import Ending
+from durable_flow.entities._records.roles import ENDING
+from durable_flow.entities._request.draft import Draft
+from durable_flow.entities._request.handling import Handling
+from durable_flow.logs._repeats import inline_request
+from durable_flow.runtime._interface.steps import scope_of_turn
+from durable_flow.runtime.events import log
+from durable_flow.runtime.history import read_outcome
+
+
+async def run_inline(declaration: Declaration, draft: Draft, may_log_messages: bool) -> bool:
+    """Completes the history of a request. Returns false if the request has to run as a workflow."""
+    token = inline_request.set(draft.workflow)
+    try:
+        with scope_of_turn(draft.workflow):
+            handling = Handling(draft, declaration, may_log_messages=may_log_messages)
+            outcome, draft.report, _ = await handling.handle()
+    except KeyboardInterrupt:
+        raise
+    except BaseException as error:  # nothing was awaited, so a `CancelledError` is the function's
+        kind = type(error).__name__
+        log.info("%s: has raised %s, and runs again as a workflow", draft.workflow, kind)
+        return False
+    finally:
+        inline_request.reset(token)
+    draft.history[ENDING] = Ending(outcome=outcome, report=draft.report)
+    draft.history[keys.OUTCOME] = outcome
+    return not isinstance(read_outcome(outcome), Failed)  # a reply that the engine refuses

@@ -1,0 +1,39 @@
+"""Looks for a field among the classes that an entity declares."""
+
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from typing import get_args, get_type_hints
+
+from durable_flow.runtime._interface.values import attributes_by_key, closest
+
+
+def has_key(kind: type, name: str) -> bool:
+    """Returns whether a class stores a field under this name."""
+    return name in (attributes_by_key(kind) or ())
+
+
+def corrected(name: str, classes: Iterable[type]) -> str | None:
+    """Returns the field of one of these classes for which a name may be a typo."""
+    known = [str(key) for kind in classes for key in attributes_by_key(kind) or ()]
+    return closest(name, known)
+
+
+def find_typo(names: Iterable[str], classes: Collection[type]) -> tuple[str, str] | None:
+    """Returns a name that is no field of these classes but close to one, and that field."""
+    for name in names:
+        if (meant := corrected(name, classes)) is not None and meant != name:
+            return name, meant
+    return None
+
+
+def annotations_in(declared: object) -> list[object]:
+    """Returns an annotation and all that lie inside it, also those of fields."""
+    found = [declared]
+    for annotation in found:  # which grows
+        inner = [*get_args(annotation), getattr(annotation, "__value__", None)]
+        inner.append(getattr(annotation, "__supertype__", None))  # of a `NewType`
+        if isinstance(annotation, type):
+            with suppress(Exception):  # a name that cannot be evaluated is the parser's to report
+                inner += get_type_hints(annotation).values()
+        found += [one for one in inner if one not in found]
+    return found

@@ -1,0 +1,1 @@
+"""What a job adds to a worker's turn. Begin at `registration`."""

@@ -1,0 +1,86 @@
+"""The worker's half of `waiting_key=`: begins the next run for a later call.
+
+`durable_flow.jobs._waiting_key` has the other half, and the clauses.
+"""
+
+from itertools import takewhile
+
+from durable_core import keys
+from durable_core.backend.crossings import Sender
+from durable_core.codec import is_same_value
+from durable_core.contract import Failed, Finished
+from durable_flow.runtime._interface.turns import (
+    Finish,
+    TurnNotes,
+    TurnView,
+)
+from durable_flow.runtime._operations.waiters import notify, waiters_in
+from durable_flow.runtime.history._calls import (
+    JOINED_READ,
+    calls_in,
+    cancel_marks,
+    last_cancelled,
+    last_joined,
+    start_of,
+)
+from durable_flow.runtime.history._records import LAST_END
+from durable_flow.runtime.history.signals import Signal
+from durable_flow.runtime.history.waiters import end_record
+from durable_flow.runtime.run import Again
+
+
+async def join_equal_calls(records: TurnNotes) -> None:
+    """Lets calls share a run of a `waiting_key` that has failed before the function was called.
+
+    The sharing calls have the run's arguments, and the run's last pass has seen them. Each would
+    fail the same way after all retries, and hold up a corrected call. [RUN-JOB-WAITING-KEY-FAILED]
+    """
+    loaded = records.loaded
+    if JOINED_READ in records or last_cancelled(loaded) is not None:
+        return
+    arguments = records.get(keys.INPUT)
+    equal = list(
+        takewhile(lambda call: is_same_value(start_of(loaded, call), arguments), calls_in(loaded))
+    )
+    if equal:
+        await records.note(JOINED_READ, equal[-1])
+
+
+async def follow_run(
+    turn: TurnView, records: TurnNotes, ended: Finished[object] | Failed
+) -> Finish | None:
+    """Returns the replacement for the end of a `waiting_key`'s run, if a later call has come.
+
+    The replacement is the later call's run, or that run's cancellation. The store does not get an
+    end that another run follows. So the end goes to the waiters from before the later call, and
+    stays in the records of the next run. Clauses: [RUN-JOB-WAITING-KEY-RESULT]
+    """
+    joined = last_joined(records)
+    later = calls_in(records, joined)
+    if not later:
+        return None
+    following = await turn.next_run(joined)
+    dropped = [call for call in later if following is None or call <= following.after]
+    marks = cancel_marks(records)
+    if dropped:
+        reason = str(marks[-1].value if marks else records[keys.CANCEL])
+        if following is None:
+            return Finish.cancelled(reason)
+        ended = Failed(reason, cancelled=True)
+    assert following is not None  # or every later call is dropped
+    next_call = later[len(dropped)]
+    served = [pair for pair in waiters_in(records, records.workflow) if pair[0].origin < next_call]
+    await turn.end_cancellation()
+    after = await turn.carry_over(
+        following.after,
+        used=[*marks, *(signal for signal, _ in served)],
+        added=[_keep_end(ended, max([joined, *dropped]))],
+    )
+    sender = Sender(records.claim.holder, has_ended=False)
+    await notify(turn.store, (waiter for _, waiter in served), ended, sender)
+    return Finish(Again(following.input), after, "began again")
+
+
+def _keep_end(ended: Finished[object] | Failed, last_call: str) -> Signal:
+    """Returns the signal that keeps the end of a run during the next run."""
+    return Signal(LAST_END, end_record(ended), has_id=True, origin=last_call)
