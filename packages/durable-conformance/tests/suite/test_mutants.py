@@ -4,7 +4,9 @@ import pytest
 
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Session
+from durable_conformance._support.case import Case
 from durable_conformance.harness import AnyHarness
+from mutants import catches
 from mutants.crossings import GuardedHarness, StampingHarness
 from mutants.footed import FootedHarness
 from mutants.harness import (
@@ -19,25 +21,32 @@ from mutants.hooks import HookedHarness
 from mutants.keeping import KeepingHarness
 from mutants.processes import StreamingFileHarness
 from mutants.registry import Mutant
-from mutants.tables import MUTANTS
 
-# They check the kit's own tests and not a store, and run a part of the suite for each mutant.
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
+CATCHES = catches.recorded()
+ADVICE = "see mutants/catches.py"
 
 
-@pytest.mark.parametrize("mutant", MUTANTS, ids=str)
-def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
+def test_every_mutant_has_a_case_that_catches_it() -> None:
+    assert list(map(str, catches.uncaught_mutants(CATCHES))) == [], ADVICE
+
+
+def test_every_case_has_a_mutant_that_fails_it() -> None:
+    """A case that no mutant can fail asks for nothing."""
+    assert [case.name for case in catches.idle_cases(CATCHES)] == [], ADVICE
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("case", "mutant"), CATCHES, ids=[f"{mutant}-{case.body.__name__}" for case, mutant in CATCHES]
+)
+def test_the_case_catches_the_mutant(case: Case, mutant: Mutant) -> None:
     """It sees a promise broken, and not merely an error."""
-    seen = list[str]()
-    with mutant.applied() as harness, Session(harness()) as session:
-        for case in mutant.cases():
-            result = session.run(case)
-            if result.verdict == "broken":
-                return
-            seen.append(f"{result.verdict}: {case.name}: {result.seen}")
-    pytest.fail("\n".join([f"it lives: {mutant}", *seen]), pytrace=False)
+    result = catches.run(case, mutant)
+    assert result.verdict == "broken", str(result)
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize(
     ("harness", "words"),
     [
@@ -66,16 +75,3 @@ def test_the_store_that_mutants_are_made_of_keeps_every_clause(
             ):
                 result = session.run(case)
                 assert result.verdict in ("held", "not applicable", "not covered"), str(result)
-
-
-def test_every_case_is_failed_by_a_mutant() -> None:
-    """A case that no mutant can fail asks for nothing."""
-    left = {case.name for case in cases()}
-    for mutant in MUTANTS:
-        with mutant.applied() as harness, Session(harness()) as session:
-            left -= {
-                case.name
-                for case in mutant.cases()
-                if case.name in left and session.run(case).verdict == "broken"
-            }
-    assert left == set()
