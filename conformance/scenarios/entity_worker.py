@@ -12,7 +12,7 @@ from conformance.scenarios.place import Place
 from durable_flow import current_request, entity
 from durable_flow.runtime import Run, Worker
 
-type Entries = list[tuple[int, datetime]]
+Entries = list[tuple[int, datetime]]
 
 DELAY = timedelta(milliseconds=300)
 

@@ -2,7 +2,14 @@
 
 from itertools import cycle
 
+import pytest
+
 SHARED_STORES = ("sqlite", "postgres", "redis")
+
+
+def on_store(name):
+    """Runs a test of `shared_place` on this store alone."""
+    return pytest.mark.parametrize("shared_place", [name], indirect=True)
 
 
 def on_stores_in_turn(*cases):

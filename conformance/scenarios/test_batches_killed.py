@@ -11,6 +11,7 @@ from polling import until
 from conformance.scenarios import batch_worker
 from conformance.scenarios.batch_worker import POISON, audit, ledger
 from conformance.scenarios.place import Place
+from conformance.scenarios.rotation import on_store
 from durable_core import Failed, Finished
 from durable_flow.entities._line import lines as _line
 from durable_flow.runtime import Worker, result
@@ -42,6 +43,7 @@ async def check_agreement(store, key, numbers):
     assert await audit.state(store, key) == [*coupons[9::10], "last"]
 
 
+@on_store("postgres")
 async def test_workers_are_killed_amid_batches(shared_place):
     place, numbers = shared_place.leased(LEASE), range(1, 241)
 
@@ -59,6 +61,7 @@ async def test_workers_are_killed_amid_batches(shared_place):
                 await check_agreement(store, key, numbers)
 
 
+@on_store("sqlite")
 async def test_a_request_that_kills_its_process_fails_and_not_its_line(shared_place):
     """RUN-ENTITY-BATCH-FAILURE"""
     place = shared_place.leased(LEASE)

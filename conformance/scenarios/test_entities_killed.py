@@ -11,6 +11,7 @@ from polling import until
 from conformance.scenarios import entity_worker
 from conformance.scenarios.entity_worker import DELAY, audit, ledger
 from conformance.scenarios.place import Place
+from conformance.scenarios.rotation import on_store
 from durable_flow import entity
 from durable_flow.runtime import Worker, result
 
@@ -31,6 +32,7 @@ async def killed_afterwards(place):
         await process.wait()
 
 
+@on_store("redis")
 async def test_workers_are_killed_amid_messages_and_timers(shared_place):
     place = shared_place.leased(timedelta(seconds=2))
     numbers = range(1, ROUNDS * EACH + 1)

@@ -9,6 +9,7 @@ import pytest
 
 from conformance.scenarios.every_point import Order
 from conformance.scenarios.place import MINUTE, Place
+from conformance.scenarios.rotation import on_store
 from durable_core import Finished
 from durable_core.contract import Catalog
 from durable_flow.runtime import Worker, result
@@ -33,6 +34,7 @@ def struck(place: Place, fault: str, lease: timedelta) -> list[Order]:
     return [order for order in orders if order.struck.exists()]
 
 
+@on_store("postgres")
 async def test_a_killed_worker_loses_no_record_and_applies_no_effect_twice(
     shared_place: Place,
 ) -> None:
@@ -61,6 +63,7 @@ async def test_a_killed_worker_loses_no_record_and_applies_no_effect_twice(
     assert len(lengths) > 8  # the kills fell between all records
 
 
+@on_store("redis")
 async def test_a_deleted_workflow_stays_deleted(shared_place: Place) -> None:
     """[DUR-DELETE] [CKP-DISCARD-FENCE] After the delete its worker applies no effect, and leaves no
     record and no wakeup.

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from conformance.scenarios.place import Place
+from conformance.scenarios.rotation import on_store
 from durable_core import Cancelled, Failed, Finished
 from durable_flow.debounce import debounce
 from durable_flow.runtime import (
@@ -149,7 +150,7 @@ async def until(is_done):
         await asyncio.sleep(0.05)
 
 
-@pytest.mark.parametrize("shared_place", ["redis"], indirect=True)
+@on_store("redis")
 async def test_requests_and_actors(shared_place):
     """RUN-ASK, RUN-SEND-START, RUN-SEND-UNREAD, RUN-DEBOUNCE: each message counts once."""
     flows = Workflows(shared_place)
@@ -165,7 +166,7 @@ async def test_requests_and_actors(shared_place):
     assert sorted(map(int, flows.lines("edit "))) == list(range(60))
 
 
-@pytest.mark.parametrize("shared_place", ["sqlite"], indirect=True)
+@on_store("sqlite")
 async def test_deadlines_and_long_steps(shared_place):
     """RUN-START-DELAY, RUN-START-DEADLINE, RUN-STEP-CANCELLABLE, RUN-CHECKPOINT, RUN-TAG."""
     flows = Workflows(shared_place)
@@ -190,7 +191,7 @@ async def test_deadlines_and_long_steps(shared_place):
     assert flows.lines("undone ") == ["stuck/1", "stuck/2"]
 
 
-@pytest.mark.parametrize("shared_place", ["postgres"], indirect=True)
+@on_store("postgres")
 async def test_children_and_schedules(shared_place):
     """RUN-CHILDREN, RUN-CHILD-QUEUE, RUN-SCHEDULE-OVERLAP, RUN-SCHEDULE-BY-HAND."""
     flows = Workflows(shared_place)

@@ -16,6 +16,7 @@ import pytest
 from conformance.scenarios.operators import doomed_worker, phrases
 from conformance.scenarios.operators.desk import Reply, run_command
 from conformance.scenarios.operators.doomed_worker import parent, refunding_child
+from conformance.scenarios.rotation import on_store
 from conformance.scenarios.stories.library.shared import ONCE, arrange_failure, order, shipment
 from conformance.scenarios.stories.real_stage import PATIENCE, RealStage
 from conformance.scenarios.stories.stage import CANCELLED, FAILED
@@ -26,7 +27,7 @@ from durable_flow.runtime import Run, Worker
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.parametrize("shared_place", ["postgres"], indirect=True),
+    on_store("postgres"),
 ]
 
 

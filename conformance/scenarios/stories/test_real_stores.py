@@ -4,7 +4,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from conformance.scenarios.rotation import on_stores_in_turn
+from conformance.scenarios.rotation import on_store, on_stores_in_turn
 from conformance.scenarios.stories.library import STORIES
 from conformance.scenarios.stories.real_stage import RealStage
 from conformance.scenarios.stories.stage import FAILED, Stage
@@ -42,7 +42,7 @@ async def mend_a_torn_effect(stage: Stage):
     await stage.ends("stock/1", True)
 
 
-@pytest.mark.parametrize("shared_place", ["redis"], indirect=True)
+@on_store("redis")
 async def test_the_recovery_that_only_redis_needs(shared_place):
     async with AsyncExitStack() as exits:
         await RealStage(shared_place, exits).perform(Story(mend_a_torn_effect, setups=()))
