@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from durable_conformance import _reference as reference
 from durable_core.keys import OUTCOME
+from mutants.footed import FootedDurable, FootedHarness
 from mutants.registry import mutant
 from mutants.store import RULES, Checkpointer, Durable
 
@@ -76,6 +77,16 @@ def as_before(old, *arguments, **options):
     return old(*arguments, **options)
 
 
+# `FootedDurable` inherits a `finish_with` without a check, which no worker would use.
+mutant(
+    "DUR-WITH-DECLINED",
+    "it finishes over a gap",
+    FootedDurable,
+    on=FootedHarness,
+    finish_with=as_before,
+)
+
+
 def replaces_the_method(clause, text):
     """A worker uses `finish_with` only if `finish` and `record` are of the same package."""
 
@@ -84,6 +95,13 @@ def replaces_the_method(clause, text):
         return whole.also(Checkpointer, record=as_before)
 
     return register
+
+
+@replaces_the_method("DUR-WITH", "it wakes no watcher")
+async def _(old, self, *arguments, **took):
+    await asyncio.sleep(0.01)  # for the watch to begin
+    self.memory._watchers.clear()
+    return await old(self, *arguments, **took)
 
 
 @replaces_the_method("ANY-WHOLE", "finish_with takes a commit for each record")

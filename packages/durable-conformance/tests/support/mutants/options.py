@@ -57,6 +57,13 @@ def timers_wait(old, self, workflow, wakeup, now, ahead):
     return old(self, workflow, wakeup, now, ZERO if wakeup and wakeup.due > now else ahead)
 
 
+def gives_a_life(old, state, now, **options):
+    after, entry = old(state, now, **options)
+    if INPUT not in state.ledger.records:
+        after, _ = RULES.supply(after, now, LIFE, options["first_life"])
+    return after, entry
+
+
 def ends_the_delay(old, state, now, **options):
     state, entry = old(state, now, **options)
     return RULES.make_due(state, now), entry
@@ -104,6 +111,7 @@ mutant(
     RULES,
     restart_turn=changed(lambda state: without(state, STARTED)),
 )
+mutant("STA-DELIVER", "whatever has no input gets a life", _starts, deliver_or_start=gives_a_life)
 mutant("STA-DELIVER", "the first message ends the delay", _starts, deliver_or_start=ends_the_delay)
 mutant(
     "STA-DELIVER",
@@ -127,6 +135,12 @@ mutant("STA-AGAIN", "every sender begins a run", _starts, deliver_or_start=alway
 mutant("STA-AGAIN", "the wakeup in the old queue stays", Datastore, _woken_in=lambda *_: [])
 mutant("STA-ENDING", "the pass may finish", _starts, stop_ending_pass=lambda _, state, now: state)
 mutant("STA-REPEAT", "a repeat begins a new run", _starts, is_repeat=lambda *_: False)
+mutant(
+    "STA-REPEAT",
+    "a new run keeps only the ids of the last one",
+    _starts,
+    emptied=lambda old, state, now: old(ledger(state, sent=()), now),
+)
 mutant("STA-REPEAT", "a lost reply doubles the message", Link, change=forgets)
 
 # --------------------------------------------------------------------------------------------- tags
