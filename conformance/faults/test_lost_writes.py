@@ -1,6 +1,6 @@
 """The audit allows what lost writes may do and nothing more, and the real stores pass it."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -10,14 +10,13 @@ import pytest
 import durable_core
 from conformance.faults.assemblies import LAST_NOTE, STAGES, Assembly, step_for
 from conformance.faults.books import Line, Verdict, judge_payouts, judge_purchases, judged
-from conformance.faults.broken import UNGUARDED
 from conformance.faults.drive import ran, right
 from conformance.faults.faults import LOSSES, faults_of
 from conformance.faults.gaps import judge_assemblies, lost_notes
+from conformance.faults.losses import LOSSY, three_losses
 from conformance.faults.operators import free_parted_parents
 from conformance.faults.payouts import Payout
 from conformance.faults.places import PLACES, RedisPlace
-from conformance.faults.plan import Plan
 from conformance.faults.sagas import Purchase
 from conformance.faults.test_faults import CHARGES, MOVES, PAID, SECOND
 from durable_core import Failed, Finished, keys
@@ -37,7 +36,6 @@ WHOLE = Assembly(
 )
 CANCELLED = Failed("cancelled", cancelled=True)
 WIRE = Charge(f"{SECOND.name} wire", 1, 0)
-LOSSY = [("postgres", "promote-lagging"), ("redis", "promote-lagging"), ("redis", "snapshot")]
 
 
 def lines_of(assembly: Assembly) -> list[Line]:
@@ -196,20 +194,6 @@ async def test_the_operators_free_a_parted_parent_only_if_a_loss_excuses_it(
         assert await result(store, workflow) == (Finished("done") if is_freed else None)
 
 
-def three_losses(store: str, fault: str) -> Plan:
-    return Plan(store, seed=1, seconds=0, only=(fault,), customers=4, rounds=3)
-
-
-async def run_until(has_found: Callable[[Verdict], object], plan: Plan, folder: Path) -> None:
-    for seed in range(1, 6):
-        room = folder / str(seed)
-        room.mkdir()
-        report = await ran(replace(plan, seed=seed), room)
-        if has_found(report.verdict):
-            return
-    pytest.fail(f"no run has found the defect, and the last was: {report}")
-
-
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(("store", "fault"), LOSSY)
@@ -221,28 +205,6 @@ async def test_lost_writes_leave_no_gap_and_no_mismatch(
     assert report.losses is not None
     assert report.losses.setbacks, report
     assert report.compared, report
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize(("store", "fault"), LOSSY)
-async def test_a_store_that_writes_on_after_a_loss_is_found(
-    tmp_path: Path, store: str, fault: str
-) -> None:
-    """A gap needs a pass whose lease outlasts the outage, so a busy machine may need more runs."""
-    plan = replace(three_losses(store, fault), patience=5, broken="forgets footing")
-    await run_until(lambda verdict: verdict.gaps, plan, tmp_path)
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize(("store", "fault"), LOSSY)
-async def test_a_store_that_does_not_guard_writes_to_other_workflows_is_found(
-    tmp_path: Path, store: str, fault: str
-) -> None:
-    """A mismatch needs a loss that meets such a write, so a busy machine may need more runs."""
-    plan = replace(three_losses(store, fault), patience=5, broken=UNGUARDED)
-    await run_until(lambda verdict: verdict.mismatches, plan, tmp_path)
 
 
 @pytest.mark.slow
