@@ -1,7 +1,5 @@
 """What an import of the runtime loads, and what it does not."""
 
-import ast
-import importlib
 import subprocess
 import sys
 from pathlib import Path
@@ -62,26 +60,14 @@ def test_the_library_needs_nothing_but_the_standard_library(module: str) -> None
     )
 
 
-def test_every_name_is_listed_before_its_first_use_and_kept_after_it() -> None:
+def test_every_name_is_listed_before_its_first_use() -> None:
     loaded(
         "import durable_flow.runtime as runtime; "
         "assert set(runtime.__all__) <= set(dir(runtime)); "
         "assert 'start' not in vars(runtime); "
         "from durable_flow.runtime import *; "
-        "assert set(runtime.__all__) <= set(globals()); "
-        "assert vars(runtime)['start'] is start"
+        "assert set(runtime.__all__) <= set(globals())"
     )
-
-
-def test_type_checkers_see_the_objects_that_a_program_gets() -> None:
-    source = ast.parse(Path(runtime.__file__).read_text())
-    for_checkers = next(node for node in source.body if isinstance(node, ast.If))
-    seen = {
-        alias.name: getattr(importlib.import_module(line.module), alias.name)
-        for line in for_checkers.body
-        for alias in line.names
-    }
-    assert seen == {name: getattr(runtime, name) for name in runtime.__all__}
 
 
 def test_the_runtime_has_every_name_of_core() -> None:
@@ -94,9 +80,8 @@ def test_an_unknown_name_is_an_attribute_error() -> None:
         _ = runtime.strat
 
 
-def test_a_name_that_is_first_used_under_a_patch_is_the_real_one_afterwards(monkeypatch) -> None:
+def test_a_name_that_is_first_used_under_a_patch_is_the_real_one_afterwards() -> None:
     real = runtime.start
-    monkeypatch.delitem(vars(runtime), "start")
     with mock.patch("durable_flow.runtime.client.start") as replacement:
         assert runtime.start is replacement
     assert runtime.start is real

@@ -4,10 +4,8 @@ import math
 import selectors
 from collections.abc import Iterator
 from contextlib import closing
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from psycopg.pq.abc import PGconn, PGresult
+lazy from psycopg.pq.abc import PGconn, PGresult
 
 _SECONDS = 30.0
 

@@ -7,7 +7,7 @@ A script that posts without it acts on whatever is there.
 import hashlib
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from starlette.datastructures import FormData
 
@@ -20,9 +20,7 @@ from durable_core.contract import Listed, Written
 from durable_flow._timeline.status import read_history
 from durable_flow.runtime import status
 from durable_flow.runtime.history._records import has_begun_again
-
-if TYPE_CHECKING:
-    from durable_flow.schedule import Scheduled
+lazy from durable_flow.schedule import Scheduled
 
 # These are for one call of a run, and their handlers refuse a call that is no longer open.
 _FOR_A_CALL = ("answer", "supply", "fork")

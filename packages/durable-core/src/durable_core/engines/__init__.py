@@ -11,4 +11,5 @@ Their names may change in any release. Each name is imported when it is first us
 | `records` | the stored forms of attempts, failures, signals and outcomes |
 | `values` | reads declared types, and checks a value against them |
 | `stores` | what an engine asks about a store, beyond the contract |
+| `exports` | how a package offers its names lazily |
 """

@@ -6,14 +6,11 @@ from dropping the later hooks.
 
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING
 
 from django.db import connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from durable_flow.workflows import OtherInput
-
-if TYPE_CHECKING:
-    from django.db.backends.base.base import BaseDatabaseWrapper
 
 _around: ContextVar[frozenset[str]] = ContextVar("durable_around_hooks", default=frozenset())
 

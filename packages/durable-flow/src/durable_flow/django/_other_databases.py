@@ -4,14 +4,12 @@ import re
 from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager
 from functools import partial
-from typing import TYPE_CHECKING, Never
+from typing import Never
 
 from django.db import transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from durable_core.frozen import contextmanager
-
-if TYPE_CHECKING:
-    from django.db.backends.base.base import BaseDatabaseWrapper
 
 _COMMENTS = r"(\s|\(|--[^\n]*|/\*.*?\*/)*+"  # tracing tools put a comment first
 _FLAGS = re.IGNORECASE | re.DOTALL

@@ -7,13 +7,11 @@ connections, all of which the first requests or steps of the process may hold.
 import time
 from collections.abc import Callable
 from contextlib import closing
-from typing import TYPE_CHECKING
+
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from durable_flow.django._settings import configuration
 from durable_flow.runtime.events import log
-
-if TYPE_CHECKING:
-    from django.db.backends.base.base import BaseDatabaseWrapper
 
 _AGAIN = 60.0  # seconds between two attempts that fail, as they do before `migrate`
 

@@ -4,9 +4,10 @@ A separate commit would outlast the test, or wait for the test's lock. No worker
 sees the test's runs, so the runs stay open and need no counter.
 """
 
-from typing import TYPE_CHECKING, Unpack, cast
+from typing import Unpack, cast
 
 from django.db import transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from durable_core.backend.settings import check_switch
 from durable_core.contract import Client, JoinedReader
@@ -15,9 +16,6 @@ from durable_flow.runtime.history._start_checks import describe_start
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.workflows import Key, Started, Workflow
 from durable_flow.workflows._numbered import REPLACED, check_fixed_key, key_of_run
-
-if TYPE_CHECKING:
-    from django.db.backends.base.base import BaseDatabaseWrapper
 
 
 def blocks_of(connection: BaseDatabaseWrapper) -> list[object]:

@@ -128,8 +128,11 @@ class DurableBackend(BaseTaskBackend):
         )
 
     def enqueue[**P, R](
-        self, task: Task[P, R], args: Sequence[object], kwargs: Mapping[str, object]
-    ) -> TaskResult[P, R]:
+        self,
+        task: "Task[P, R]",  # noqa: UP037 - generic only in Django's stubs
+        args: Sequence[object],
+        kwargs: Mapping[str, object],
+    ) -> "TaskResult[P, R]":  # noqa: UP037
         """Starts the task's workflow."""
         self.validate_task(task)
         now = _now()
@@ -155,7 +158,7 @@ class DurableBackend(BaseTaskBackend):
         task_enqueued.send(type(self), task_result=result)
         return cast("TaskResult[P, R]", result)  # of this task
 
-    def get_result(self, result_id: str) -> TaskResult[..., object]:
+    def get_result(self, result_id: str) -> "TaskResult[..., object]":  # noqa: UP037
         """Returns the task's committed state."""
         try:
             workflow_id = run_task.id(uuid.UUID(str(result_id)))

@@ -20,72 +20,79 @@ The modules, each of which imports only those above it:
 | `worker/` | `Worker` and `serve` |
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING
-
-import durable_core
-
-if TYPE_CHECKING:
-    from durable_core import Retry, Store, open, set_limits
-    from durable_core.backend.sizes import SizeLimits
-    from durable_core.codec import JsonCodec
-    from durable_core.contract import (
-        Catalog,
-        Checkpointer,
-        Client,
-        Durable,
-        Entry,
-        Failed,
-        Finished,
-        Listed,
-        Recorded,
-        Scheduler,
-    )
-    from durable_core.errors import (
-        Cancelled,
-        Contended,
-        DetailedError,
-        DurableError,
-        EffectTorn,
-        Fenced,
-        GiveUp,
-        NeedsFlow,
-        NoReply,
-        NotAsked,
-        NotEncodable,
-        NotParsed,
-        OutcomeUnknown,
-        RetryRefused,
-        StepFailed,
-        Suspended,
-        Swallowed,
-        TooLarge,
-    )
-    from durable_core.parsing import optional
-    from durable_flow.runtime._functions.streams import tell
-    from durable_flow.runtime._functions.threads import in_thread
-    from durable_flow.runtime.client import (
-        answer,
-        ask,
-        cancel,
-        delete,
-        joined,
-        last_told,
-        result,
-        revive,
-        send,
-        signal,
-        start,
-        start_many,
-        status,
-        told,
-        workflows,
-    )
-    from durable_flow.runtime.execution import Blocked, Completed, Outcome, Sleeping, resume
-    from durable_flow.runtime.run import Again, Run
-    from durable_flow.runtime.run._progress import checkpoint, last_checkpoint, raise_if_cancelled
-    from durable_flow.runtime.run.caching import WorkflowCache
-    from durable_flow.runtime.worker import Worker, serve
+from durable_core.engines.exports import resolve_at_each_use as _resolve_at_each_use
+lazy from durable_core import Retry, Store, open, set_limits
+lazy from durable_core import backend as backend
+lazy from durable_core import codec as codec
+lazy from durable_core import contract as contract
+lazy from durable_core import errors as errors
+lazy from durable_core import keys as keys
+lazy from durable_core import parsing as parsing
+lazy from durable_core.backend.sizes import SizeLimits
+lazy from durable_core.codec import JsonCodec
+lazy from durable_core.contract import (
+    Catalog,
+    Checkpointer,
+    Client,
+    Durable,
+    Entry,
+    Failed,
+    Finished,
+    Listed,
+    Recorded,
+    Scheduler,
+)
+lazy from durable_core.errors import (
+    Cancelled,
+    Contended,
+    DetailedError,
+    DurableError,
+    EffectTorn,
+    Fenced,
+    GiveUp,
+    NeedsFlow,
+    NoReply,
+    NotAsked,
+    NotEncodable,
+    NotParsed,
+    OutcomeUnknown,
+    RetryRefused,
+    StepFailed,
+    Suspended,
+    Swallowed,
+    TooLarge,
+)
+lazy from durable_core.parsing import optional
+lazy from durable_flow.runtime import client as client
+lazy from durable_flow.runtime import events as events
+lazy from durable_flow.runtime import execution as execution
+lazy from durable_flow.runtime import history as history
+lazy from durable_flow.runtime import run as run
+lazy from durable_flow.runtime import worker as worker
+lazy from durable_flow.runtime._functions.streams import tell
+lazy from durable_flow.runtime._functions.threads import in_thread
+lazy from durable_flow.runtime.client import (
+    answer,
+    ask,
+    cancel,
+    delete,
+    joined,
+    last_told,
+    result,
+    revive,
+    send,
+    signal,
+    start,
+    start_many,
+    status,
+    told,
+    workflows,
+)
+lazy from durable_flow.runtime.execution import Blocked, Completed, Outcome, Sleeping, resume
+lazy from durable_flow.runtime.run import Again, Run
+lazy from durable_flow.runtime.run._progress import checkpoint, last_checkpoint, raise_if_cancelled
+lazy from durable_flow.runtime.run.caching import WorkflowCache
+lazy from durable_flow.runtime.worker import Worker, serve
 
 __all__ = [  # noqa: RUF022 - by subject
     # What a workflow is written with, and what runs it
@@ -162,49 +169,4 @@ __all__ = [  # noqa: RUF022 - by subject
     "Store",
 ]
 
-# The names of `__all__` that are defined here, by their module. The others are core's.
-_NAMES = {
-    "_functions.streams": "tell",
-    "_functions.threads": "in_thread",
-    "client": (
-        "answer ask cancel delete joined result revive send signal start start_many "
-        "last_told status told workflows"
-    ),
-    "execution": "resume",
-    "run": "Again Run",
-    "run._progress": "checkpoint last_checkpoint raise_if_cancelled",
-    "run.caching": "WorkflowCache",
-    "worker": "Worker serve",
-}
-_MODULE_OF = {name: module for module, names in _NAMES.items() for name in names.split()}
-
-# Modules that are attributes without an import of their own
-_OWN_MODULES = "client", "events", "execution", "history", "run", "worker"
-_MODULES_OF_CORE = "backend", "codec", "contract", "errors", "keys", "parsing"
-
-
-def _load(name: str) -> object:
-    """Imports an attribute at its first use.
-
-    It has no lock of its own, which could deadlock with the locks of the import system.
-    """
-    if name in _OWN_MODULES:
-        return import_module(f"{__name__}.{name}")
-    if name in _MODULE_OF:
-        found: object = getattr(import_module(f"{__name__}.{_MODULE_OF[name]}"), name)
-    elif name in __all__ or name in _MODULES_OF_CORE:
-        found = getattr(durable_core, name)
-    else:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    # anything else may be a test's replacement, which must not outlive its patch
-    if str(getattr(found, "__module__", "")).startswith((__name__, durable_core.__name__)):
-        globals()[name] = found
-    return found
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__, *_OWN_MODULES, *_MODULES_OF_CORE})
-
-
-if not TYPE_CHECKING:  # or type checkers would accept any name
-    __getattr__ = _load
+_resolve_at_each_use(globals(), __all__)

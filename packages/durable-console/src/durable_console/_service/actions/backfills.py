@@ -1,14 +1,12 @@
 """Counts, requests and stops the backfills of a schedule for an operator."""
 
 from datetime import UTC, datetime, tzinfo
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from durable_console._service.summaries.schedules import read_changeable
 from durable_core import Store
 from durable_flow.inputs import parse_time
-
-if TYPE_CHECKING:
-    from durable_flow.schedule import BackfillCount
+lazy from durable_flow.schedule import BackfillCount
 
 _EARLIEST = datetime(1970, 1, 1, tzinfo=UTC)
 

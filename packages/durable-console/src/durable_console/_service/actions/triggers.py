@@ -1,15 +1,12 @@
 """Triggers a schedule for an operator, who must get exactly the one run that was meant."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from durable_console._service.status.referrals import Referral
 from durable_console._service.summaries import schedules
 from durable_console._service.summaries.schedule_requests import unended_run
 from durable_core import Store
-
-if TYPE_CHECKING:
-    from durable_flow.schedule import Scheduled
+lazy from durable_flow.schedule import Scheduled
 
 OUTLOOK: Mapping[str, str] = {
     "skip": "It is skipped if another run begins first.",

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from durable_console._service.reading import other_queues, queries
 from durable_console._service.status.obstacles import Conditions, Obstacle
@@ -13,9 +13,7 @@ from durable_core.contract import Listed
 from durable_flow._history.ids import due_time
 from durable_flow._timeline.status import ended_at
 from durable_flow.runtime import status
-
-if TYPE_CHECKING:
-    from durable_flow.schedule import BackfillCount, Scheduled
+lazy from durable_flow.schedule import BackfillCount, Scheduled
 
 
 class Statement(NamedTuple):

@@ -7,7 +7,6 @@ A regular run has the local time of the schedule's zone, and a triggered one has
 
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
 from durable_console._service.reading.search import WorkflowFilter
@@ -16,9 +15,7 @@ from durable_core import Store
 from durable_core.contract import Listed
 from durable_flow._history.ids import due_time, offset_in_id, run_id, scheduled_cursor
 from durable_flow.runtime import status
-
-if TYPE_CHECKING:
-    from durable_flow.schedule import Scheduled
+lazy from durable_flow.schedule import Scheduled
 
 _PAGE = 40
 _MOST_READS = 24

@@ -3,7 +3,6 @@
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
 
 from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.concurrency import together
@@ -23,9 +22,7 @@ from durable_core.contract import Listed
 from durable_core.engines.records import command_line
 from durable_flow._timeline.status import ended_at
 from durable_flow.runtime import status
-
-if TYPE_CHECKING:
-    from durable_flow.schedule import Scheduled
+lazy from durable_flow.schedule import Scheduled
 
 _RUNS = 5  # that are listed for a schedule
 _MOST_WITH_RUNS = 50  # schedules; the others show only the run that was started last

@@ -2,16 +2,13 @@
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from durable_console._service.actions.triggers import why_refused
 from durable_console._service.status.remarks import Remarks
 from durable_console._service.summaries.schedule_requests import describe_backfill
 from durable_console._service.summaries.schedules import ScheduleReport
 from durable_console._service.text.formatting import count
-
-if TYPE_CHECKING:
-    from durable_flow.schedule import BackfillCount
+lazy from durable_flow.schedule import BackfillCount
 
 _OVERLAPS = {
     "allow": "runs may overlap",

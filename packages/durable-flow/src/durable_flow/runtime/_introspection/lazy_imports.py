@@ -57,4 +57,6 @@ def _finish_imports_among(_count: int) -> None:
 
 
 def _own_modules() -> set[str]:
-    return {name for name in sys.modules.copy() if name.startswith("durable_flow.")}
+    """Leaves out the runtime's package, which offers its modules and does not use them."""
+    loaded = {name for name in sys.modules.copy() if name.startswith("durable_flow.")}
+    return loaded - {"durable_flow.runtime"}
