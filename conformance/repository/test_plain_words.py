@@ -26,8 +26,8 @@ ENGINE_WORDS = re.compile(
 
 def docstrings() -> Iterator[tuple[str, str]]:
     """Yields those of what `durable_flow` exports, of their members, and of core's errors."""
-    lazy_names = set(dir(durable_flow)) - set(vars(durable_flow))
-    exports = {name: getattr(durable_flow, name) for name in lazy_names}
+    members = inspect.getmembers(durable_flow, lambda value: not inspect.ismodule(value))
+    exports = {name: value for name, value in members if not name.startswith("_")}
     errors = inspect.getmembers(durable_core.errors, inspect.isclass)
     exports |= {name: kind for name, kind in errors if issubclass(kind, BaseException)}
     exports["workflow"] = type(durable_flow.workflow)

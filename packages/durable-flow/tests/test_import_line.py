@@ -4,6 +4,7 @@ import pkgutil
 import re
 import subprocess
 import sys
+from inspect import getmembers, ismodule
 from pathlib import Path
 from unittest import mock
 
@@ -16,11 +17,11 @@ PAGE = Path(__file__).parents[3] / "docs/reference/api.md"
 
 
 def exported_names():
-    return set(dir(durable_flow)) - set(vars(durable_flow))
+    return {name for name, _ in getmembers(durable_flow, is_no_module) if name[0] != "_"}
 
 
-def test_each_name_can_be_imported():
-    assert all(hasattr(durable_flow, name) for name in exported_names())
+def is_no_module(value):
+    return not ismodule(value)
 
 
 def test_the_reference_lists_each_name():

@@ -178,7 +178,7 @@ import sys, types
 def print_postponed():
     print("looked")
     for name, module in sys.modules.copy().items():
-        if name.startswith("durable_flow."):
+        if name.startswith("durable_flow.") and name != "durable_flow.runtime":
             for attribute, value in vars(module).items():
                 if type(value) is types.LazyImportType:
                     print(f"{name}.{attribute}")

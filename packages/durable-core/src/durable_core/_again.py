@@ -6,10 +6,12 @@
     iteration has separate idempotency keys.
 """
 
-from durable_core.contract import Value
+from typing import Generic
+
+from durable_core.contract import T_co, Value
 
 
-class Again[T](Value):
+class Again(Value, Generic[T_co]):  # noqa: UP046 - declares variance
     """Return this from a workflow to begin again, under the same id and with another input.
 
     This is continue-as-new. The records of the current iteration are removed, so an endless loop
@@ -37,10 +39,10 @@ class Again[T](Value):
         ```
     """
 
-    value: T
+    value: T_co
 
 
-class AgainWithCopy[T](Again[T]):
+class AgainWithCopy(Again[T_co]):
     """An `Again` with values that the store has accepted before, which no size limit may refuse."""
 
 

@@ -2,18 +2,19 @@
 
 from collections.abc import Iterable
 from datetime import datetime
+from typing import Generic
 
-from durable_core.contract import Value, Wait
+from durable_core.contract import T_co, Value, Wait
 
 
-class Completed[T](Value):
+class Completed(Value, Generic[T_co]):  # noqa: UP046 - declares variance
     """The workflow is finished.
 
     Attributes:
         value: The workflow function's result, as read back from the store.
     """
 
-    value: T
+    value: T_co
 
 
 class Sleeping(Value):

@@ -6,8 +6,9 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import cast
+from typing import Generic, cast
 
+from durable_core.contract import T_co
 from durable_core.errors import DurableError, Interruption
 from durable_sqlite import _claims
 from durable_sqlite._channel import Channel
@@ -27,7 +28,7 @@ _LATE = 0.1  # seconds after which a call counts as having waited
 _TURNS = 3  # of the event loop, from a step's result until the workflow calls the next step
 
 
-class Job[T]:
+class Job(Generic[T_co]):  # noqa: UP046 - declares variance
     """A call that writes, and its result.
 
     `work` refuses before it writes, so other calls in the transaction are not affected.
@@ -36,15 +37,15 @@ class Job[T]:
     undoes the call if its caller was cancelled before it got the result.
     """
 
-    value: T | None = None
+    value: T_co | None = None
     error: BaseException | None = None
     done: bool = False
 
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        work: Callable[[Tx], T | None],
-        undo: Callable[[Tx, T], object] | None = None,
+        work: Callable[[Tx], T_co | None],
+        undo: Callable[[Tx, T_co], object] | None = None,
         context: contextvars.Context | None = None,
     ) -> None:
         self.work, self.undo, self.context = work, undo, context
@@ -71,17 +72,17 @@ class Job[T]:
         """Discards the result, because its transaction was rolled back."""
         self.value, self.error, self.done = None, None, False
 
-    def answer(self) -> T:
+    def answer(self) -> T_co:
         """Returns the result, or raises the error."""
         if self.error is not None:
             try:
                 raise self.error
             finally:
                 self.error = None  # it holds this frame, which holds it
-        return cast("T", self.value)  # None only where the call returned it
+        return cast("T_co", self.value)  # None only where the call returned it
 
 
-class ClientJob[T](Job[T]):
+class ClientJob(Job[T_co]):
     """A client's write, which is dropped if its caller has left while it waited for the lock.
 
     Another process may have started the id anew meanwhile, and a `delete` would remove that run.
@@ -95,7 +96,7 @@ class ClientJob[T](Job[T]):
             super().make(tx)
 
 
-class Wait[T](Job[T]):
+class Wait(Job[T_co]):
     """A call that waits while `work` returns `None`, until the monotonic time `deadline`.
 
     `next_due` is a read that returns when there may be something: an instant of the store's clock,
@@ -105,10 +106,10 @@ class Wait[T](Job[T]):
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        work: Callable[[Tx], T | None],
-        undo: Callable[[Tx, T], object] | None,
+        work: Callable[[Tx], T_co | None],
+        undo: Callable[[Tx, T_co], object] | None,
         next_due: Callable[[Tx], int | None],
-        nothing: T,
+        nothing: T_co,
         deadline: float,
         queue: str,
     ) -> None:

@@ -14,6 +14,7 @@ from types import coroutine
 from typing import cast, override
 
 from durable_core._engine.calls import Call, Request
+from durable_core.contract import T_co
 
 type Gathered = dict[asyncio.Task[object], Request]
 """The calls of a gather, in the order of its arguments."""
@@ -21,7 +22,7 @@ type Gathered = dict[asyncio.Task[object], Request]
 type RunGather = Callable[[asyncio.Future[object], Gathered], Awaitable[None]]
 
 
-class FunctionTask[T](asyncio.Task[T]):
+class FunctionTask(asyncio.Task[T_co]):
     """Notes the timeouts that begin in this task, such as `asyncio.timeout` and `wait_for`."""
 
     _scopes: tuple[object, ...] = ()

@@ -4,11 +4,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import (
+    Generic,
     Literal,
     Never,
     TypeVar,
     dataclass_transform,
 )
+
+T_co = TypeVar("T_co", covariant=True)
+"""A value that is only read. Type checkers would infer `class Box[T](Value)` as invariant."""
 
 # For the annotations of stores and applications, which import them
 E = TypeVar("E")
@@ -113,7 +117,7 @@ class Recorded(Value):
     first: bool
 
 
-class Entry[T](Value):
+class Entry(Value, Generic[T_co]):  # noqa: UP046 - declares variance
     """A message in a workflow's inbox, as `run.receive` returns it or an `Inbox` handles it.
 
     Attributes:
@@ -122,7 +126,7 @@ class Entry[T](Value):
     """
 
     key: str
-    value: T
+    value: T_co
 
 
 class Written(Value):
@@ -153,14 +157,14 @@ class Torn(Value):
     reason: str
 
 
-class Finished[T](Value):
+class Finished(Value, Generic[T_co]):  # noqa: UP046 - declares variance
     """The workflow has finished successfully. `result` returns this, or `Failed`.
 
     Attributes:
         value: What the workflow function has returned.
     """
 
-    value: T
+    value: T_co
 
 
 class HasDetails:
@@ -317,7 +321,7 @@ class Failure(Value):
     trace: str = ""
 
 
-class Published[T](Value):
+class Published(Value, Generic[T_co]):  # noqa: UP046 - declares variance
     """One entry of a workflow's stream.
 
     Attributes:
@@ -332,7 +336,7 @@ class Published[T](Value):
     at: datetime
     step: str
     token: int
-    value: T
+    value: T_co
 
 
 class Minute(Value):

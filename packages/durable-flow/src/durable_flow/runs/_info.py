@@ -5,9 +5,13 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property, partial
 from types import SimpleNamespace
-from typing import Literal, cast
+from typing import Generic, Literal, TypeVar, cast
 
 from durable_core.errors import Misconfigured
+
+# Declared, because type checkers would infer these as invariant
+Input_co = TypeVar("Input_co", covariant=True)
+Result_co = TypeVar("Result_co", covariant=True)
 
 RunStatus = Literal["open", "succeeded", "failed", "cancelled", "timed_out"]
 """How a run has ended, or "open". A run has timed out if its own `deadline=` has cancelled it."""
@@ -43,7 +47,7 @@ class Values:
 
 
 @dataclass(frozen=True)
-class RunInfo[Input, Result]:
+class RunInfo(Generic[Input_co, Result_co]):  # noqa: UP046 - declares variance
     """One run of a workflow or job, as `runs` and `describe` return it.
 
     Attributes:
@@ -74,17 +78,17 @@ class RunInfo[Input, Result]:
     cursor: str = field(repr=False)
 
     @property
-    def input(self) -> Input:
+    def input(self) -> Input_co:
         """The input as its declared type. For a job, the arguments by name.
 
         Raises:
             Misconfigured: The run came from `runs` without `values=True`.
             NotParsed: The stored input does not fit the type.
         """
-        return cast("Input", self._values_for("input").input)  # as the workflow is typed
+        return cast("Input_co", self._values_for("input").input)  # as the workflow is typed
 
     @property
-    def result(self) -> Result | None:
+    def result(self) -> Result_co | None:
         """The result as its declared type, or `None` unless the run has succeeded.
 
         Raises:
@@ -92,7 +96,7 @@ class RunInfo[Input, Result]:
             NotParsed: The stored result does not fit the type.
             NotEncodable: The return value of a job could not be stored.
         """
-        return cast("Result | None", self._values_for("result").result)  # as above
+        return cast("Result_co | None", self._values_for("result").result)  # as above
 
     def _values_for(self, name: str) -> Values:
         values: Values | None = vars(self).get(_VALUES)

@@ -3,9 +3,9 @@
 import inspect
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import cast
+from typing import Generic, cast
 
-from durable_core.contract import Failed, Finished, HasDetails
+from durable_core.contract import Failed, Finished, HasDetails, T_co
 from durable_core.errors import Cancelled, with_details
 from durable_core.frozen import add_note
 from durable_flow.entities._testing import replies_in
@@ -15,7 +15,7 @@ from durable_flow.testing._passes import Completed
 
 
 @dataclass(frozen=True, slots=True)
-class Ended[T]:
+class Ended(Generic[T_co]):  # noqa: UP046 - declares variance
     """One run of a crash test, as the `check` of `crash_everywhere` receives it.
 
     Attributes:
@@ -29,7 +29,7 @@ class Ended[T]:
     """
 
     steps: tuple[str, ...]
-    result: Finished[T] | Failed
+    result: Finished[T_co] | Failed
     arrived_during: Mapping[str, str] = field(
         default_factory=dict[str, str], repr=False, hash=False
     )

@@ -4,11 +4,11 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from types import MappingProxyType
-from typing import Final, cast
+from typing import Final, Generic, cast
 
 from durable_conformance.memory import MemoryEffect
 from durable_core import keys
-from durable_core.contract import CheckpointCodec
+from durable_core.contract import CheckpointCodec, T_co
 from durable_core.errors import Misconfigured
 from durable_core.frozen import AsyncTransparent
 from durable_core.parsing import Parser, parsed, returned_by
@@ -27,7 +27,7 @@ _NOTHING: Final[Mapping[str, object]] = MappingProxyType({})
 
 
 @dataclass(frozen=True, slots=True)
-class Survived[T]:
+class Survived(Generic[T_co]):  # noqa: UP046 - declares variance
     """What a workflow returned, the keys of its records in order, and how often it crashed.
 
     `value` is of the type that the workflow's annotation names, as `result` returns it with that
@@ -35,7 +35,7 @@ class Survived[T]:
     counted.
     """
 
-    value: T
+    value: T_co
     keys: tuple[str, ...]
     crashes: int
 

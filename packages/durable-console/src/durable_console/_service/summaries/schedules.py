@@ -60,7 +60,7 @@ class ScheduleReport:
         pending: The requests to it that wait, if any.
     """
 
-    schedule: Scheduled
+    schedule: "Scheduled"  # noqa: UP037 - or `dataclass` would perform the lazy import
     other_queue: str
     is_overdue: bool
     obstacle: Obstacle | None = None

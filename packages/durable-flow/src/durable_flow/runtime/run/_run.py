@@ -15,7 +15,7 @@ from typing import (
 )
 
 from durable_core.codec import as_name
-from durable_core.contract import Entry
+from durable_core.contract import E_contra, Entry
 from durable_core.engines.steps import Unawaited, must_be_awaited
 from durable_core.engines.values import as_queue
 from durable_core.errors import Misconfigured, StepFailed, shortened
@@ -71,7 +71,7 @@ def _check_entity(method: str, key: str, entity: object) -> None:
         )
 
 
-class Run[E = Never](SmallRun[E]):
+class Run(SmallRun[E_contra]):
     """The first argument of a workflow function, with which you run steps, sleep and wait.
 
     Your function is replayed: it runs again from the top, with a new `Run`, after a crash or a
@@ -99,7 +99,7 @@ class Run[E = Never](SmallRun[E]):
         ```
     """
 
-    def __init__(self, active: ActivePass[E]) -> None:
+    def __init__(self, active: ActivePass[E_contra]) -> None:
         self._pass = active
         self._steps = active.steps
         self._records = active.records
@@ -332,7 +332,7 @@ class Run[E = Never](SmallRun[E]):
 
     @must_be_awaited
     async def transact[T](
-        self, key: str, effect: E, returns: Parser[T], *, within: timedelta | None = None
+        self, key: str, effect: E_contra, returns: Parser[T], *, within: timedelta | None = None
     ) -> T:
         """Runs a step whose database writes commit together with its result, exactly once.
 
