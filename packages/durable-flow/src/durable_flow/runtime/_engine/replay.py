@@ -58,6 +58,7 @@ from durable_flow.runtime._engine.added.telling import Telling
 from durable_flow.runtime._engine.branches import Branch, branch
 from durable_flow.runtime._engine.cancellation.cancellation import Cancellation
 from durable_flow.runtime._engine.cancellation.cleanups import Cleanups
+from durable_flow.runtime._engine.cancellation.failed_calls import exhausted_cleanups
 from durable_flow.runtime._engine.cancellation.late_shields import LateShields
 from durable_flow.runtime._engine.dry_run import DryRun
 from durable_flow.runtime._engine.failures.collected import CollectedFailures
@@ -283,10 +284,10 @@ class Replay[E = Never]:
         """
         self.missed.note_call(key)
         self.cancellation.note_call(key, is_protectable=is_protectable)
-        if (overlooked := self.cancellation.take_overlooked(key)) is not None:
+        if (overlooked := self.cancellation.reaction.take_overlooked(key)) is not None:
             self._free(key)
             raise overlooked
-        return Route.VIA_GATE if self.cancellation.must_wait(key) else Route.DIRECT
+        return Route.VIA_GATE if self.cancellation.gate.must_wait(key) else Route.DIRECT
 
     def may_reuse(self, key: str, what: object, given: object = None) -> bool:
         """Returns whether a name is free again, or a call repeats an ended one after a failure.
@@ -589,7 +590,7 @@ class Replay[E = Never]:
     async def wait_at_gate(self, key: str) -> None:
         """Makes a call of a cancelled workflow wait; see `cancellation`."""
         try:
-            await self.execute(key, key, self.cancellation.wait_at_gate)
+            await self.execute(key, key, self.cancellation.gate.wait)
         except Cancelled:
             self.missed.note_cancelled()
             raise
@@ -716,17 +717,23 @@ class Replay[E = Never]:
         except asyncio.CancelledError:
             work.close()  # in case it has not begun
             self._free(key, has_failed=False)
-            if not (ticket.is_timed_out or self.calls.lane.is_timing_out):
-                self.cancellation.note_task_cancelled(key)
-            if self.interceptor is not None:
-                parts = [part for part in self.calls.each_of if self.calls.ordered_as(part) == key]
-                self.interceptor.on_cancelled([key, *parts])
+            self._report_cancelled(ticket)
             await order.finish_cancelled(ticket)
             raise
         finally:
             order.close(ticket)
             if sagas is not None:
                 sagas.note_end()
+
+    def _report_cancelled(self, ticket: Ticket) -> None:
+        """Reports that a call raises `asyncio.CancelledError`, to the log and the interceptor."""
+        key = ticket.key
+        is_timed_out = ticket.is_timed_out or self.calls.lane.is_timing_out
+        if self.cancellation.is_delivered and not is_timed_out:
+            self.cancellation.landings.report_cancelled_task(key)
+        if self.interceptor is not None:
+            parts = [part for part in self.calls.each_of if self.calls.ordered_as(part) == key]
+            self.interceptor.on_cancelled([key, *parts])
 
     # The interceptor
 
@@ -784,7 +791,7 @@ class Replay[E = Never]:
         refusal = self.refusal_of(error)
         unrefused = self.followers.unrefused
         just_failed = self.just_failed - self.replaced
-        failed = set(unrefused(just_failed | self.cancellation.exhausted_cleanups(error)))
+        failed = set(unrefused(just_failed | exhausted_cleanups(self.cancellation, records, error)))
         final = unrefused(self.failures.final_steps)
         is_undone = refusal is not None and not refusal.may_force
         left_behind = set[str]() if is_undone else self._left_behind(error) - failed - set(final)

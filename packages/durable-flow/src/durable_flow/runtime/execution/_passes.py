@@ -11,7 +11,7 @@ from durable_core.engines.steps import folded
 from durable_core.errors import Cancelled, Swallowed
 from durable_core.keys import INPUT, check_duration
 from durable_flow.runtime._claim import Claim
-from durable_flow.runtime._engine.cancellation.cancellation import cancel_children
+from durable_flow.runtime._engine.cancellation.children import cancel_children
 from durable_flow.runtime._engine.interception import StepInterceptor
 from durable_flow.runtime._engine.passes import BUDGET, ActivePass, PassResult, prepare_restart
 from durable_flow.runtime._engine.passes.read_ahead import ReadAhead

@@ -7,7 +7,7 @@ from orders import HOUR, ORDER, Orders, cancel_and_work
 
 from durable_core import Cancelled, Failed, Retry
 from durable_flow.runtime import Run, cancel, start
-from durable_flow.runtime._engine.cancellation.cancellation import Cancellation
+from durable_flow.runtime._engine.cancellation.delivery import Delivery
 
 CANCELLED = Failed("enough", cancelled=True)
 
@@ -58,7 +58,7 @@ async def test_recorded_calls_replay(shop):
 
 async def test_only_shielded_calls_are_next_at_the_gate_while_a_cleanup_waits(shop, monkeypatch):
     """RUN-CANCEL-BRANCHES: a replay asks this before it fires a timer."""
-    release, forecasts = Cancellation.release, []
+    release, forecasts = Delivery.release, []
 
     def watched(self, at_gate, branches):
         if self.is_delivered and shop.tried["return a"] and "return a" not in shop.done:
@@ -81,7 +81,7 @@ async def test_only_shielded_calls_are_next_at_the_gate_while_a_cleanup_waits(sh
         _shield = asyncio.shield(renew())
         await renting
 
-    monkeypatch.setattr(Cancellation, "release", watched)
+    monkeypatch.setattr(Delivery, "release", watched)
     shop.outages["return a"] = 2
     await start(shop.store, ORDER)
     await shop.work(order, hours=1)  # a shield has to begin before the cancellation

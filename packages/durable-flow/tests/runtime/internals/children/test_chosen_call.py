@@ -6,7 +6,7 @@ from timed_family import Family, send
 from timed_world import in_virtual_time
 
 from durable_core import Cancelled
-from durable_flow.runtime._engine.cancellation.cancellation import Cancellation
+from durable_flow.runtime._engine.cancellation.gate import Gate
 
 
 def branches_that_clean_up():
@@ -27,7 +27,7 @@ def branches_that_clean_up():
 @in_virtual_time
 async def test_a_call_beside_the_chosen_one_is_given_up_after_an_older_worker(monkeypatch):
     """RUN-REVIVED-GIVE-UP"""
-    monkeypatch.setattr(Cancellation, "_is_beside_chosen", lambda *_: False)
+    monkeypatch.setattr(Gate, "_is_beside_chosen", lambda *_: False)
     family = branches_that_clean_up()
     async with family.worker():
         await family.start()

@@ -188,7 +188,7 @@ async def costs_of_cancellation(body, monkeypatch):
         with monkeypatch.context() as patch, counting_calls() as calls:
             patch.setattr(Records, "after", after)
             await world.work()
-    assert calls["Cancellation.wait_at_gate"] or calls["Shields.take_survey"]
+    assert calls["Gate.wait"] or calls["Shields.take_survey"]
     return calls
 
 

@@ -128,7 +128,7 @@ class MissedCalls:
             return
         point = history.cancellation_point(self._records)
         if point is not None and key != point.call and keys.UNSEEN not in self._records:
-            self._new_call = key if self._cancellation.must_wait(key) else None
+            self._new_call = key if self._cancellation.gate.must_wait(key) else None
 
     def note_cancelled(self) -> None:
         """Notes that a call raises `Cancelled`."""

@@ -2,15 +2,16 @@
 
 `cancel()` only writes the record `cancel:`. The engine does the rest, in three stages:
 
-1. **Notice.** A pass finds the record at the start, or later in `check`. From then on the pass
-   begins only the steps of a cleanup (see `cleanups`): each other new call waits at the *gate*.
-2. **Choose.** When all branches wait, the pass suspends. `choose_call` cancels the children, and
+1. **Notice.** `Cancellation` finds the record at the start of a pass, or before a later call. From
+   then on only the steps of a cleanup begin (see `cleanups`): each other new call waits at `Gate`.
+2. **Choose.** When all branches wait, the pass suspends. `Chooser` cancels the children, and
    once the children and the cleanup steps have ended records `cancelled:`, which names the call
    that will raise.
-3. **Deliver.** Each later pass replays the history. `must_wait` sends the chosen call to the gate,
-   and all calls that had no result at the time of the choice. When the workflow is idle, `release`
+3. **Deliver.** Each later pass replays the history. `Targets` sends the chosen call to the gate,
+   and all calls that had no result at the time of the choice. When the workflow is idle, `Delivery`
    raises `Cancelled` in the chosen call. The next time the workflow is idle, the other calls
-   continue, or raise `Cancelled` too: see `strays`.
+   continue, or raise `Cancelled` too: see `strays`. `Waker` reaches the branches that are in no
+   call, and `Reaction` finds out if the workflow ignores the exception.
 
 The first pass does not raise, because the branches may have got further than in a replay.
 

@@ -44,11 +44,12 @@ from typing import Never
 from weakref import WeakKeyDictionary
 
 from durable_core import keys
+from durable_core.contract import Wait
 from durable_core.engines.failures import leaves, step_of
 from durable_core.errors import StepFailed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.records.records import Records
-from durable_flow.runtime._engine.suspension import Calls
+from durable_flow.runtime._engine.suspension import Calls, is_gate
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._introspection.cleanup_blocks import (
     Cleanup,
@@ -251,6 +252,10 @@ class Cleanups:
             return cleanup
         return None if self._calls.sagas.is_fallback(cleanup.blocks) else cleanup
 
+    def is_for_protected_step(self, wait: Wait) -> bool:
+        """Returns whether a wait is that of a protected step, for its retry or its limit."""
+        return wait.key in self.protected and is_for_step(self._records, wait)
+
     def precedes_request(self, key: str) -> bool:
         """Returns whether a call has a result, or a deadline, from before the cancellation."""
         return not self._before_request.isdisjoint([self._records.result_of(key), keys.SLEEP + key])
@@ -323,6 +328,12 @@ class Cleanups:
         Test: `test_a_cleanup_step_that_failed_just_before_the_cancellation_can_be_revived`.
         """
         return [step for step in steps if step in self.protected or step in self._failed_earlier]
+
+
+def is_for_step(records: Records, wait: Wait) -> bool:
+    """Returns whether a wait is that of a step, for its retry or its limit."""
+    is_sleep = keys.SLEEP + wait.key in records
+    return wait.kind == "time" and not is_sleep and not is_gate(wait)
 
 
 def _steps_behind(error: BaseException) -> Iterator[str]:

@@ -59,12 +59,15 @@ class Readers:
     Attributes:
         tasks: The watched tasks, and the futures that got their exceptions. The two methods of each
             are wrapped until `forget`.
-        trusts_flag: Whether an exception counts as seen once asyncio marks it as retrieved.
     """
 
     def __init__(self) -> None:
         self.tasks: dict[Future, _Reads] = {}
-        self.trusts_flag: bool = False
+        self._trusts_flag = False
+
+    def trust_asyncio(self) -> None:
+        """Counts an exception as seen once asyncio marks it as retrieved."""
+        self._trusts_flag = True
 
     def watch(self, task: Future) -> _Reads:
         """Begins to note who reads a task."""
@@ -94,12 +97,12 @@ class Readers:
         """Returns whether the workflow can know how a task has ended.
 
         Under the first `rules`, the program at the top of this module went on. If the stored choice
-        has those, a replay has to go on too, and `trusts_flag` is set.
+        has those, a replay has to go on too, so it calls `trust_asyncio`.
         Test: `test_a_choice_that_an_older_worker_has_recorded_replays_as_it_did`.
         """
         if has_unretrieved_error(task):
             return False
-        if self.trusts_flag or task not in self.tasks:
+        if self._trusts_flag or task not in self.tasks:
             return True
         if error_in(task) is None:
             return not task.cancelled()

@@ -57,22 +57,22 @@ class Relay:
         records: Records,
         cleanups: Cleanups,
         shields: Shields,
-        attempts: Mapping[str, Stoppable],
         context: Context,
     ) -> None:
         self._cleanups = cleanups
         self._calls = calls
         self._records = records
         self._shields = shields
-        self._attempts = attempts
+        self._attempts: Mapping[str, Stoppable] = {}  # the running ones, by the keys of the steps
         self._context = context
         self._task: asyncio.Task[None] | None = None
         self._stopped: dict[str, int] = {}  # how often each one's task had been cancelled
         self.cancelled: set[str] = set()
 
-    def begin(self, durable: Durable | None) -> None:
+    def begin(self, durable: Durable | None, attempts: Mapping[str, Stoppable]) -> None:
         """Starts the task, for a pass that has noticed a cancellation before the choice."""
         if durable is not None and self._task is None and self._records.may_have_children:
+            self._attempts = attempts
             self._task = asyncio.Task(self._run(durable), context=self._context)
 
     def stop(self) -> list[asyncio.Task[None]]:

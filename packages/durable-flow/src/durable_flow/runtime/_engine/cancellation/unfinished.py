@@ -18,16 +18,76 @@ Tests: `test_cancel_skipped_cleanup.py`.
 
 import asyncio
 
+from durable_core.contract import Wait
 from durable_core.engines.failures import leaves
 from durable_core.errors import Cancelled
 from durable_flow.runtime._engine.branches import branch
-from durable_flow.runtime._engine.cancellation.cleanups import Cleanups
+from durable_flow.runtime._engine.cancellation.cleanups import Cleanups, is_for_step
+from durable_flow.runtime._engine.cancellation.shields import Shields
+from durable_flow.runtime._engine.cancellation.stage import Stage
+from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
 from durable_flow.runtime._engine.suspension.call import is_gate
 from durable_flow.runtime._introspection.tasks import Task, exceptions_handled_by, tasks_awaited_by
 
 
-def calls_in_cleanups(calls: Calls, cleanups: Cleanups) -> set[Call]:
+class Unfinished:
+    """The waits that were open when the function of a cancelled workflow ended.
+
+    Attributes:
+        of_cleanups: What the cleanups and the shields wait for.
+        at_gate: The waits of the calls at the gate.
+    """
+
+    def __init__(
+        self, calls: Calls, records: Records, stage: Stage, cleanups: Cleanups, shields: Shields
+    ) -> None:
+        self._calls = calls
+        self._records = records
+        self._stage = stage
+        self._cleanups = cleanups
+        self._shields = shields
+        self.of_cleanups: tuple[Wait, ...] = ()
+        self.at_gate: tuple[Wait, ...] = ()
+
+    def collect(self) -> None:
+        """Finds these waits, before the end of the pass cancels their calls."""
+        waiting = self._calls.all_waits()
+        cleaning = (
+            _calls_in_cleanups(self._calls, self._cleanups) if self._stage.is_delivered else ()
+        )
+        self.of_cleanups = tuple(
+            wait
+            for call, wait in waiting.items()
+            if call in cleaning or self._cleanups.is_for_protected_step(wait)
+        )
+        self._collect_shielded()
+        self.at_gate = tuple(filter(is_gate, waiting.values()))
+
+    def _collect_shielded(self) -> None:
+        """Adds the shielded retries and children that a function which has ended waits for.
+
+            await asyncio.gather(asyncio.shield(run.child("ship", ...)), run.awaiting("paid", bool))
+
+        Test: `test_a_function_that_has_ended_waits_for_its_shield`.
+        """
+        order = self._calls.order
+        if not self._stage.is_delivered or self._calls.state.is_over or order is None:
+            return
+        waits = self._calls.all_waits()
+        shielded = self._shields.protected_among(waits)
+        timed_out = self._shields.timed_out(shielded, order.deadlines.is_over_after_end)
+        for call in shielded:
+            wait = waits[call]
+            is_retry = wait.due is not None and is_for_step(self._records, wait)
+            is_child = wait.kind == "child" and self._shields.is_still_awaited(call)
+            if (is_retry or is_child) and call not in timed_out and wait not in self.of_cleanups:
+                self.of_cleanups += (wait,)
+        if not self.of_cleanups:
+            self._shields.log_unfinished(shielded)
+
+
+def _calls_in_cleanups(calls: Calls, cleanups: Cleanups) -> set[Call]:
     """Returns the waiting calls of the branches that handle a cancellation, and of their tasks.
 
         finally:

@@ -96,7 +96,7 @@ class WaysOn:
         await records.refresh()
         if len(given_up(records)) > len(given_up(records.loaded)):
             return True
-        steps = list(filter(self._cancellation.is_given_up, self._failed))
+        steps = list(filter(self._cancellation.targets.is_given_up, self._failed))
         if not is_redelivered and self._was_revived():
             unrequested = tried_since_revival(records) & counted_steps(records)
             revived = [step for step in self.revivable_steps() if step not in unrequested]
@@ -143,7 +143,7 @@ class WaysOn:
         if history.exhausted_key(records, step) is not None:
             await records.note(history.next_attempt_key(records, step), dict(NEW_ROUND))
             return True
-        told = self._cancellation.told_key(step)
+        told = self._cancellation.targets.told_key(step)
         if self._cancellation.is_delivered and records.result_of(step) and told not in records:
             await records.note(told, None)
             return True
@@ -153,10 +153,10 @@ class WaysOn:
 
     async def report_pause(self) -> None:
         """Reports the protected steps for which a suspended pass waits, or else the waits."""
-        waits = self._cancellation.open_waits_of_sagas()
+        waits = self._cancellation.chooser.open_waits_of_sagas()
         waiting = [
             step
-            for step in self._cancellation.waiting_cleanup_steps()
+            for step in self._cancellation.chooser.waiting_cleanup_steps()
             if not step.startswith(STOPPING) and step not in waits
         ]
         if waits and not waiting:
@@ -260,7 +260,7 @@ class WaysOn:
             return True  # it names no call, and lets the cancellation apply
         if name in unseen_calls(self._records):  # [RUN-ADDED-UNSEEN]
             return True
-        is_at_gate = name in map(self._cleanups.name_of, self._cancellation.calls_at_gate())
+        is_at_gate = name in map(self._cleanups.name_of, self._cancellation.chooser.calls_at_gate())
         if name.startswith(STOPPING) or (is_at_gate and self._running_child(name) is None):
             return True
         if AWAITED_SINCE in self._records and has_failed_child(self._records, name):

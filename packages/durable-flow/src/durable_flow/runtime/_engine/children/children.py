@@ -151,13 +151,13 @@ class Children:
         replay = self._replay
         records = self._records
         if route is Route.VIA_GATE:
-            replay.cancellation.expect_child(key, child, start.queue)
+            replay.cancellation.chooser.expected.add(key, child, start.queue)
             await replay.wait_at_gate(key)
         record = records.child_end_key(key) or keys.ENDED + child
         if keys.CHILD + key not in records or record not in records:
             await replay.execute(key, record, self._start_and_wait, start)
             replay.cancellation.notice()  # it may have come together with the end
-            if replay.cancellation.must_wait(key):
+            if replay.cancellation.is_noticed and replay.cancellation.gate.must_wait(key):
                 await replay.wait_at_gate(key)
         is_being_deleted = keys.DELETING in records and keys.CANCEL not in records
         if is_being_deleted:

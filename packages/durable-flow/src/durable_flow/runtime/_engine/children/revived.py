@@ -90,8 +90,9 @@ class RevivedCall:
         while True:
             await self._replay.before_write(call)
             ended = await self._insist(self._look)
-            if ended is not None and "value" not in history.child_end_record(ended):
-                await self._replay.cancellation.raise_if_stopped(call)
+            has_no_result = ended is not None and "value" not in history.child_end_record(ended)
+            if has_no_result and self._replay.cancellation.is_noticed:
+                await self._replay.cancellation.gate.raise_if_stopped(call)
             is_unspent = history.last_attempt(self._records, self._key) is None
             if is_unspent and not isinstance(ended, Finished):
                 ended = await self._pass_revival_on(ended)

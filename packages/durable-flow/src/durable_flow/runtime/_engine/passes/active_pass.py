@@ -56,6 +56,11 @@ from durable_core.keys import CHILD, INPUT, OUTCOME, check_workflow
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.added.missed import CancellationRefused
 from durable_flow.runtime._engine.cancellation.arrival import date_before_pass
+from durable_flow.runtime._engine.cancellation.failed_calls import (
+    failed_calls,
+    include_collected,
+    lets_others_clean_up,
+)
 from durable_flow.runtime._engine.children.children import Children
 from durable_flow.runtime._engine.children.dropped import DroppedChildren
 from durable_flow.runtime._engine.failures.failures import Failures
@@ -230,10 +235,10 @@ class ActivePass[E = Never]:
         failures = (self._failures, self._failures.unrecorded)
         replay = self.replay
         holders = [replay, replay.missed, replay.required, replay.telling, self.steps, *failures]
-        cancelled: list[object] = [self.calls.retrieve_at_close, self._cancellation.readers.tasks]
-        cancelled += self._cancellation.overlooked.holders
-        cancelled += self._cancellation.races.holders
-        cancelled += self._cancellation.shields.holders
+        cancelled: list[object] = [self.calls.retrieve_at_close]
+        if self._cancellation.is_noticed:
+            cancelled += self._cancellation.reaction.holders
+            cancelled += self._cancellation.shields.holders
         failed = [
             self.records.hooks.on_raised,
             *self._failures.unrecorded.ended_tasks(),
@@ -440,11 +445,18 @@ class ActivePass[E = Never]:
         collected = [key for key in waited if self.replay.followers.of_call(key) is None]
         if any(isinstance(leaf, StepFailed) and leaf.key in collected for leaf in leaves(error)):
             self.replay.just_failed.update(collected)
-            failed = self._cancellation.failed_calls(
-                error, self.called, collected, may_be_outdated=self.may_be_outdated
+            failed = failed_calls(
+                self._cancellation,
+                self.records,
+                error,
+                self.called,
+                collected,
+                may_be_outdated=self.may_be_outdated,
             )
             if failed and self._cancellation.is_noticed:
-                failed = await self._cancellation.include_collected(failed, collected)
+                failed = await include_collected(
+                    self._cancellation, self.records, failed, collected
+                )
                 return (*failed, *self._state.suspended)
         return ()
 
@@ -513,7 +525,7 @@ class ActivePass[E = Never]:
         has_ended = _has_returned(task) or isinstance(self._ending_of(task), Cancelled)
         if has_ended and self._cancellation.is_delivered:
             await missed.check_end()
-            if (refusal := self._cancellation.refusal_to_end()) is not None:
+            if (refusal := self._cancellation.reaction.refusal_to_end()) is not None:
                 raise CancellationRefused(refusal)
 
     def _leave_failures_in_background(self) -> None:
@@ -564,8 +576,13 @@ class ActivePass[E = Never]:
             return ()
         if error is None or self._state.has_returned:
             return self._cancellation.calls_left_behind()
-        return self._cancellation.failed_calls(
-            error, self.called, self.replay.just_failed, may_be_outdated=self.may_be_outdated
+        return failed_calls(
+            self._cancellation,
+            self.records,
+            error,
+            self.called,
+            self.replay.just_failed,
+            may_be_outdated=self.may_be_outdated,
         )
 
     async def _call_function[R, T](self, function: Callable[[R], Awaitable[T]], run: R) -> T:
@@ -598,21 +615,28 @@ class ActivePass[E = Never]:
             ) from left
         except (Cancelled, StepFailed, BaseExceptionGroup) as error:
             self._collected.note_raised(error)
-            if all(map(self._cancellation.lets_others_clean_up, leaves(error))):
+            if all(
+                lets_others_clean_up(self._cancellation, self.records, one) for one in leaves(error)
+            ):
                 self._wait_for_branches()
             raise
         value = result_as_declared(function, value)
-        if (overlooked := self._cancellation.take_overlooked()) is not None:
+        if self._cancellation.is_noticed:
+            self._raise_cancelled_at_return(value)
+        self._state.note_return()
+        return value
+
+    def _raise_cancelled_at_return(self, value: object) -> None:
+        """Raises a `Cancelled` that the function has overlooked, or that no call could raise."""
+        if (overlooked := self._cancellation.reaction.take_overlooked()) is not None:
             self._wait_for_branches()
             raise overlooked
-        if issubclass(type(value), Again):  # `isinstance` would narrow the type of the value
+        if issubclass(type(value), Again):
             try:
-                self._cancellation.deliver_at_restart(self.called)
+                self._cancellation.stage.deliver_at_restart(self.called)
             except Cancelled:
                 self._wait_for_branches()
                 raise
-        self._state.note_return()
-        return value
 
     async def _before_failure(self, ending: BaseException) -> None:
         """Ends the open sagas, and then the branches that have other cleanups."""
@@ -632,7 +656,7 @@ class ActivePass[E = Never]:
 
         Test: `test_each_branch_cleans_up_although_gather_has_raised`.
         """
-        self._left_behind = self._cancellation.other_branches()
+        self._left_behind = self._cancellation.waker.other_branches()
         if self._left_behind:
             self._state.note_return()
 

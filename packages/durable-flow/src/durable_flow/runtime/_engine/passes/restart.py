@@ -9,7 +9,7 @@ Test: `test_a_request_that_a_restart_removes_gets_no_reply`.
 
 from durable_core.contract import Durable
 from durable_core.engines.failures import log
-from durable_flow.runtime._engine.cancellation.cancellation import cancel_children
+from durable_flow.runtime._engine.cancellation.children import cancel_children
 from durable_flow.runtime._engine.passes.active_pass import ActivePass
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.waits.requests import drop_requests, unanswered_requests

@@ -24,6 +24,7 @@ from collections.abc import Collection
 from durable_core.engines.failures import leaves, may_be_bug
 from durable_core.errors import Cancelled, GiveUp
 from durable_flow.runtime._engine.branches import branch
+from durable_flow.runtime._engine.cancellation.failed_calls import failed_calls
 from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._introspection.cleanup_blocks import waiting_frames
 from durable_flow.runtime._introspection.futures import has_shield, retrieve_error
@@ -71,8 +72,13 @@ def _is_final(replay: Replay, error: BaseException, *, may_be_outdated: bool) ->
         return False
     if not isinstance(error, (Exception, Cancelled)) or cancellation.cleanups.has_failed(error):
         return False
-    told = cancellation.failed_calls(
-        error, replay.called, replay.just_failed, may_be_outdated=False
+    told = failed_calls(
+        cancellation,
+        replay.records,
+        error,
+        replay.called,
+        replay.just_failed,
+        may_be_outdated=False,
     )
     return not told
 

@@ -68,7 +68,7 @@ class Steps[E = Never](StepTables[E]):
         self.limits: Limits = Limits(replay.calls, replay.records)
         replay.held.policies = self.policies
         self._default_retry: Retry | None = None  # of `@workflow(retry=)`
-        replay.cancellation.attempts = self.attempts
+        replay.cancellation.watch_attempts(self.attempts)
         # The parser is looked up again only if one of these changes: in a loop they stay the same.
         self._last_function: object = NOTHING
         self._last_returns: Returns = None
@@ -106,7 +106,7 @@ class Steps[E = Never](StepTables[E]):
     def follow(self, earlier: StepTables) -> None:
         """Takes over the tables of a head start, which its step function goes on to use."""
         self.attempts: dict[str, StepAttempt] = earlier.attempts
-        self._replay.cancellation.attempts = earlier.attempts
+        self._replay.cancellation.watch_attempts(earlier.attempts)
         self._checkpoints = earlier._checkpoints
         self.policies.update(earlier.policies)  # the pass may end before its function sets them
 
@@ -138,13 +138,13 @@ class Steps[E = Never](StepTables[E]):
             return None
         if (transaction := attempted.get()) is not None and key in self._records:
             transaction.check_replayed_step(self._workflow, key, function, args)
-        is_protectable = not (options and options.get("cancellable"))
-        if not is_protectable:
-            replay.cancellation.cancellable.add(key)
+        is_cancellable = options and options.get("cancellable")
+        if is_cancellable:
+            replay.cancellation.allow_interruption(key)
         is_open = type(key) is str and key in replay.order.parking.by_key
         if is_open or self._records.has_failures:  # most steps save the call
             await replay.before_reserve(key, function, args)
-        route = replay.reserve(key, function, args, is_protectable=is_protectable)
+        route = replay.reserve(key, function, args, is_protectable=not is_cancellable)
         replay.note_effect(key, function)
         try:
             if route is Route.VIA_GATE or not replay.order.is_alone(key):

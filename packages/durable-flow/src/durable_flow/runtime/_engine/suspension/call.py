@@ -65,6 +65,11 @@ class Call:
         else:
             self.answer.set_exception(error)
 
+    @property
+    def is_at_gate(self) -> bool:
+        """Whether the call belongs to a cancelled workflow, and waits for its `Cancelled`."""
+        return self.wait == gate_wait(self.key)
+
     # For gates
 
     @property
@@ -163,15 +168,21 @@ class Stalling(Protocol):
     def unblock(self, branches: Collection[Task], *, waits_outside: bool) -> bool: ...
 
 
-class CancellationGate(Protocol):
-    """Makes calls wait until the workflow is idle, then releases them. See `Cancellation`."""
-
-    is_delivered: bool
+class Waking(Protocol):
+    """Raises `Cancelled` in the branches that are in no call. `Waker` has the details."""
 
     @property
     def may_hang(self) -> bool: ...
     def wake_strays(self, branches: Collection[Task], outside: Outside) -> bool: ...
-    def is_at_gate(self, call: Call) -> bool: ...
+
+
+class CancellationGate(Protocol):
+    """Releases the calls of a cancelled workflow that is idle. `Delivery` has the details."""
+
+    @property
+    def is_delivered(self) -> bool: ...
+    @property
+    def waker(self) -> Waking: ...
     def next_released(self, at_gate: Collection[Call]) -> list[str]: ...
     def release(self, at_gate: list[Call], branches: Collection[Task]) -> bool: ...
 

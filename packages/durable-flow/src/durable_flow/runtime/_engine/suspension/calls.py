@@ -159,6 +159,11 @@ class Calls:
         """Returns the calls that wait, also the dormant calls."""
         return {**self.dormant.calls, **self._waits()}
 
+    def all_tasks(self) -> dict[Task, None]:
+        """Returns all tasks of the workflow, also the tasks in a call."""
+        in_order = () if self.order is None else self.order.callers()
+        return dict.fromkeys([*self.lane.branches(), *in_order, *self.callers])
+
     def is_under_way(self, key: str) -> bool:
         """Returns whether a call of this name has not ended."""
         return any(call.key == key for call in (*self._calls, *self.dormant.calls))
@@ -170,9 +175,7 @@ class Calls:
         return key in map(self.ordered_as, self.cancellation.next_released(self._at_gate()))
 
     def _at_gate(self) -> list[Call]:
-        if self.cancellation is None:
-            return []
-        return list(filter(self.cancellation.is_at_gate, self._calls))
+        return [call for call in self._calls if call.is_at_gate]
 
     def ordered_as(self, key: str) -> str:
         """Returns the name under which a call is ordered: the call's own, or the `each`'s."""
@@ -540,7 +543,7 @@ class Calls:
             return False
         if self._calls or self.dormant.calls:
             return True
-        if self.cancellation is not None and self.cancellation.may_hang:
+        if self.cancellation is not None and self.cancellation.waker.may_hang:
             return True
         has_to_end = self.state.has_returned or self.state.is_ending or self.state.is_cancelled
         if has_to_end:
@@ -694,7 +697,7 @@ class Calls:
         if self.state.has_returned:
             return self.cancellation.release(self._at_gate(), branches)
         has_calls = self._calls or self.dormant.calls
-        if has_calls or not self.cancellation.wake_strays(branches, outside):
+        if has_calls or not self.cancellation.waker.wake_strays(branches, outside):
             return False
         self._check_soon()
         return True

@@ -56,7 +56,7 @@ class DecidingWait[T]:
 
     async def wait(self) -> bool:
         """Makes the first call. Returns whether the signal has come, or else the timeout."""
-        self._cancellation.has_deciding_wait = True
+        self._cancellation.expect_deciding_wait()
         self._spare_if_first(self.name)
         default = NOTHING if self._timeout is None else TIMED_OUT
         stored = await self._waits.await_named(
@@ -78,8 +78,9 @@ class DecidingWait[T]:
         return parsed(self._records.workflow, self.name, self._returns, self._records[self.name])
 
     async def _write(self, record: object, call: Call) -> Recorded:
-        if call.key in self._cancellation.preceded and not await self._is_in_time():
-            self._cancellation.preceded.remove(call.key)
+        is_spared = keys.CANCEL in self._records and self._cancellation.gate.spares(call.key)
+        if is_spared and not await self._is_in_time():
+            self._cancellation.gate.stop_sparing(call.key)
         await self._replay.before_write(call)
         while await self._has_to_await_parent():
             due = self._records.claim.now() + _LOOK_AT_PARENT
@@ -115,7 +116,7 @@ class DecidingWait[T]:
             return
         before_request = takewhile(keys.CANCEL.__ne__, self._records)
         if not self._arrivals().isdisjoint(before_request):
-            self._cancellation.preceded.add(key)
+            self._cancellation.gate.spare(key)
 
     def _arrivals(self) -> set[str]:
         """Returns the keys that hold the signal, or would hold an answer."""

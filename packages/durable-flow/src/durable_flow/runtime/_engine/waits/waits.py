@@ -127,8 +127,8 @@ class Waits:
         if not self._replay.order.log.has_ended_sleep(call.key):  # the clock may have gone back
             is_open = due > self._records.claim.now()
             await self._listening.wait(call, Wait("time", call.key, due), hears_first=is_open)
-            if is_open:
-                await self._replay.cancellation.hold_sleep(call, due, self._sleep_ends)
+            if is_open and self._replay.cancellation.is_noticed:
+                await self._replay.cancellation.gate.hold_sleep(call, due, self._sleep_ends)
         self._sleep_ends.append(due)
 
     async def _fix_deadline(self, call: Call, record: str, end: timedelta | datetime) -> datetime:
@@ -285,7 +285,8 @@ class Waits:
             _by_hand.refuse_noted(self._workflow, self._records, key, returns, stored, read)
             return read
         except NotParsed as refused:
-            self._replay.cancellation.deliver_at_input(refused)
+            if self._replay.cancellation.is_noticed:
+                self._replay.cancellation.stage.deliver_at_input(refused)
             if self._records[key] is None:
                 refused.advice = (
                     "It was started without an input: delete it, then call `start(store, "
@@ -297,7 +298,8 @@ class Waits:
         self, call: Call, returns: Parser[T], timeout: timedelta | None, default: object
     ) -> Recorded:
         """Waits, and records a signal or the default. A client's answer is a record already."""
-        self._replay.cancellation.refuse_if_going_on(call)
+        if self._replay.cancellation.is_noticed:
+            self._replay.cancellation.reaction.refuse_if_swallowed(call)
         key = call.key
         due = None
         if timeout is not None:
@@ -417,7 +419,9 @@ class Waits:
             self._listening.wake_with_news()  # a rival's signal may have come first
             entries = self._records.entries(after)
             may_wait = wait and timeout != timedelta(0)
-            readable = cancellation.readable(call, entries, may_wait=may_wait)
+            readable = entries
+            if cancellation.is_noticed:
+                readable = cancellation.gate.readable(call, entries, may_wait=may_wait)
             if found := await self._refusals.read(readable, returns, limit):
                 typos = _by_hand.markers_for_messages(self._workflow, self._records, found, returns)
                 for marker, names in typos.items():

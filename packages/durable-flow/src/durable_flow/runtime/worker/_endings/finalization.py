@@ -18,7 +18,7 @@ from durable_core.engines.records import as_noted, command_line, kind_of, read_o
 from durable_core.errors import Fenced, Held, Unread
 from durable_core.keys import CANCEL, CANCELLED, ENDING, FAILED_SINCE_CANCEL, INBOX, WAITER
 from durable_flow.runtime._engine.added.missed import CancellationRefused
-from durable_flow.runtime._engine.cancellation.cancellation import cancel_children
+from durable_flow.runtime._engine.cancellation.children import cancel_children
 from durable_flow.runtime._engine.cancellation.ways_on import WaysOn
 from durable_flow.runtime._engine.order.overtaking import PositionNeeded
 from durable_flow.runtime._engine.passes import WorkerPass, prepare_restart
