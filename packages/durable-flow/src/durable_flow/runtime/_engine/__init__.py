@@ -18,7 +18,11 @@ package imports only the packages listed earlier:
 | `added/` | keeps a step that a deploy has added from changing the path of a replay |
 | `held/` | holds a step beside an abandoned child, or after the return |
 | `dry_run` | lets `replay` find the workflows that a worker would hold |
+| `revivable` | which failed calls a retry of the failed workflow runs again |
+| `names` | reserves the name of each call |
+| `admission` | when a call without a record may begin, or write |
 | `replay` | what every call does: it returns its record, or runs |
+| `results`, `retried` | reads the result of another workflow; reorders a step that runs again |
 | `listening/`, `versions` | what others record during a pass; `patched` |
 | `steps/`, `waits/`, `children/` | steps and retries; sleeps, signals and messages; children |
 | `patterns` | the calls that are made of other calls |

@@ -74,7 +74,7 @@ class Patterns:
         copies the items too, unless groups have all items.
         Test: `test_children_get_their_items_as_they_were_at_the_call`.
         """
-        self._replay.not_awaited.pop(key, None)
+        self._replay.names.mark_awaited(key)
         keys.check_limit(at_once, "at_once")
         if (queue := as_queue(queue)) is not None:
             keys.check_name(queue, f"the queue of {key!r}", workflow=self._workflow)
@@ -149,7 +149,7 @@ class Patterns:
                 f"run.reply() of workflow {self._workflow!r} was given {shortened(entry)}: it "
                 "takes an entry that run.receive() has returned since the last Again"
             )
-        self._replay.not_awaited.pop(keys.INPUT, None)  # where a call without a key is noted
+        self._replay.names.mark_awaited(keys.INPUT)  # where a call without a key is noted
         key = reply_key(entry.key)
         value = self._records.snapshot(key, as_sent(self._records.checkpointer, value))
         await self._steps.step(

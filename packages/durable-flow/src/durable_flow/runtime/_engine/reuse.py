@@ -20,18 +20,21 @@ class Reuse:
 
     Attributes:
         freed: How many times a name was freed. After each, a workflow may repeat what it did.
-        waits: The names of the calls that wait for a signal or a message.
     """
 
     def __init__(self) -> None:
         self.freed: int = 0
-        self.waits: set[str] = set()
+        self._waits: set[str] = set()  # see `mark_wait`
         self._freed_at: list[int] = []  # in `ticks`
         self._after_failure = 0  # `freed` after the last call that has failed
         self._after_work = 0  # and after the last interrupted call that was no wait
         self._last = ""  # the name that was freed last
         self._repeated: set[str] = set()  # the names that were called again
         self._reactions: set[str] = set()  # the calls that only its `except` block has made
+
+    def mark_wait(self, key: str) -> None:
+        """Marks a name as that of a call that waits for a signal or a message."""
+        self._waits.add(key)
 
     def freed_before_round(self, key: str, freed_then: int, then: Branch | None) -> int:
         """Returns `freed` as of the round of a loop to which an earlier call belongs.
@@ -72,7 +75,7 @@ class Reuse:
         self._last = key
         if has_failed:
             self._after_failure = self.freed
-        elif key not in self.waits:
+        elif key not in self._waits:
             self._after_work = self.freed
 
     def note_call(self, key: str, handled: BaseException | None, *, is_new: bool) -> None:
@@ -88,14 +91,14 @@ class Reuse:
     def is_retry(self, key: str, freed_then: int) -> bool:
         """Returns whether an ended call is repeated on the way to work that has not succeeded."""
         if self._after_failure > freed_then:
-            return not (key in self.waits and key in self._reactions)  # a step may be a fallback
-        is_on_the_way = key not in self.waits and key not in self._reactions
+            return not (key in self._waits and key in self._reactions)  # a step may be a fallback
+        is_on_the_way = key not in self._waits and key not in self._reactions
         return is_on_the_way and self._after_work > freed_then
 
     def advice(self, key: str, line: str) -> str:
         """Returns what `DuplicateStep` says of a call that is no retry."""
         remedy = "give each call its own name, in a loop with the index"
-        if key in self.waits:
+        if key in self._waits:
             remedy = (
                 "return Again between the waits, or receive messages under a new name each time"
             )

@@ -12,8 +12,9 @@ from durable_core import keys
 from durable_core.contract import Recorded
 from durable_flow.runtime._engine.added.ahead import calls_in, load_writers
 from durable_flow.runtime._engine.added.left_handlers import marked_calls
+from durable_flow.runtime._engine.names import Route
 from durable_flow.runtime._engine.records.records import Records
-from durable_flow.runtime._engine.replay import Replay, Route
+from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.suspension import Call
 
 
@@ -35,7 +36,7 @@ class Patches:
         replay = self._replay
         replay.calls.check_caller()
         keys.check_name(name, "the name of a patch", workflow=replay.workflow)
-        replay.not_awaited.pop(name, None)
+        replay.names.mark_awaited(name)
         record = keys.PATCH + name
         count = self._counts[name] = self._counts.get(name, 0) + 1
         key = record if count == 1 else f"{record} {count}"  # the order needs a key for each call
@@ -57,9 +58,9 @@ class Patches:
         """
         replay = self._replay
         if not replay.cancellation.is_noticed:
-            await replay.before_write(call, is_protectable=True)
+            await replay.admission.before_write(call, is_protectable=True)
         replay.calls.state.raise_if_over()
-        reached = replay.reached
+        reached = replay.names.reached
         is_before_handler = any(call not in reached for call in marked_calls(replay.records))
         is_past = is_before_handler or bool(await unreached_calls(replay.records, reached))
         return await replay.records.record(record, not is_past)

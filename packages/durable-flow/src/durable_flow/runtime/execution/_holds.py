@@ -56,7 +56,7 @@ async def free_all(store: object, records: HoldersNotes, kept: Collection[Held] 
 async def free_ended(active: ActivePass, *, has_failed: bool = False) -> None:
     """Frees the slots that a workflow does not need during a pause, or until a retry."""
     records = active.records
-    if (pass_holds := active.replay.holds) is not None:
+    if (pass_holds := active.replay.admission.holds) is not None:
         now = records.claim.now()
         is_due = any(
             wait.due is not None and wait.due <= now for wait in active.calls.state.suspended
@@ -69,7 +69,7 @@ async def free_ended(active: ActivePass, *, has_failed: bool = False) -> None:
 async def _free_unreached(active: ActivePass, *, has_failed: bool) -> None:
     records = active.records
     claim = records.claim
-    pass_holds = active.replay.holds
+    pass_holds = active.replay.admission.holds
     unfreed = open_holds(records, records.hold_markers)
     unreached = [
         held for held in unfreed if pass_holds is None or not pass_holds.has_reached(held.key)
@@ -77,7 +77,7 @@ async def _free_unreached(active: ActivePass, *, has_failed: bool) -> None:
     if not unreached:
         return
     blocks = {held.key for held in unreached}
-    lies_ahead = set(calls_in(records.loaded).values()) - {*active.replay.reached, *blocks}
+    lies_ahead = set(calls_in(records.loaded).values()) - {*active.replay.names.reached, *blocks}
     reached = [held for held in unfreed if held.key not in blocks]
     in_use = {held.limit for held in reached}
     awaited = {held.limit for held in reached if held.key not in records}

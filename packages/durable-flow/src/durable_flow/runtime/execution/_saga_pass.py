@@ -116,7 +116,7 @@ class SagaPass:
 
     def line_of_caller(self) -> str:
         """Returns the application's line that has called flow, or `""`."""
-        frames = self._replay.cancellation.cleanups.frames_of_caller()
+        frames = self._replay.cleanups.frames_of_caller()
         return first_line_outside("durable_flow", frames)
 
     def handlers_around_caller(self) -> frozenset[object]:
@@ -129,7 +129,7 @@ class SagaPass:
         return self._cleanup_around_caller() is not None
 
     def _cleanup_around_caller(self) -> Cleanup | None:
-        cleanups = self._replay.cancellation.cleanups
+        cleanups = self._replay.cleanups
         own = cleanup_in(cleanups.frames_of_caller())
         return own or cleanups.around_task(self._calls.current_task())
 
@@ -219,7 +219,7 @@ class SagaPass:
 
         Either way the call has the same position in the order, and no cancellation lands on it.
         """
-        self._replay.reserve(key, is_protectable=True)
+        self._replay.names.reserve(key, is_protectable=True)
         await self._replay.in_order(key, sleep(0))
 
     async def record_announced(self, key: str, value: object) -> None:
@@ -245,7 +245,7 @@ class SagaPass:
 
     async def before_write(self, call: Call) -> None:
         """Waits until such a call may change something."""
-        await self._replay.before_write(call, is_protectable=True)
+        await self._replay.admission.before_write(call, is_protectable=True)
 
     async def wait(self, call: Call, wait: Wait) -> None:
         """Makes such a call wait."""
@@ -265,7 +265,7 @@ class SagaPass:
 
     async def record_late(self) -> None:
         """Writes the records that wait for the workflow's next call."""
-        await self._replay.record_empty_reads()
+        await self._replay.admission.record_empty_reads()
 
     async def calls_ahead(self) -> list[str]:
         """Returns the recorded calls that the replay has neither reached nor passed."""
@@ -292,7 +292,7 @@ class SagaPass:
 
         By default that is the calling task.
         """
-        self._replay.cancellation.cleanups.declare(task or self._calls.current_task(), line)
+        self._replay.cleanups.declare(task or self._calls.current_task(), line)
 
     def note_finishing(self) -> None:
         """Has the history show which children are running in a block that calls `finish`."""
@@ -335,7 +335,7 @@ class SagaPass:
 
     def leave_handlers(self) -> None:
         """Ends the protection of the calling task, if only `except` blocks have given it."""
-        cleanup = self._replay.cancellation.cleanups.around_task(self._calls.current_task())
+        cleanup = self._replay.cleanups.around_task(self._calls.current_task())
         if cleanup is not None and cleanup.handlers.issuperset(cleanup.blocks):
             self.protect(None)
 

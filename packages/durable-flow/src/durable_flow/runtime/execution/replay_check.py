@@ -32,7 +32,6 @@ from durable_core.errors import (
 )
 from durable_flow.runtime._claim import Claim
 from durable_flow.runtime._engine.added.ahead import calls_in
-from durable_flow.runtime._engine.dry_run import DryRun
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.versions import unreached_calls
 from durable_flow.runtime._failure_report import list_names
@@ -156,11 +155,11 @@ async def replay[E](
     stopper = _Stopper(records, waiting)
     active = ActivePass(records, interceptor=stopper)
     active.replay.required.paused_in = store
-    dry_run = active.replay.dry_run = DryRun(active.replay.required)
+    dry_run = active.replay.admission.begin_dry_run()
     ending, held, problems = await _execute(active, function, timeout, outcome)
     asked = [wait.key for wait in active.calls.state.suspended if wait.kind == "value"]
     new = _new_calls([*stopper.stopped, *(active.early.asked if held else asked)], history, waiting)
-    unread = tuple(await unreached_calls(active.records, active.replay.reached))
+    unread = tuple(await unreached_calls(active.records, active.replay.names.reached))
     new_waits = [key for key in new if key in dry_run.waits or key in active.early.asked]
     left = _waits_left(waiting, new, active)
     if held is not None:
@@ -268,7 +267,7 @@ def _unread_ahead[E](
     """
     ahead: list[str] = []
     for key, call in reversed(calls_in(active.records.loaded).items()):
-        if call in active.replay.reached and key not in active.records.written:
+        if call in active.replay.names.reached and key not in active.records.written:
             break
         if call in unread and (key.startswith(_OF_WAITS) or not knows_waits):
             ahead.insert(0, call)
@@ -304,7 +303,7 @@ def _waits_left[E](
     )
     if not has_only_new_waits or has_new_patch:
         return ()
-    reached = active.replay.reached
+    reached = active.replay.names.reached
     return tuple(wait.key for wait in waiting if wait.kind == "value" and wait.key not in reached)
 
 

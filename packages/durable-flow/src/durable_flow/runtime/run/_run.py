@@ -103,7 +103,7 @@ class Run(SmallRun[E_contra]):
         self._pass = active
         self._steps = active.steps
         self._records = active.records
-        self._not_awaited = active.replay.not_awaited
+        self._not_awaited = active.replay.names.not_awaited
         self.rejections: Rejections = active.rejections
         """For libraries that make steps. `add(key, attempt)` rejects a step's recorded result, if
         the workflow then fails before its next call. After that, `key in run.rejections` is true.
@@ -131,7 +131,7 @@ class Run(SmallRun[E_contra]):
 
         For example, these are the keys of steps that you have removed from the code.
         """
-        return self._pass.replay.unasked
+        return self._pass.replay.names.unasked
 
     def idempotency_key(self, key: str) -> str:
         """Returns an idempotency key for a request to another service.

@@ -58,7 +58,6 @@ class RequiredCalls:
 
     Attributes:
         held: The calls that wait, by the required call that they wait for.
-        freed: The names that this pass may use again, also for another kind of call.
         is_past_history: Whether the replay has reached or passed every recorded result.
         paused_in: The store that knows the waits of the last pause. A worker sets it.
     """
@@ -75,6 +74,8 @@ class RequiredCalls:
         cancellation: Cancellation,
         called: Collection[str],
         ahead: HistoryAhead,
+        *,
+        is_past_history: bool,
     ) -> None:
         self._calls = calls
         self._records = records
@@ -85,8 +86,8 @@ class RequiredCalls:
         self._called = called
         self._ahead = ahead
         self.held: dict[str, list[Call]] = {}
-        self.freed: set[str] = set()
-        self.is_past_history: bool = False
+        self._freed: set[str] = set()  # see `allow_other_kind`
+        self.is_past_history = is_past_history
         self._unadmitted: dict[str, None] = {}  # held or being judged, or cancelled meanwhile
         self._of_other_kind: list[Result] = []  # not judged yet, and perhaps only answers
 
@@ -139,9 +140,13 @@ class RequiredCalls:
             await self._refuse_other_kind(call)
             await self._admit_new(call)
 
+    def allow_other_kind(self, key: str) -> None:
+        """Lets this pass use a name that is free again, also for another kind of call."""
+        self._freed.add(key)
+
     async def _refuse_other_kind(self, call: Call) -> None:
         """Ends the pass if a step has become a child under its name, or the like."""
-        if call.key not in self.freed:
+        if call.key not in self._freed:
             self._of_other_kind += self._ahead.results_of_other_kind(call.key)
         if self._of_other_kind:
             await self._judge_kinds()
@@ -258,6 +263,15 @@ class RequiredCalls:
                 for call in self.held.pop(required):
                     call.go_on()
 
+    async def check_end(self, error: BaseException | None) -> None:
+        """Raises if a pass ends without a call that it must reach. `error` is the function's."""
+        if self._calls.state.suspended:
+            self._check_suspension()
+        elif self._calls.state.has_returned:
+            await self._check_return()
+        elif isinstance(error, Exception):
+            await self._check_failure(error)
+
     async def _wait_for_order(self) -> None:
         if self._order.delays_steps:
             await self._order.admit()
@@ -273,7 +287,7 @@ class RequiredCalls:
 
     # The pass ends
 
-    async def check_return(self) -> None:
+    async def _check_return(self) -> None:
         """Raises if the workflow function has returned without a required call."""
         required = self._find_follower(None) if self.is_ordinary_turn else None
         if (
@@ -285,7 +299,7 @@ class RequiredCalls:
         if required is not None:
             raise self._refuse("return", required)
 
-    async def check_failure(self, error: Exception) -> None:
+    async def _check_failure(self, error: Exception) -> None:
         """Raises if an error would fail the workflow before its history. [RUN-HISTORY-FAILURE]"""
         if self.is_past_history or not self.is_ordinary_turn:
             return
@@ -294,7 +308,7 @@ class RequiredCalls:
             action = f"fail ({reason_of(error)[:_LONGEST_CAUSE]})"
             raise self._refuse(action, ahead) from error
 
-    def check_suspension(self) -> None:
+    def _check_suspension(self) -> None:
         """Raises if a call is still held, unless the replay has only waited for a shared lock."""
         if not self._calls.has_waited_for_shared and (refusal := self._refuse_held()):
             raise refusal

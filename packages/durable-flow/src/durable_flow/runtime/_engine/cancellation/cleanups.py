@@ -48,6 +48,7 @@ from durable_core.contract import Wait
 from durable_core.engines.failures import leaves, step_of
 from durable_core.errors import StepFailed
 from durable_flow.runtime import history
+from durable_flow.runtime._engine.branches import branch
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Calls, is_gate
 from durable_flow.runtime._functions.scope import scope
@@ -57,6 +58,7 @@ from durable_flow.runtime._introspection.cleanup_blocks import (
     first_line_of,
     frames_from,
     has_left_cleanup,
+    line_at,
     running_frames,
     waiting_frames,
 )
@@ -211,6 +213,13 @@ class Cleanups:
         frames = self.frames_of_caller()
         frames += [] if creator is None else waiting_frames(creator)
         return first_line_of([*frames, *frames_from(self.thread)])
+
+    def line_to_report(self) -> str:
+        """Returns the line of the running task's call, or the line that has made it a task."""
+        place = branch.get(None)
+        created_at = "" if place is None or place.site is None else line_at(place.site)
+        line = self.line_of_call(None) or created_at
+        return line or self.line_of_call(self._calls.main_task) or "the workflow function"
 
     # Which steps are protected
 

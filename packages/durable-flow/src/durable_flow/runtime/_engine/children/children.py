@@ -38,7 +38,9 @@ from durable_flow.runtime._engine.children.options import ChildOptions
 from durable_flow.runtime._engine.children.revived import RevivedCall
 from durable_flow.runtime._engine.children.siblings import has_working_siblings
 from durable_flow.runtime._engine.listening.listening import Listening
-from durable_flow.runtime._engine.replay import Replay, Route
+from durable_flow.runtime._engine.names import Route
+from durable_flow.runtime._engine.replay import Replay
+from durable_flow.runtime._engine.results import read_child_result
 from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime._hold_slots import as_enclosing
 from durable_flow.runtime._introspection.uncancellable import until_done
@@ -114,8 +116,8 @@ class Children:
         if returns is not None:
             check_parser(returns)
         self._records.reserve(keys.CHILD, key)
-        await self._replay.before_reserve(key, child, value)
-        route = self._replay.reserve(key, child, value)
+        await self._replay.names.before_reserve(key, child, value)
+        route = self._replay.names.reserve(key, child, value)
         self._replay.abandoned.forget(child)
         self._replay.note_effect(key)
         if keys.CHILD + key not in self._records or is_start_requested(self._records, key):
@@ -170,12 +172,12 @@ class Children:
                     revived = RevivedCall(replay, self._listening, durable, key, child)
                     await replay.execute(key, key, revived.execute)
                 end = self._end_since_revival(key)
-            replay.just_failed.add(key)
+            replay.revivable.add(key)
         match end:
             case {"value": object() as result}:
                 if returns is None:
                     return cast("T", result)
-                return replay.read_child_result(key, returns, result)
+                return read_child_result(replay, key, returns, result)
             case failure:
                 raise step_failed(self._workflow, key, failure)
 
@@ -208,8 +210,8 @@ class Children:
         while keys.CHILD + key not in self._records:
             if forbids_starts(self._records):
                 await self._wait_for_deletion(call)
-            await self._replay.before_write(call, is_child=True)
-            await self._replay.before_effect(call)
+            await self._replay.admission.before_write(call, is_child=True)
+            await self._replay.admission.before_effect(call)
             await mark_child(call, self._records, self._replay.calls)
             await self._note_start(key, start)
             end = await self._start_to_completion(key, self._with_notes(start))
@@ -270,7 +272,7 @@ class Children:
         return replace(start, note=with_context(note, context))
 
     def _note_of_holds(self) -> dict[str, object]:
-        holds = as_enclosing(self._replay.holds)
+        holds = as_enclosing(self._replay.admission.holds)
         around = [] if holds is None else holds.holds_around()
         return note_for_child(self._workflow, self._records, around)
 

@@ -183,7 +183,7 @@ class DroppedChildren:
             if drop is None or not self._is_started(key, drop.child):
                 continue
             if self._may_be_running(key, drop.child):
-                await replay.record_empty_reads()
+                await replay.admission.record_empty_reads()
                 if replay.order.log.saved < drop.changes:
                     await replay.order.log.save()
                 await replay.records.claim.insist(key, partial(self._send, key, drop.child))

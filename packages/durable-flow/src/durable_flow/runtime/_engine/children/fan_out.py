@@ -27,6 +27,7 @@ from durable_flow.runtime._engine.children.children import Children
 from durable_flow.runtime._engine.children.group_input import WITH_OPTIONS, split_head
 from durable_flow.runtime._engine.children.options import ChildOptions
 from durable_flow.runtime._engine.replay import Replay
+from durable_flow.runtime._engine.results import read_child_result
 from durable_flow.runtime.history._child_ids import GROUP_CALL, ITEM_CALL
 
 _MOST_CHILDREN = 50
@@ -135,7 +136,7 @@ class FanOut:
             key = ITEM_CALL.format(key=self._key, number=number)
             match end:
                 case {"value": object() as value}:
-                    results.append(self._replay.read_child_result(key, returns, value))
+                    results.append(read_child_result(self._replay, key, returns, value))
                 case _:
                     results.append(step_failed(workflow, key, end))
         return results
@@ -169,11 +170,11 @@ class FanOut:
         unfinished = len(self._failures) + self._ends.count(None)
         has_room = not groups and unfinished <= slots  # for the failed children beside all others
         if has_room or not is_cut_off:
-            self._replay.replaced -= {failed.key for failed in self._failures.values()}
+            self._replay.revivable.include(failed.key for failed in self._failures.values())
         if self._failures and not self._batch.settings["return_failures"]:
             # so that reviving this workflow revives them
             for failed in self._failures.values():
-                self._replay.just_failed.add(failed.key)
+                self._replay.revivable.add(failed.key)
                 self._replay.note_step_failed(failed.key)
             raise self._failures[min(self._failures)]
         return self._ends
@@ -231,7 +232,7 @@ class FanOut:
         The call would run again while others use its slots.
         Test: `test_a_group_is_not_revived_while_others_use_its_slots`.
         """
-        self._replay.replaced |= {failed.key}
+        self._replay.revivable.exclude(failed.key)
         self._failures[positions.start] = failed
         end = history.RecordedFailure(failed.kind, failed.message).as_record()
         end |= as_field(details_of(failed))

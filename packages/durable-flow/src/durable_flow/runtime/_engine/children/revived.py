@@ -88,7 +88,7 @@ class RevivedCall:
         """Revives the child if needed, and waits until its new end is recorded."""
         result = partial(self._durable.result, self._child)
         while True:
-            await self._replay.before_write(call)
+            await self._replay.admission.before_write(call)
             ended = await self._insist(self._look)
             has_no_result = ended is not None and "value" not in history.child_end_record(ended)
             if has_no_result and self._replay.cancellation.is_noticed:
@@ -112,7 +112,7 @@ class RevivedCall:
         result, so that an end between the two reads is not missed.
         """
         durable = self._durable
-        self._replay.looks.pop(self._key, None)
+        self._replay.revivable.cancel_look(self._key)
         catalog = cast("object", durable)  # keeps pyright from narrowing `durable`
         listed = await listed_in(catalog, self._child) if offers(catalog, Catalog) else None
         ended = Sealer.of(durable).reveal(await durable.result(self._child))
@@ -141,7 +141,7 @@ class RevivedCall:
         quiet_for = now - max(filter(None, activity), default=now)
         waited = now - (waiting_since(self._records, self._key) or now)
         interval = max(_SOONEST_LOOK, quiet_for, min(waited, _LATEST_LOOK_IF_BUSY))
-        self._replay.looks[self._key] = now + min(interval, _LATEST_LOOK)
+        self._replay.revivable.plan_look(self._key, now + min(interval, _LATEST_LOOK))
 
     def _end_without_records(self) -> Failed:
         return Failed(f"{self._child!r} was deleted, or has finished and passed its retention")

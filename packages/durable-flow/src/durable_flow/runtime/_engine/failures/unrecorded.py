@@ -119,6 +119,10 @@ class Unrecorded:
         self.raised[step].caught[-1].is_repeated = True
         return True
 
+    def end_repetition(self, step: str) -> None:
+        """Takes back the repetition of a step, which has failed again or was cancelled."""
+        self.repeating.discard(step)
+
     def note_recorded(self, step: str, error: Exception, is_for_cleanup: bool) -> None:
         """Notes an exception that has a record, from this pass or an earlier pass."""
         self.recorded[step] = error

@@ -24,17 +24,17 @@ class GatesOfPass:
 
     @property
     def guard(self) -> Guard | None:
-        return self._replay.holds
+        return self._replay.admission.holds
 
     def install(self, guard: Guard, /) -> None:
-        installed = self._replay.holds
+        installed = self._replay.admission.holds
         if installed is not None and installed is not guard:
             raise Misconfigured(
                 f"workflow {self._records.workflow!r} has the guard {type(installed).__name__}, "
                 f"and cannot also have {type(guard).__name__}: `run.hold` needs the only guard of "
                 "a pass, so use a step's limit= for one of them"
             )
-        self._replay.holds = guard
+        self._replay.admission.install_guard(guard)
 
     @property
     def is_over(self) -> bool:
@@ -88,7 +88,7 @@ class GatesOfPass:
 
         Test: `test_a_cleanup_gets_the_slot_of_a_sibling_that_is_cancelled_too`.
         """
-        self._replay.cancellation.cleanups.protected.pop(call.key, None)
+        self._replay.cleanups.protected.pop(call.key, None)
         return self._replay.cancellation.gate_for(_own(call))
 
 

@@ -9,6 +9,7 @@ from durable_core.engines.stores import thresholds
 from durable_core.errors import Misconfigured, NotParsed
 from durable_flow.runtime._engine.passes import ActivePass
 from durable_flow.runtime._engine.replay import Route
+from durable_flow.runtime._engine.results import reading_result
 from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime.hooks.wait import Found, Pause
 
@@ -29,11 +30,11 @@ class WaitsOfPass:
         return interceptor is not None and interceptor.answers_for_others
 
     def parsing(self, result: object, /) -> AbstractContextManager[None]:
-        return self._replay.reading_result(result)
+        return reading_result(self._replay, result)
 
     async def call(self, key: str, look: _Look, /, *, other: str = "") -> object:
-        await self._replay.before_reserve(key, WaitsOfPass, other)
-        route = self._replay.reserve(key, WaitsOfPass, other)
+        await self._replay.names.before_reserve(key, WaitsOfPass, other)
+        route = self._replay.names.reserve(key, WaitsOfPass, other)
         self._replay.abandoned.forget(other)
         work = self._resolve(key, route, look, other)
         return await self._replay.in_order(key, work, is_wait=True)
@@ -49,7 +50,7 @@ class WaitsOfPass:
 
     async def _wait_and_record(self, call: Call, look: _Look, other: str) -> Recorded:
         replay = self._replay
-        await replay.before_write(call)
+        await replay.admission.before_write(call)
         await replay.required.admit_wait(call)
         await replay.required.mark_if_inner(call)
         while isinstance(seen := await self._look(look), Pause):
@@ -58,7 +59,7 @@ class WaitsOfPass:
             replay.order.note_arrived(call.key, seen.cause)
         elif seen.cause is not None:
             replay.order.note_overdue(call.key, seen.cause)
-        await replay.before_write(call)
+        await replay.admission.before_write(call)
         with thresholds.copying() if other else nullcontext():
             return await self._records.record(call.key, seen.value)
 

@@ -240,7 +240,7 @@ class Listening:
         if not is_pending or order.head is not None:
             return outside
         cleanup = self._records.after(keys.CANCELLED) if keys.CANCELLED in self._records else ()
-        is_replayed = all(key in cleanup for key in self._replay.unasked)
+        is_replayed = all(key in cleanup for key in self._replay.names.unasked)
         if not is_replayed and not order.exists:
             return outside
         # the order has each sleep that a recorded call follows, but not each handover of a lock

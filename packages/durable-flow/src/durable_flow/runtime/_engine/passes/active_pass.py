@@ -74,6 +74,7 @@ from durable_flow.runtime._engine.patterns import Patterns
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.records.rejections import Rejections
 from durable_flow.runtime._engine.replay import Replay
+from durable_flow.runtime._engine.retried import record_positions
 from durable_flow.runtime._engine.steps.steps import Steps
 from durable_flow.runtime._engine.suspension import Calls
 from durable_flow.runtime._engine.versions import Patches
@@ -190,7 +191,7 @@ class ActivePass[E = Never]:
     @property
     def has_unrecorded_reads(self) -> bool:
         """Whether a read of the inbox found nothing, and that is not recorded yet."""
-        return bool(self.replay.empty_reads)
+        return bool(self.replay.admission.empty_reads)
 
     @property
     def is_cancellation_delivered(self) -> bool:
@@ -199,11 +200,11 @@ class ActivePass[E = Never]:
 
     async def record_empty_reads(self) -> None:
         """Records the reads of the inbox that found nothing. [RUN-RECEIVE-NONE]"""
-        await self.replay.record_empty_reads()
+        await self.replay.admission.record_empty_reads()
 
     async def reset_attempts(self, error: BaseException | None = None) -> None:
         """Resets the attempts of the calls that made the workflow fail, for a revival."""
-        await self.replay.reset_attempts(error)
+        await self.replay.revivable.reset_attempts(error)
 
     @property
     def retrying(self) -> tuple[str, str] | None:
@@ -225,7 +226,7 @@ class ActivePass[E = Never]:
         If this version raised `Cancelled` at "quote", nothing would refund the charge.
         Test: `test_code_that_cannot_parse_a_record_leaves_the_cleanup_to_code_that_can`.
         """
-        return self.waits_for_other_code and bool(self.replay.unasked)
+        return self.waits_for_other_code and bool(self.replay.names.unasked)
 
     def argument_holders(self) -> list[object]:
         """Returns the holders of the functions, arguments and exceptions of calls, for `sharing`.
@@ -234,7 +235,8 @@ class ActivePass[E = Never]:
         """
         failures = (self._failures, self._failures.unrecorded)
         replay = self.replay
-        holders = [replay, replay.missed, replay.required, replay.telling, self.steps, *failures]
+        of_names = (replay.names, replay.admission, replay.missed, replay.required, replay.telling)
+        holders = [replay, *of_names, self.steps, *failures]
         cancelled: list[object] = [self.calls.retrieve_at_close]
         if self._cancellation.is_noticed:
             cancelled += self._cancellation.reaction.holders
@@ -265,8 +267,8 @@ class ActivePass[E = Never]:
     def _result_of[T](self, outcome: Finished[T] | tuple[Wait, ...]) -> PassResult[T]:
         unasked: tuple[str, ...] = ()
         if isinstance(outcome, Finished):
-            unasked = self.replay.unasked
-            self.replay.forget_functions()
+            unasked = self.replay.names.unasked
+            self.replay.names.forget_functions()
         return PassResult(outcome, self._hidden, unasked, self.waits.seen)
 
     # A kept pass, for the worker [RUN-CACHE]
@@ -325,7 +327,7 @@ class ActivePass[E = Never]:
             await until_done(keeping.stopped, self.calls.cancel)
             if self._state.is_kept:
                 await self.replay.order.log.save()
-                await self.replay.record_empty_reads()
+                await self.replay.admission.record_empty_reads()
                 await self.replay.late_shields.save()
                 await self._dropped.cancel_settled()
                 await self._start_lost_children()
@@ -378,7 +380,7 @@ class ActivePass[E = Never]:
             if self._cancellation.is_noticed:
                 await self._check_missed_calls(task)
             if not needs_next_pass and self._state.lost is None and self._state.aborted is None:
-                await self.replay.check_required_calls(self._ending_of(task))
+                await self.replay.required.check_end(self._ending_of(task))
             await self._write_closing_records(task)
             self.replay.held.raise_if_any()  # after the order, or a retry could go another way
             if needs_next_pass:
@@ -444,7 +446,7 @@ class ActivePass[E = Never]:
         waited = self._collected.failed if self._collected.has_waited else ()
         collected = [key for key in waited if self.replay.followers.of_call(key) is None]
         if any(isinstance(leaf, StepFailed) and leaf.key in collected for leaf in leaves(error)):
-            self.replay.just_failed.update(collected)
+            self.replay.revivable.add(*collected)
             failed = failed_calls(
                 self._cancellation,
                 self.records,
@@ -478,7 +480,7 @@ class ActivePass[E = Never]:
             if order.is_unsaved and self._is_ending_final(task):
                 await order.log.save()
             if isinstance(self._state.aborted, PositionNeeded) and not self._state.lost:
-                await self.replay.record_positions()  # [RUN-ORDER-RETRIED]
+                await record_positions(self.replay)  # [RUN-ORDER-RETRIED]
             if self.replay.late_shields.is_unsaved and not self._state.lost:
                 await self.replay.late_shields.save()
             if self._dropped.pending:
@@ -547,7 +549,7 @@ class ActivePass[E = Never]:
 
     async def record_suspension(self) -> None:
         """Writes the records that a suspending pass needs before ending."""
-        await self.replay.record_empty_reads()
+        await self.replay.admission.record_empty_reads()
         await self._cancellation.choose_call()
         self._state.suspended += self.replay.order.deadlines.waits
 
@@ -581,7 +583,7 @@ class ActivePass[E = Never]:
             self.records,
             error,
             self.called,
-            self.replay.just_failed,
+            self.replay.revivable.just_failed,
             may_be_outdated=self.may_be_outdated,
         )
 
@@ -600,7 +602,7 @@ class ActivePass[E = Never]:
         try:
             try:
                 value = await call_workflow_function(
-                    function, run, self._workflow, self.replay.not_awaited
+                    function, run, self._workflow, self.replay.names.not_awaited
                 )
             except BaseException as ending:
                 await self._before_failure(ending)
@@ -705,7 +707,7 @@ class ActivePass[E = Never]:
                     f"the function of workflow {self._workflow!r} was cancelled, or suspended, by "
                     "itself"
                 )
-            check_all_awaited(self.replay.not_awaited, self._workflow)
+            check_all_awaited(self.replay.names.not_awaited, self._workflow)
             # only the plain form of a `T`: the reader of the result parses it
             return Finished(cast(T, self._as_stored(task.result())))
         finally:

@@ -180,7 +180,7 @@ class HeadStart(StepTables):
         """Stands for that part of a pass. An attribute would be a reference cycle."""
         return self
 
-    calls = waits = replay = steps
+    calls = waits = replay = names = steps
 
     def set_policy(self, key: str, policy: StepPolicy, /) -> None:
         """Implements `Attempts.set_policy`."""

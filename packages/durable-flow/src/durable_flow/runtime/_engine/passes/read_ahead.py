@@ -79,14 +79,14 @@ class ReadAhead[E = Never]:
         handled = sys.exception()
         where = None if handled is None else (handled, blocks_around_caller(None))
         self._replay.failures.thread = where
-        self._replay.cancellation.cleanups.thread = current_frame()
+        self._replay.cleanups.thread = current_frame()
 
     def catch_up(self) -> None:
         """Lets the run know of the steps that `take` has replayed."""
         self._replay.failures.thread_at_rest.set()
         taken, self._taken = self._taken, []
         for key, function, args in taken:
-            self._replay.reserve(key, function, args)
+            self._replay.names.reserve(key, function, args)
             self._replay.followers.note_call(key, function, None)
             if self._records.events is not None:
                 self._records.events.emit_replayed(key)

@@ -46,7 +46,7 @@ async def end_siblings(replay: Replay, error: BaseException, *, may_be_outdated:
         task.get_context()[branch].follows_bug |= may_be_bug(next(leaves(error)))
         if replay.cancellation.is_noticed:  # it gets no `Cancelled` [RUN-CANCEL-REFUSED]
             replay.cancellation.unreached.note_at_gate(waiting_frames(task))
-    protected = replay.cancellation.cleanups.protected
+    protected = replay.cleanups.protected
     before = set(protected)
     try:
         await _cancel_from_above(tasks)
@@ -77,7 +77,7 @@ def _is_final(replay: Replay, error: BaseException, *, may_be_outdated: bool) ->
         replay.records,
         error,
         replay.called,
-        replay.just_failed,
+        replay.revivable.just_failed,
         may_be_outdated=False,
     )
     return not told

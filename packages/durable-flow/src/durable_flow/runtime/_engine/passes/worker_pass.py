@@ -79,8 +79,8 @@ class WorkerPass[E = Never](ActivePass[E]):
 
     @property
     def reached(self) -> Collection[str]:
-        """Is `Replay.reached`."""
-        return self.replay.reached
+        """Is `Names.reached`."""
+        return self.replay.names.reached
 
     @property
     def open_questions(self) -> tuple[Wait, ...] | None:
@@ -119,17 +119,17 @@ class WorkerPass[E = Never](ActivePass[E]):
     @property
     def has_ended_holds(self) -> bool:
         """Whether a block of `run.hold` has ended, and the pass goes on with a step outside."""
-        holds = self.replay.holds
+        holds = self.replay.admission.holds
         return holds is not None and holds.is_unsettled and self._is_busy_with_step
 
     async def free_ended_holds(self) -> None:
         """Frees the slots of such blocks."""
-        if self.replay.holds is not None:
-            await self.replay.holds.settle()
+        if self.replay.admission.holds is not None:
+            await self.replay.admission.holds.settle()
 
     def has_left(self, held: Held) -> bool:
         """Returns whether the workflow has left the block of a hold without an exception."""
-        holds = as_enclosing(self.replay.holds)
+        holds = as_enclosing(self.replay.admission.holds)
         return holds is not None and holds.has_left(held)
 
     @property
@@ -219,18 +219,18 @@ class WorkerPass[E = Never](ActivePass[E]):
         return self._failures.advice
 
     def refusal_of(self, error: BaseException | None) -> Refusal | None:
-        """Is `Replay.refusal_of`."""
-        return self.replay.refusal_of(error)
+        """Is `Revivable.refusal_of`."""
+        return self.replay.revivable.refusal_of(error)
 
     @property
     def just_failed(self) -> set[str]:
         """The calls after whose failure the workflow has made no further call."""
-        return self.replay.just_failed
+        return self.replay.revivable.just_failed
 
     @property
     def looks(self) -> Mapping[str, datetime]:
         """When the calls that wait for revived children ask for them again, by name."""
-        return self.replay.looks
+        return self.replay.revivable.looks
 
     @property
     def rejected_results(self) -> int:
@@ -252,7 +252,7 @@ class WorkerPass[E = Never](ActivePass[E]):
         """Records what a retry, or `revive`, has to know of a pass that has failed."""
         await self.rejections.record()
         if is_permanent:
-            await self.replay.reset_attempts(error, reason)
+            await self.replay.revivable.reset_attempts(error, reason)
             if error is not None:
                 await note_failed_cleanup(self.records, error)
 
@@ -301,7 +301,7 @@ class WorkerPass[E = Never](ActivePass[E]):
         if running := self._unreached_in_shield():
             return f"it has reached {running[0]!r}, whose child is running in a shield"
         children = (key for key in self.records.children() if key not in called)
-        if unread := [*self.replay.unasked, *children]:
+        if unread := [*self.replay.names.unasked, *children]:
             return f"it has reached {unread[0]!r}, which may have to be undone"
         return None
 

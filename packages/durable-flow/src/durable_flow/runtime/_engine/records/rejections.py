@@ -40,6 +40,10 @@ class Rejections:
         """Rejects the result of a step, which was this attempt to get a usable result."""
         self.pending[key] = attempt
 
+    def withdraw(self) -> None:
+        """Drops the pending rejections, because the workflow has made another call."""
+        self.pending.clear()
+
     @property
     def failures(self) -> int:
         """How many results in a row were unusable.

@@ -23,7 +23,7 @@ class LateSteps:
 
     def note_failure(self, key: str) -> None:
         """Notes that a step raises in the running task."""
-        self._failed[key] = self._replay.line_of_call()
+        self._failed[key] = self._replay.cleanups.line_to_report()
 
     def warn_of_failure(self, error: BaseException) -> None:
         """Logs the late steps for which the workflow fails."""

@@ -34,7 +34,9 @@ class Neighbours:
 
     def note_failure(self, key: str) -> None:
         """Notes that such a step raises in the running task."""
-        self._failures[key] = _Failure(self._replay.line_of_call(), len(self._interrupted))
+        self._failures[key] = _Failure(
+            self._replay.cleanups.line_to_report(), len(self._interrupted)
+        )
 
     def note_cancelled(self, key: str) -> None:
         """Notes that a step was cancelled while running. The function may have returned anyway."""

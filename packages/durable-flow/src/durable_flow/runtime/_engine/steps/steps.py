@@ -23,7 +23,9 @@ from durable_flow.runtime import history
 from durable_flow.runtime._engine.cancellation.shield_marks import mark_shield
 from durable_flow.runtime._engine.failures.followers import only_reports
 from durable_flow.runtime._engine.listening.listening import Listening
-from durable_flow.runtime._engine.replay import Replay, Route
+from durable_flow.runtime._engine.names import Route
+from durable_flow.runtime._engine.replay import Replay
+from durable_flow.runtime._engine.retried import let_overtake
 from durable_flow.runtime._engine.steps.attempt import StepAttempt
 from durable_flow.runtime._engine.steps.cancellable import CancellableSteps
 from durable_flow.runtime._engine.steps.commits import Commit
@@ -134,7 +136,7 @@ class Steps[E = Never](StepTables[E]):
         parse = self._last_parser
         replay = self._replay
         if replay.skipped and key in replay.skipped and not replay.cancellation.is_delivered:
-            replay.not_awaited.pop(key, None)
+            replay.names.mark_awaited(key)
             return None
         if (transaction := attempted.get()) is not None and key in self._records:
             transaction.check_replayed_step(self._workflow, key, function, args)
@@ -143,12 +145,12 @@ class Steps[E = Never](StepTables[E]):
             replay.cancellation.allow_interruption(key)
         is_open = type(key) is str and key in replay.order.parking.by_key
         if is_open or self._records.has_failures:  # most steps save the call
-            await replay.before_reserve(key, function, args)
-        route = replay.reserve(key, function, args, is_protectable=not is_cancellable)
+            await replay.names.before_reserve(key, function, args)
+        route = replay.names.reserve(key, function, args, is_protectable=not is_cancellable)
         replay.note_effect(key, function)
         try:
             if route is Route.VIA_GATE or not replay.order.is_alone(key):
-                replay.note_retried(key, (key,))
+                let_overtake(replay, key, (key,))
                 result = replay.resolve(
                     key, key, route, parse, self._run_attempts, function, args, options, parse
                 )
@@ -174,9 +176,9 @@ class Steps[E = Never](StepTables[E]):
         """Notes that a step raises an error in the workflow."""
         if isinstance(error, asyncio.CancelledError):
             if counts_lost(options):
-                self._replay.interrupted.add(key)
+                self._replay.revivable.mark_interrupted(key)
             return
-        self._replay.interrupted.discard(key)
+        self._replay.revivable.unmark_interrupted(key)
         # parsing comes after recording: without a record the step function would run again
         this_step = (self._workflow, key)
         if isinstance(error, NotParsed) and (error.workflow, error.key) == this_step:
@@ -196,7 +198,7 @@ class Steps[E = Never](StepTables[E]):
         wait = await replay.cancellation.check(call, is_protectable=not options.get("cancellable"))
         if self._calls.sagas is not None:
             self._calls.sagas.admit(call, wait)
-        if wait is None and replay.holds:
+        if wait is None and replay.admission.holds:
             return await self._ask_guard(call, function, args)
         return wait
 
@@ -209,7 +211,7 @@ class Steps[E = Never](StepTables[E]):
 
         Test: `test_a_held_workflow_takes_no_slot`.
         """
-        required, guard = self._replay.required, self._replay.holds
+        required, guard = self._replay.required, self._replay.admission.holds
         assert guard is not None
         if only_reports(function):
             await required.protect_order(call)
@@ -229,7 +231,7 @@ class Steps[E = Never](StepTables[E]):
         elif not policy.is_undo:
             if not required.is_past_history:
                 required.begun.note_step(call.key, function, args)
-            await self._replay.before_effect(call)
+            await self._replay.admission.before_effect(call)
         if not policy.has_marked_shield:
             await mark_shield(call, self._records, self._calls.state)
 
@@ -306,11 +308,11 @@ class Steps[E = Never](StepTables[E]):
     async def _stop(self, call: Call, function: object, args: Collection[object]) -> Recorded:
         """Keeps a step from running. Only a report in a dry run gets a result. [RUN-REPLAY-HELD]"""
         replay = self._replay
-        dry_run = replay.dry_run
+        dry_run = replay.admission.dry_run
         if dry_run is not None and only_reports(function) and await dry_run.is_amid_history():
             return await self._records.record(call.key, None)
         policy = self.policies.get(call.key, ORDINARY)
-        await replay.stop(call, partial(self._before_attempt, function, args, policy))
+        await replay.admission.stop(call, partial(self._before_attempt, function, args, policy))
 
     def _result_after(self, key: str, ended: Recorded) -> Recorded:
         """Returns a step's result. If the attempt has failed, it was supplied meanwhile."""
@@ -354,7 +356,7 @@ class Steps[E = Never](StepTables[E]):
             _leave_line(call, entrance)
             raise
         if self._calls.state.has_returned:
-            self._replay.late.note_call(call.key, None, self._replay.line_of_call())
+            self._replay.late.note_call(call.key, None, self._replay.cleanups.line_to_report())
 
     def _prepare[*Ts](
         self,
@@ -419,8 +421,8 @@ class Steps[E = Never](StepTables[E]):
         Test: `test_items_that_wait_for_a_retry_hold_up_no_others`.
         """
         call.effect = False
-        if self._replay.holds is not None:
-            wait = self._replay.holds.before_wait(call, wait)
+        if self._replay.admission.holds is not None:
+            wait = self._replay.admission.holds.before_wait(call, wait)
         each = self._calls.each_of.get(call.key)
         if each is not None and each.make_room is not None and wait == self._backoff(call.key):
             each.make_room(call.key)
@@ -455,7 +457,7 @@ class Steps[E = Never](StepTables[E]):
         at_once = options.pop("at_once", _AT_ONCE)
         keys.check_limit(at_once, "at_once")
         listed = items_of(self._records, key, items)
-        await self._replay.before_reserve(keys.EACH + key, function)
+        await self._replay.names.before_reserve(keys.EACH + key, function)
         names = [f"{key} {number}" for number in range(len(listed))]
         window = Window(
             lambda name, item: step(name, function, item, **options), names, listed, at_once
@@ -466,7 +468,7 @@ class Steps[E = Never](StepTables[E]):
         self._calls.each_of.update(zip(names, repeat(each)))
         self._replay.late.note_each(names[: int(min(at_once, len(names)))])
         causes: dict[str, Exception] = {}
-        self._replay.note_retried(keys.EACH + key, names)
+        let_overtake(self._replay, keys.EACH + key, names)
         work = self._gather(window.run, names, causes, return_failures)
         try:
             return await (self._replay.in_order(keys.EACH + key, work, names) if names else work)
@@ -495,9 +497,7 @@ class Steps[E = Never](StepTables[E]):
             is_returned = return_failures and isinstance(error, StepFailed)
             if error is None or is_returned:
                 return ended
-            self._replay.just_failed.update(
-                one.key for one in errors if isinstance(one, StepFailed)
-            )
+            self._replay.revivable.add(*(one.key for one in errors if isinstance(one, StepFailed)))
             named = zip(names, ended, strict=True)
             causes.update((name, one) for name, one in named if isinstance(one, Exception))
             raise error
@@ -512,10 +512,10 @@ class Steps[E = Never](StepTables[E]):
             keys.check_duration(within, "within")
         parse = check_parser(returns)
         replay = self._replay
-        await replay.before_reserve(key, (effect, within))
-        route = replay.reserve(key, (effect, within), is_protectable=True)
+        await replay.names.before_reserve(key, (effect, within))
+        route = replay.names.reserve(key, (effect, within), is_protectable=True)
         replay.note_effect(key)
-        replay.note_retried(key, (key,))
+        let_overtake(replay, key, (key,))
         result = replay.resolve(
             key, key, route, parse, self._run_transaction, effect, within, parse
         )
@@ -541,10 +541,10 @@ class Steps[E = Never](StepTables[E]):
         replay = self._replay
         records = self._records
         if replay.interceptor is not None and not replay.interceptor.may_run(key):
-            await replay.stop(call, replay.before_effect)
+            await replay.admission.stop(call, replay.admission.before_effect)
         check_result_type(records.checkpointer, self._workflow, key, parse)
-        await replay.before_write(call, is_protectable=True)
-        await replay.before_effect(call)
+        await replay.admission.before_write(call, is_protectable=True)
+        await replay.admission.before_effect(call)
         commit = Commit(replay, key)
         await commit.raise_postponed()
         await records.claim.ready(records.checkpointer, key, within)

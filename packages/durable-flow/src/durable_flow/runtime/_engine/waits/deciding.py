@@ -81,11 +81,11 @@ class DecidingWait[T]:
         is_spared = keys.CANCEL in self._records and self._cancellation.gate.spares(call.key)
         if is_spared and not await self._is_in_time():
             self._cancellation.gate.stop_sparing(call.key)
-        await self._replay.before_write(call)
+        await self._replay.admission.before_write(call)
         while await self._has_to_await_parent():
             due = self._records.claim.now() + _LOOK_AT_PARENT
             await self._replay.calls.wait_for(call, Wait("time", call.key, due))
-            await self._replay.before_write(call)
+            await self._replay.admission.before_write(call)
         return await self._records.record(call.key, record)
 
     async def _has_to_await_parent(self) -> bool:

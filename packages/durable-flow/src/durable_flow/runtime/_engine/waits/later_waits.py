@@ -72,9 +72,9 @@ class LaterWaits:
             return name
         if not self._has_begun(later) and not self._has_value(name, latest.default()):
             return name
-        if self._replay.may_reuse(name, (returns, timeout)) and self._is_repeated(key, name):
+        if self._replay.names.may_reuse(name, (returns, timeout)) and self._is_repeated(key, name):
             self._repeats[key] += 1
-            self._replay.repeated_waits.add(name)
+            self._replay.names.allow_repeated_wait(name)
             return name
         self._latest[key] = _Latest(latest.number + 1)
         return later
@@ -136,7 +136,7 @@ class LaterWaits:
         if name not in self._loaded_calls:
             return False
         replay = self._replay
-        reached = replay.reached
+        reached = replay.names.reached
         later = takewhile(name.__ne__, reversed(self._loaded_calls))
         if ahead := [call for one in later if (call := self._loaded_calls[one]) not in reached]:
             if signal_of(ahead[-1]) == signal_of(name):  # core's engine has waited again
@@ -150,7 +150,7 @@ class LaterWaits:
                 "in timedelta(days=1, seconds=number)",
             )
             return True
-        caught = filter(replay.is_free, replay.failures.unrecorded.recorded)
+        caught = filter(replay.names.is_free, replay.failures.unrecorded.recorded)
         return any(map(self._records.result_of, caught))
 
     @cached_property

@@ -71,7 +71,7 @@ class SideWaits:
         """Returns where the workflow has made the current call."""
         if isinstance(task := asyncio.current_task(), WaitTask):
             return task.looks.line
-        return self._replay.cancellation.cleanups.line_of_call(self._replay.calls.main_task)
+        return self._replay.cleanups.line_of_call(self._replay.calls.main_task)
 
     def note_return(self, key: str) -> None:
         """Notes that a wait returns to the calling task."""
@@ -174,6 +174,6 @@ class SideWaits:
                 return True
             # the listener's own sleeps and reads precede the end of the step
             is_later = any(kind + key in since_step for kind in (keys.SLEEP, keys.CLOCK, keys.READ))
-            if is_later or key in self._replay.empty_reads:
+            if is_later or key in self._replay.admission.empty_reads:
                 return True
         return False

@@ -13,7 +13,8 @@ from durable_core.engines.values import copy_of, moment
 from durable_core.errors import NotParsed
 from durable_core.parsing import Parser, as_declared, check_parser, optional, parsed
 from durable_flow.runtime._engine.listening.listening import Listening
-from durable_flow.runtime._engine.replay import Replay, Route
+from durable_flow.runtime._engine.names import Route
+from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
 from durable_flow.runtime._engine.waits.later_waits import LaterWaits
@@ -104,8 +105,8 @@ class Waits:
         """
         end = check_end(self._workflow, key, duration)
         self._records.adopt(keys.SLEEP, key)
-        await self._replay.before_reserve(key, duration)
-        route = self._replay.reserve(key, duration)
+        await self._replay.names.before_reserve(key, duration)
+        route = self._replay.names.reserve(key, duration)
         await self._replay.in_order(key, self._sleep(key, route, end))
 
     async def _sleep(self, key: str, route: Route, end: timedelta | datetime) -> None:
@@ -134,7 +135,7 @@ class Waits:
     async def _fix_deadline(self, call: Call, record: str, end: timedelta | datetime) -> datetime:
         """Returns the recorded deadline. The first time, records `end`, or that long from now."""
         if record not in self._records:
-            await self._replay.before_write(call)
+            await self._replay.admission.before_write(call)
             await self._replay.required.admit(call)
             due = deadline_of(self._workflow, call.key, end, self._records.claim.now())
             await self._records.record(record, due.isoformat())
@@ -153,9 +154,9 @@ class Waits:
         return await self._replay.call(key, record, moment, self._record_time, is_protectable=True)
 
     async def _record_time(self, call: Call) -> Recorded:
-        dry_run = self._replay.dry_run
+        dry_run = self._replay.admission.dry_run
         if dry_run is None or not await dry_run.is_amid_history():
-            await self._replay.before_write(call, is_protectable=True)
+            await self._replay.admission.before_write(call, is_protectable=True)
         now = self._records.claim.now()
         return await self._records.record(keys.CLOCK + call.key, now.isoformat())
 
@@ -271,7 +272,9 @@ class Waits:
         Test: `test_an_input_that_cannot_be_parsed_raises_cancelled`.
         """
         key = keys.INPUT
-        self._replay.reserve(key, check_parser(returns), allow_input=True)  # it never has to wait
+        self._replay.names.reserve(
+            key, check_parser(returns), allow_input=True
+        )  # it never has to wait
         try:
             stored = self._replay.look_up(key, key)
             if stored is NOTHING:
@@ -324,7 +327,7 @@ class Waits:
                 break
         if signal is not None:
             self._replay.order.note_found(key, signal.origin)
-        await self._replay.before_write(call)
+        await self._replay.admission.before_write(call)
         if signal is None:
             return await self._records.record(key, default)
         with thresholds.copying():
@@ -410,12 +413,12 @@ class Waits:
         required = self._replay.required
         admit = required.admit_wait if wait and timeout is None else required.admit
         while True:
-            await self._replay.before_write(call)
+            await self._replay.admission.before_write(call)
             await admit(call)
             was_cancelled = cancellation.is_noticed
             await self._records.refresh()
             if keys.CANCEL in self._records and not was_cancelled:  # [RUN-CANCEL-LOADED]
-                await self._replay.before_write(call)
+                await self._replay.admission.before_write(call)
             self._listening.wake_with_news()  # a rival's signal may have come first
             entries = self._records.entries(after)
             may_wait = wait and timeout != timedelta(0)
@@ -429,7 +432,7 @@ class Waits:
                 self._replay.order.note_found(key, found[0])
                 return await self._records.record(keys.READ + key, found[-1])
             if not wait:
-                self._replay.empty_reads[keys.READ + key] = None
+                self._replay.admission.postpone_empty_read(keys.READ + key)
                 return Recorded(None, False)
             due = None
             if timeout is not None:
