@@ -47,7 +47,7 @@ def sagas_of[SagasT: SagaHooks](run: Run[Never], create: Callable[[SagaPass], Sa
     calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
     calls.check_caller()
     if calls.sagas is None:
-        calls.sagas = create(SagaPass(run))
+        calls.connect_sagas(create(SagaPass(run)))
     return cast("SagasT", calls.sagas)  # flow always passes the same class
 
 

@@ -11,6 +11,7 @@ from durable_conformance.memory import MemoryEffect
 from durable_core.contract import Wait
 from durable_core.errors import Suspended
 from durable_flow.runtime._engine.suspension import Calls, Ended
+from durable_flow.runtime._engine.suspension.idle import IdleCheck
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime.run import Run
 from probe import Effect, Held, Probe
@@ -20,7 +21,7 @@ def connected():
     """Returns the calls of a pass, and a double of all the layers above."""
     calls = Calls(mock.Mock(workflow="w"), lambda: datetime.now(UTC), patience=60)
     layers = mock.Mock()
-    calls.connect(layers.order, layers.stall, layers.listener, None)
+    calls.connect(layers.order, layers.listener, IdleCheck(calls, layers.stall))
     return calls, layers
 
 

@@ -220,7 +220,7 @@ class Cancellation:
         if keys.CANCEL not in self._records:
             return
         self.is_noticed = True
-        self._calls.cancellation = self.delivery
+        self._calls.connect_cancellation(self.delivery)
         stage = self.stage
         stage.read_choice()
         if stage.has_former_rules:

@@ -56,7 +56,7 @@ class LateShields:
             return
         self._watched[child] = branch.get(None)
         self._calls.lane.when_shielding = self.look_soon
-        self._calls.when_suspending = self._look
+        self._calls.call_before_suspension(self._look)
         self._look_at(child)  # a shield may have come during the start, or earlier in a replay
         self._save_soon()
 
@@ -70,7 +70,7 @@ class LateShields:
             self._is_look_due = True
             self._save_soon()
 
-    def _look(self) -> None:
+    def _look(self, _waits: object = None) -> None:
         if self._is_look_due:
             self._is_look_due = False
             for child in list(self._watched):

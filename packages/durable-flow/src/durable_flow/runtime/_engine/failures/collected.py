@@ -69,7 +69,7 @@ class CollectedFailures:
             return
         self.failed[key] = None
         self._of_branch.setdefault(place, []).append(key)
-        self._calls.before_suspension = self._note_suspension
+        self._calls.call_before_suspension(self._note_suspension)
         if self._calls.cancellation is not None and self._calls.cancellation.is_delivered:
             self._before_delivery.clear()
         else:

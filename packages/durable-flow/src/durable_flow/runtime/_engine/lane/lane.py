@@ -442,6 +442,10 @@ class Lane:
             self.resting = Resting(self._tasks.copy())
         self.resting.add(branches)
 
+    def end_rest(self) -> None:
+        """Takes back `rest`, so that each branch counts as awake."""
+        self.resting = None
+
     def awake_branches(self) -> list[Task]:
         """Returns the `branches` that are not resting."""
         if self.resting is None:

@@ -479,7 +479,7 @@ class Order:
             if not admitted.done():
                 admitted.set_result(None)
         self._admitted.clear()
-        self._calls.look_soon()
+        self._calls.check_after_order()
 
     def _is_undisturbed(self) -> bool:
         """Returns whether only calls that have a position are under way, as in a plain `gather`."""

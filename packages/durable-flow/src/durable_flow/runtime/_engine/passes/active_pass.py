@@ -22,8 +22,8 @@ The stages mostly read an ending from `PassState`. `Calls` causes the ending, an
 
 | the pass | because of | `execute` |
 | --- | --- | --- |
-| returns | the function's `return`, then `Calls.until_idle` | returns `Finished` |
-| suspends | `Calls._check_idle`, once every branch waits | returns the waits |
+| returns | the function's `return`, then `IdleCheck.until_idle` | returns `Finished` |
+| suspends | `IdleCheck`, once every branch waits | returns the waits |
 | fails | an exception of the function, or `Calls.abort` | raises that error |
 | loses the claim | `Calls.lose`, after a refused write or heartbeat | raises `Fenced` |
 | is cancelled | `Calls.cancel`, as at a shutdown | raises `CancelledError` |
@@ -77,6 +77,7 @@ from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.retried import record_positions
 from durable_flow.runtime._engine.steps.steps import Steps
 from durable_flow.runtime._engine.suspension import Calls
+from durable_flow.runtime._engine.suspension.idle import IdleCheck
 from durable_flow.runtime._engine.versions import Patches
 from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
 from durable_flow.runtime._engine.waits.waits import Waits
@@ -154,11 +155,12 @@ class ActivePass[E = Never]:
         self._hidden: tuple[str, ...] = ()  # as in `PassResult`
         # whether a cancellation is left to a version of the function that reads more records
         self.waits_for_other_code: bool = True
-        self._keeping = (
-            None if cache is None else Keeping(self.replay, self.steps, cache, self.early.read)
-        )
-        stall = Stall(self.calls, records, self.replay.order)
-        self.calls.connect(self.replay.order, stall, self._listening, self._keeping)
+        self._idle = IdleCheck(self.calls, Stall(self.calls, records, self.replay.order))
+        self.calls.connect(self.replay.order, self._listening, self._idle)
+        self._keeping: Keeping | None = None
+        if cache is not None:
+            self._keeping = Keeping(self.replay, self.steps, self._idle, cache, self.early.read)
+            self._idle.keep_with(self._keeping)
         self._left_behind: list[Task] = []  # by a workflow function that has raised `Cancelled`
         self._kept: asyncio.Task[object] | None = None  # the main task, between two turns
 
@@ -259,7 +261,7 @@ class ActivePass[E = Never]:
     def _start_main_task[R, T](
         self, function: Callable[[R], Awaitable[T]], run: R
     ) -> asyncio.Task[T]:
-        task = self.calls.main_task = self.calls.lane.start(self._call_function(function, run))
+        task = self.calls.start_main_task(self._call_function(function, run))
         if self._keeping is not None:
             task.add_done_callback(self._keeping.stop)
         return task
@@ -409,7 +411,7 @@ class ActivePass[E = Never]:
         try:
             await until_done(task, calls.cancel)
             if self._state.has_returned and not self._state.suspended:
-                await until_done(calls.until_idle(), calls.cancel)
+                await until_done(self._idle.until_idle(), calls.cancel)
         finally:
             del task  # as in `_run_main_task`
             self._cancellation.close()  # first: it notes the waits that the next line cancels
@@ -539,7 +541,7 @@ class ActivePass[E = Never]:
             self._failures.leave_in_background()
 
     async def _stop_saving(self) -> None:
-        self.calls.sagas = None  # it refers to the calls, and had to outlast their `close`
+        self.calls.disconnect()
         dropping = self._dropped.stop()
         helpers = [*self._listening.close(), *self._cancellation.stop_relay()]
         saving = [self.replay.order.log.stop_saving(), self.replay.late_shields.stop()]

@@ -40,6 +40,7 @@ from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.steps.steps import Steps
 from durable_flow.runtime._engine.suspension.call import Call
 from durable_flow.runtime._engine.suspension.dormant import RETRY
+from durable_flow.runtime._engine.suspension.idle import IdleCheck
 from durable_flow.runtime._introspection.tasks import Task
 from durable_flow.runtime._operations.cancelled_above import cancelled_above
 from durable_flow.runtime.history._slot_ledger import SLOTS
@@ -75,7 +76,12 @@ class Keeping:
     """
 
     def __init__(
-        self, replay: Replay, steps: Steps, policy: Policy, answered: Container[str]
+        self,
+        replay: Replay,
+        steps: Steps,
+        idle: IdleCheck,
+        policy: Policy,
+        answered: Container[str],
     ) -> None:
         self._steps = steps
         self._replay = replay
@@ -83,7 +89,7 @@ class Keeping:
         self._calls = replay.calls
         self._records = replay.records
         self._policy = policy
-        self._passive = Passive(replay.calls)
+        self._passive = Passive(replay.calls, idle)
         self.stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._loaded_size: int | None = None
         self._roll_call_at = replay.records.claim.holder.at

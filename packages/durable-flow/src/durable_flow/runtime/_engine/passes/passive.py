@@ -25,6 +25,7 @@ from functools import partial
 from weakref import ref
 
 from durable_flow.runtime._engine.suspension import Calls
+from durable_flow.runtime._engine.suspension.idle import IdleCheck
 from durable_flow.runtime._functions.scope import running
 from durable_flow.runtime._introspection.tasks import Task, is_in_weak_container
 from durable_flow.runtime._introspection.unwinding import obstacle_in
@@ -35,8 +36,9 @@ _LOCKS = (asyncio.Lock, asyncio.Semaphore, asyncio.BoundedSemaphore)
 class Passive:
     """Finds what keeps a pass out of the cache, and remembers which locks only the pass uses."""
 
-    def __init__(self, calls: Calls) -> None:
+    def __init__(self, calls: Calls, idle: IdleCheck) -> None:
         self._calls = calls
+        self._idle = idle
         # By their ids, and weak: a reference from here would make a lock look shared.
         self._own: dict[int, ref[object]] = {}
         self._presumed: dict[int, ref[object]] = {}
@@ -48,7 +50,7 @@ class Passive:
         presumed, self._presumed = self._presumed, {}
         if line is not None or not presumed:
             return line
-        shared = self._calls.shared_among(presumed.keys())
+        shared = self._idle.shared_among(presumed.keys())
         self._own |= {key: lock for key, lock in presumed.items() if key not in shared}
         return self._first_obstacle(tasks, presumes_own=False) if shared else None
 

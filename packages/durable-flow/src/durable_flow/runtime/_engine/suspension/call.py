@@ -198,6 +198,14 @@ class Listener(Protocol):
     def stop(self) -> None: ...
 
 
+class Idling(Protocol):
+    """Finds out when the workflow is idle. `IdleCheck` has the details."""
+
+    def check_soon(self) -> None: ...
+    def check_after_order(self) -> None: ...
+    def forget(self) -> None: ...
+
+
 class Keeper(Protocol):
     """Keeps a workflow that would suspend. `Keeping` has the details."""
 

@@ -1,20 +1,16 @@
-"""`Calls`: knows the open calls of a pass, and ends the pass once idle."""
+"""`Calls`: keeps the open calls of a pass, and makes them wait, suspend or end."""
 
 import asyncio
-from collections import ChainMap
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from datetime import datetime, timedelta
 from threading import get_ident
-from typing import cast
 
 from durable_core.contract import Pass, Wait
-from durable_core.engines.failures import leaves
 from durable_core.errors import (
     Cancelled,
     Fenced,
     Interruption,
     Misconfigured,
-    Suspended,
     suspension,
 )
 from durable_flow.runtime._engine.lane.lane import Lane
@@ -22,59 +18,45 @@ from durable_flow.runtime._engine.suspension.call import (
     Call,
     CancellationGate,
     Each,
-    Keeper,
+    Idling,
     Listener,
     Ordering,
     SagaHooks,
-    Stalling,
 )
 from durable_flow.runtime._engine.suspension.dormant import Dormant
-from durable_flow.runtime._engine.suspension.outside import Outside, Waiters
+from durable_flow.runtime._engine.suspension.outside import Outside
 from durable_flow.runtime._engine.suspension.state import PassState
+from durable_flow.runtime._engine.suspension.unawaited import silence_suspension
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._introspection.futures import (
-    error_in,
-    futures_around,
-    remove_shield_log,
     retrieve_error,
 )
 from durable_flow.runtime._introspection.tasks import Task
 from durable_flow.runtime.hooks._relay import Ended
 
-# seconds that branches get to end, once the workflow function has returned or the pass is suspended
-# or lost
-_HANGING = 1.0
-_FEWEST_CHECKS = 10  # in that time; an event loop that is not stalled makes more
-_SHORTEST_POLL = 0.001  # seconds between checks of a branch that waits outside the run
-_LONGEST_POLL = 0.25
-_UNWINDING = 0.01  # seconds that most workflows need to let a suspension propagate
+UNWINDING = 0.01  # seconds that most workflows need to let a suspension propagate
 _SHARED = "a shared lock or queue"  # what operators see that the workflow waits for
 
 
 class Calls:
-    """Knows the calls of one pass, and when the pass ends.
-
-    Clauses: [RUN-SUSPEND-SETTLE] [RUN-SUSPEND-NOTED] [RUN-CLOSED]
+    """The open calls of one pass. `IdleCheck` decides when they suspend. [RUN-CLOSED]
 
     The branches of a workflow are its *main task*, which runs the workflow function, and all tasks
-    that were made in the main task. The workflow is *idle* when no call is in flight, and each
-    branch has ended, waits in the run, or waits for another branch. The next action depends on how
-    far the workflow is:
-
-    - still running: the pass is suspended, and every wait raises `Suspended`;
-    - suspended, lost or cancelled, but not ended: the workflow hangs, and is cancelled (again);
-    - returned: the pass is over.
-
-    `_check_idle` inspects the branches when no call is in flight, and the lane has nothing to run.
+    that were made in the main task.
 
     Attributes:
         state: How far the pass is. `abort`, `lose`, `cancel` and `close` change the state from
             outside.
         mark: The `scope` of the branches.
+        patience: The seconds that the pass waits for a branch outside the run.
+        awake: The open calls, except the dormant ones.
+        at_work: How many of those neither wait nor are parked.
         dormant: More calls, all of which wait.
+        activity: A number that grows whenever the workflow does something in the run.
+        may_be_kept: Whether the cache may keep the pass.
         each_of: The `each` of a step, by the step's name, also before the step is made.
         retrieve_at_close: Tasks whose exceptions the workflow may retrieve until `close`.
-        cancellation: Set by `Cancellation` on noticing that the workflow is cancelled.
+        cancellation: Set once the pass has noticed that the workflow is cancelled.
         sagas: Set by the workflow's first saga.
     """
 
@@ -82,62 +64,74 @@ class Calls:
         self._loop = asyncio.get_running_loop()
         self._thread = get_ident()
         self._workflow = holder.workflow
-        self._clock = clock
-        self._patience = patience
+        self.now = clock
+        self.patience = patience
         self.state: PassState = PassState(holder.workflow)
 
         # The branches and their calls
         self.mark: object = object()
         self.lane: Lane = Lane(self.mark)
         self.main_task: Task | None = None
-        self._calls: dict[Call, None] = {}
-        self._at_work = 0
-        self.dormant: Dormant = Dormant(self._calls, clock, self.lane)
+        self.awake: dict[Call, None] = {}
+        self.at_work: int = 0
+        self.dormant: Dormant = Dormant(self.awake, clock, self.lane)
         self.each_of: dict[str, Each] = {}
         self._failures: dict[str, BaseException] = {}
         self.retrieve_at_close: list[Task] = []
 
-        # The check whether the workflow is idle
-        self._next_check: asyncio.Handle | None = None
-        # when the workflow was first seen to do nothing in the run
-        self._idle_since: float | None = None
-        self._checks = 0  # since then
-        self._waiters = Waiters(self.lane, patience)
-        self._over: asyncio.Future[None] | None = None
+        self.activity: int = 0
+        self.may_be_kept: bool = True
+        self._over: asyncio.Future[None] | None = None  # see `expect_end`
 
         # The layers above, from `connect` until `close`
         self.order: Ordering | None = None
         self.listener: Listener | None = None
-        self._stall: Stalling | None = None
-        self._keeper: Keeper | None = None
         self.cancellation: CancellationGate | None = None
+        self._before_suspension: dict[Callable[[Mapping[Call, Wait]], None], None] = {}
+        # These are needed until `disconnect`, because a call may ignore its cancellation.
+        self._idle: Idling | None = None
         self.sagas: SagaHooks | None = None
-        self.before_suspension: Callable[[Mapping[Call, Wait]], None] | None = None
-        self.when_suspending: Callable[[], None] | None = None  # before any branch unwinds
 
-    def connect(
-        self, order: Ordering, stall: Stalling, listener: Listener, keeper: Keeper | None
-    ) -> None:
+    def connect(self, order: Ordering, listener: Listener, idle: Idling) -> None:
         """Adds the layers above. Each is built from this object, so `__init__` cannot take it."""
         self.order = order
         self.listener = listener
-        self._stall = stall
-        self._keeper = keeper
+        self._idle = idle
+
+    def connect_cancellation(self, cancellation: CancellationGate) -> None:
+        """Adds the layer that releases the calls of a cancelled workflow."""
+        self.cancellation = cancellation
+
+    def connect_sagas(self, sagas: SagaHooks) -> None:
+        """Adds the layer that stops the calls of a saga."""
+        self.sagas = sagas
+
+    def start_main_task[T](self, function: Coroutine[object, object, T]) -> asyncio.Task[T]:
+        """Starts the task that runs the workflow function."""
+        task = self.main_task = self.lane.start(function)
+        return task
+
+    # What is open
+
+    @property
+    def has_calls(self) -> bool:
+        """Whether any call is open, perhaps a dormant one."""
+        return bool(self.awake or self.dormant.calls)
 
     @property
     def executing_keys(self) -> tuple[str, ...]:
         """The keys of the steps whose functions are running."""
-        return tuple(call.key for call in self._calls if call.effect)
+        return tuple(call.key for call in self.awake if call.effect)
 
     @property
     def executing(self) -> list[Call]:
         """The calls of the branches whose step functions are running."""
-        return [call for call in self._calls if call.effect and call.made_in is self.mark]
+        return [call for call in self.awake if call.effect and call.made_in is self.mark]
 
     @property
     def callers(self) -> list[Task]:
         """The branches that are in a call, except dormant calls."""
-        return [call.task for call in self._calls if call.made_in is self.mark]
+        return [call.task for call in self.awake if call.made_in is self.mark]
 
     @property
     def is_steady(self) -> bool:
@@ -147,7 +141,7 @@ class Calls:
     @property
     def questions(self) -> tuple[Wait, ...]:
         """The values that the workflow waits for now, beside steps that are in flight."""
-        awake = (wait for wait in self._waits().values() if wait.kind == "value")
+        awake = (wait for wait in self.awake_waits().values() if wait.kind == "value")
         return (*self.dormant.questions.values(), *awake)
 
     @property
@@ -157,7 +151,11 @@ class Calls:
 
     def all_waits(self) -> dict[Call, Wait]:
         """Returns the calls that wait, also the dormant calls."""
-        return {**self.dormant.calls, **self._waits()}
+        return {**self.dormant.calls, **self.awake_waits()}
+
+    def awake_waits(self) -> dict[Call, Wait]:
+        """Returns the calls that wait, except the dormant calls."""
+        return {call: call.wait for call in self.awake if call.wait is not None}
 
     def all_tasks(self) -> dict[Task, None]:
         """Returns all tasks of the workflow, also the tasks in a call."""
@@ -166,16 +164,17 @@ class Calls:
 
     def is_under_way(self, key: str) -> bool:
         """Returns whether a call of this name has not ended."""
-        return any(call.key == key for call in (*self._calls, *self.dormant.calls))
+        return any(call.key == key for call in (*self.awake, *self.dormant.calls))
 
     def is_next_at_gate(self, key: str) -> bool:
         """Returns whether the gate releases a call, or a step of an `each`, of an idle workflow."""
         if self.cancellation is None:
             return False
-        return key in map(self.ordered_as, self.cancellation.next_released(self._at_gate()))
+        return key in map(self.ordered_as, self.cancellation.next_released(self.at_gate()))
 
-    def _at_gate(self) -> list[Call]:
-        return [call for call in self._calls if call.is_at_gate]
+    def at_gate(self) -> list[Call]:
+        """Returns the calls of a cancelled workflow that wait for `Cancelled`."""
+        return [call for call in self.awake if call.is_at_gate]
 
     def ordered_as(self, key: str) -> str:
         """Returns the name under which a call is ordered: the call's own, or the `each`'s."""
@@ -208,15 +207,15 @@ class Calls:
             )
         if self.state.is_kept:
             self.unwind()
-        self._idle_since = None
+        self.activity += 1
 
     def begin(self, key: str) -> Call:
         """Begins a call."""
         task = asyncio.current_task(self._loop)  # as in `current_task`: each step saves a call
         assert task is not None
         call = Call(key, task, scope.get())
-        self._calls[call] = None
-        self._at_work += 1
+        self.awake[call] = None
+        self.at_work += 1
         scope.set(key)  # a task that a store or a step function makes is no branch of the workflow
         return call
 
@@ -233,20 +232,20 @@ class Calls:
         self._remove(call, error)
 
     def _remove(self, call: Call, error: BaseException | None) -> None:
-        del self._calls[call]
-        self._at_work -= 1
-        self._idle_since = None
+        del self.awake[call]
+        self.at_work -= 1
+        self.activity += 1
         # a coroutine that is thrown away may be closed in somebody else's context
         if not isinstance(error, GeneratorExit):
             scope.set(call.made_in)
         if error is not None:
             self._note_failure(call, error)
         if not self.state.is_closed:
-            has_calls = self._calls or self.dormant.calls
+            has_calls = self.awake or self.dormant.calls
             may_end = self.state.has_returned or self.state.is_over or self.cancellation
             if has_calls or may_end:  # otherwise the workflow simply continues
                 self._check_soon()
-        elif not self._calls and self._over is not None:
+        elif not self.awake and self._over is not None:
             self._over.set_result(None)
 
     def _note_failure(self, call: Call, error: BaseException) -> None:
@@ -264,7 +263,7 @@ class Calls:
     async def wait_for(self, call: Call, wait: Wait) -> None:
         """Waits until the deadline of a call's wait. Raises when the pass suspends."""
         call.is_woken_early = False
-        if wait.due is not None and wait.due <= self._clock():
+        if wait.due is not None and wait.due <= self.now():
             return
         self.state.raise_if_over()
         if call.made_in is not self.mark:
@@ -281,9 +280,9 @@ class Calls:
         call.answer = self._loop.create_future()
         call.timer = None
         if wait.due is not None:
-            seconds = (wait.due - self._clock()).total_seconds()
+            seconds = (wait.due - self.now()).total_seconds()
             call.timer = self._loop.call_later(min(seconds, call.poll or seconds), call.go_on)
-        self._at_work -= 1
+        self.at_work -= 1
         if self.order is not None:
             self.order.waits(call.key)
         self._check_soon()
@@ -294,7 +293,7 @@ class Calls:
                 self.order.interrupt(call.key)
             raise
         finally:
-            self._at_work += 1  # until `end`
+            self.at_work += 1  # until `end`
             self.unwind()  # if the pass is kept, something outside the run has ended this wait
             self.dormant.restore(call)
             if call.timer is not None:
@@ -312,30 +311,53 @@ class Calls:
         """
         call = self.begin(key)
         call.answer = released
-        self._at_work -= 1
+        self.at_work -= 1
         try:
             await (released if waiting is None else waiting)
         except BaseException as error:
-            self._at_work += 1
+            self.at_work += 1
             self._remove(call, error)
             raise
-        self._at_work += 1
+        self.at_work += 1
         self._remove(call, None)
 
-    def look_soon(self) -> None:
-        """Checks whether the workflow is idle, now that `Order` has nothing to do."""
-        if self.state.is_closed:
-            return
-        if self._next_check is not None and self.lane.timers.due:  # which the check may fire
-            self._next_check.cancel()
-            self._next_check = None
+    def check_after_order(self) -> None:
+        """Has `IdleCheck` look at the workflow, now that `Order` has nothing to do."""
+        if self._idle is not None and not self.state.is_closed:
+            self._idle.check_after_order()
+
+    def _check_soon(self) -> None:
+        if self._idle is not None:
+            self._idle.check_soon()
+
+    # How a pass suspends
+
+    def suspend(self, waits: Mapping[Call, Wait], outside: Outside) -> None:
+        """Makes the waits of the pass final, and raises the suspension in each."""
+        final = tuple(waits.values())
+        if outside.at_shared:  # no wakeup comes when it is free [RUN-SUSPEND-SHARED]
+            retry_at = self.now() + timedelta(seconds=self.patience)
+            final += (Wait("time", _SHARED, retry_at),)
+        self.state.note_suspended(final)
+        for look in self._before_suspension:
+            look(waits)
+        outside.log_suspension(self._workflow, self.patience)
+        silence_suspension((*self.lane.branches(), *(call.task for call in self.awake)))
+        if self.order is not None:
+            self.order.suspending()
+        for call, wait in waits.items():
+            call.go_on(suspension(self._workflow, wait))
         self._check_soon()
+
+    def call_before_suspension(self, look: Callable[[Mapping[Call, Wait]], None]) -> None:
+        """Shows the final waits to a function, before any branch unwinds. A repeat adds nothing."""
+        self._before_suspension[look] = None
 
     # A kept pass [RUN-CACHE]
 
     def never_keep(self) -> None:
         """Makes the pass raise the suspension, so that the next turn replays the workflow."""
-        self._keeper = None
+        self.may_be_kept = False
 
     async def hold(self, call: Call, wait: Wait) -> None:
         """Makes a call wait that may not begin, in a pass that will not be kept.
@@ -354,37 +376,20 @@ class Calls:
     def continue_kept(self) -> None:
         """Takes back the suspension of a kept pass, which has a claim again."""
         self.state.note_resumed()
-        self._idle_since = None
+        self.activity += 1
 
     def unwind(self) -> None:
         """Raises the suspension in the waits of a kept pass."""
         if self.state.is_kept:
-            self._restore_dormant()
-            self._idle_since = None
-            self._raise_suspension(self._waits(), Outside())
+            self.restore_dormant()
+            self.activity += 1
+            self.suspend(self.awake_waits(), Outside())
 
-    def _restore_dormant(self) -> None:
+    def restore_dormant(self) -> None:
+        """Brings back the calls and the branches that a kept pass has set aside."""
         self.state.note_not_kept()
         self.dormant.restore_all()
-        self.lane.resting = None
-
-    def _keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool:
-        """Suspends the pass without raising anything, if the pass may be kept."""
-        is_only_waiting = len(waits) == len(self._calls)
-        if self._keeper is None or not is_only_waiting:
-            return False
-        if not self._keeper.keep(waits, branches):
-            return False
-        self.lane.rest(self._waiters.able_to_rest(branches, self._with_callers(branches)))
-        self.dormant.stop_timer()
-        self.state.note_kept(self.dormant.summary())
-        if self.order is not None:
-            self.order.suspending()
-        return True
-
-    def shared_among(self, locks: Collection[int]) -> set[int]:
-        """Returns which of some locks, given by their ids, anybody outside the pass refers to."""
-        return self._waiters.find_shared(locks, self._with_callers(self.lane.awake_branches()))
+        self.lane.end_rest()
 
     # How a pass is interrupted
 
@@ -394,7 +399,7 @@ class Calls:
         The pass fails with the error, which the workflow cannot catch.
         """
         self.state.note_aborted(error)
-        self._cancel_tasks()
+        self.cancel_tasks()
 
     def spares(self, call: Call) -> bool:
         """Returns whether a cancelled step function may finish, so that the outcome is known.
@@ -421,9 +426,9 @@ class Calls:
         Test: `test_closed_a_cancelled_pass_begins_nothing_more`.
         """
         self.state.note_cancelled()
-        self._cancel_tasks()
+        self.cancel_tasks()
         if not self.state.is_closed:
-            self._idle_since = None
+            self.activity += 1
             self._check_soon()
 
     def lose(self, lost: Fenced) -> None:
@@ -432,18 +437,18 @@ class Calls:
             self.state.note_lost(lost)
             # otherwise `Fenced` is already being raised in the workflow
             if self.main_task is not asyncio.current_task():
-                self._cancel_tasks()
+                self.cancel_tasks()
 
-    def _cancel_tasks(self) -> None:
+    def cancel_tasks(self) -> None:
         """Cancels the main task or, after the task's end, the tasks left behind."""
         self.lane.resume()
-        self._restore_dormant()
+        self.restore_dormant()
         if self.main_task is not None and not self.main_task.done():
             self._cancel_unreached_steps_soon()
             self.main_task.cancel()
         if self.order is not None and self.state.is_over:
             self.order.release_cancelled()
-        for call in list(self._calls):
+        for call in list(self.awake):
             if call.spared is not None:
                 if not self.spares(call):
                     call.spared()
@@ -463,34 +468,30 @@ class Calls:
         It would wait forever for a step that the shutdown has kept from beginning.
         Test: `test_a_shutdown_ends_a_step_that_it_holds_in_an_aborting_group`.
         """
-        running = [call for call in self._calls if call.effect]
-        beginning = [one for one in self._calls if one.wait is None and one.made_in is self.mark]
+        running = [call for call in self.awake if call.effect]
+        beginning = [one for one in self.awake if one.wait is None and one.made_in is self.mark]
         requests = {call: call.task.cancelling() for call in (*running, *beginning)}
 
         def cancel() -> None:
             for call, before in requests.items():
                 # a second cancellation would interrupt the step function's own cleanup
-                if call in self._calls and call.task.cancelling() == before:
+                if call in self.awake and call.task.cancelling() == before:
                     call.task.cancel()
 
         if requests:
-            self.lane.later(_UNWINDING, cancel)
+            self.lane.later(UNWINDING, cancel)
 
     # How a pass ends
 
-    def until_idle(self) -> asyncio.Future[None]:
-        """Returns a future that is done when a workflow function that returned is idle."""
+    def expect_end(self) -> asyncio.Future[None]:
+        """Returns a future that is done after `announce_end`."""
         self._over = self._loop.create_future()
-        if self._next_check is not None:
-            return self._over
-        # most workflows leave nothing behind, and then this takes no round of the event loop
-        has_calls = self._calls or self.dormant.calls
-        is_resting = not has_calls and self._can_be_idle() and not self.lane.is_busy
-        if is_resting and not self.lane.branches():
-            self._over.set_result(None)
-        else:
-            self._check_idle()
         return self._over
+
+    def announce_end(self) -> None:
+        """Wakes whoever waits for the branches of a workflow function that has returned."""
+        if self._over is not None and not self._over.done():
+            self._over.set_result(None)
 
     def close(self) -> asyncio.Future[None]:
         """Cancels what is left, and gives a future that is done when the last call has ended."""
@@ -499,10 +500,11 @@ class Calls:
         if self.listener is not None:
             self.listener.stop()
         # each of these refers to this object
-        self.main_task = self.before_suspension = self.when_suspending = None
-        self.order = self.listener = self._stall = self._keeper = self.cancellation = None
+        self.main_task = self.order = self.listener = self.cancellation = None
+        self._before_suspension = {}
         self.dormant.stop_timer()
-        self._waiters.forget()
+        if self._idle is not None:
+            self._idle.forget()
         self.lane.close()
         while self.retrieve_at_close:
             task = self.retrieve_at_close.pop()
@@ -510,12 +512,14 @@ class Calls:
                 retrieve_error(task)
             else:
                 task.add_done_callback(retrieve_error)
-        if self._next_check is not None:
-            self._next_check.cancel()
-        self._cancel_tasks()
-        if not self._calls:
+        self.cancel_tasks()
+        if not self.awake:
             self._over.set_result(None)
         return self._over
+
+    def disconnect(self) -> None:
+        """Lets go of the last layers, which refer to this object, once no call is left."""
+        self._idle = self.sagas = None
 
     def failure(self) -> BaseException | None:
         """Returns the exceptions that calls raised after the workflow function had returned."""
@@ -525,242 +529,3 @@ class Calls:
                 "several calls failed after the workflow function had returned", failures
             )
         return next(iter(failures), None)
-
-    # When the workflow is idle
-
-    def _check_soon(self) -> None:
-        if self._next_check is None and self._can_be_idle():
-            delay = _UNWINDING if self.state.is_ending else 0
-            self._next_check = self.lane.later(delay, self._check_idle)
-
-    def _can_be_idle(self) -> bool:
-        """Returns whether no call is working, and the pass may have to suspend or end."""
-        if self._at_work or self.state.is_kept:
-            return False
-        if self.order is not None and self.order.is_moving:
-            return False
-        if self.listener is not None and self.listener.is_polling_for_timer:
-            return False
-        if self._calls or self.dormant.calls:
-            return True
-        if self.cancellation is not None and self.cancellation.waker.may_hang:
-            return True
-        has_to_end = self.state.has_returned or self.state.is_ending or self.state.is_cancelled
-        if has_to_end:
-            return True
-        return self._stall is not None and self._stall.is_blocked()
-
-    def _check_idle(self) -> None:
-        """Checks whether the workflow is idle, and again later if not."""
-        self._next_check = None
-        if not self._can_be_idle():
-            return  # the check runs again when a call waits or ends
-        state = self.state
-        has_main_task_ended = self.main_task is not None and self.main_task.done()
-        if has_main_task_ended and not state.has_returned:
-            return  # `close` follows
-        now = self.lane.true_time()
-        if self._idle_since is None:
-            self._idle_since, self._checks = now, 0
-        self._checks += 1
-        left = self._patience_left(now - self._idle_since)
-        if left > 0 and self.lane.is_busy:
-            self._next_check = self.lane.later(0, self._check_idle)
-            return
-        is_paused_for_added_step = (
-            self.lane.is_paused and self._stall is not None and self._stall.awaits_added_step()
-        )
-        if is_paused_for_added_step:
-            # The step of `OldHistory.pause_for_added` waits for a retry, and no other branch may
-            # get ahead of it. Test: `test_an_added_step_that_retries_keeps_such_a_race`.
-            self._suspend_replay(Outside())
-            return
-        if state.has_returned or state.is_over or self.cancellation is not None:
-            self.lane.resting = None  # the pass is not kept again, and deals with every branch
-        branches = self.lane.awake_branches()
-        known = self._with_callers(branches)
-        stall = None if state.is_over else self._stall
-        is_blocked = stall is not None and stall.is_blocked() and not state.has_returned
-        outside = self._find_outside(branches, known, self._idle_since, is_blocked=is_blocked)
-        is_waited_for = bool(outside.tasks) and not state.has_returned
-        if stall is not None and stall.fire_timer(known, outside, is_patient=left > 0):
-            return
-        may_be_woken = is_waited_for or (stall is not None and stall.awaits_interruption)
-        if left > 0 and may_be_woken:
-            backoff = min(max(now - self._idle_since, _SHORTEST_POLL), _LONGEST_POLL)
-            self._next_check = self.lane.later(min(left, backoff), self._check_idle)
-            if stall is not None and self.listener is not None:
-                self.listener.listen()
-            return
-        if self.listener is not None:
-            self.listener.stop()
-        # to skip the call that is missing would change the path
-        # [RUN-SUSPEND-SHARED] [RUN-ORDER-CHANGED]
-        awaits_step = stall is not None and not state.has_returned and stall.awaits_added_step()
-        if outside.is_contended or awaits_step:
-            self._suspend_replay(outside)
-        elif stall is None or not stall.unblock(known, waits_outside=is_waited_for):
-            self._handle_idle(branches, outside)
-        elif not state.is_over:
-            outside.log_skipped(self._workflow)
-
-    def _with_callers(self, branches: Collection[Task]) -> Collection[Task]:
-        """Returns all tasks of the pass, given the awake branches. It copies no others."""
-        awake: dict[Task, object] = {task: task for task in branches}
-        callers: dict[Task, object] = {call.task: call for call in self._calls}
-        resting = {} if self.lane.resting is None else self.lane.resting.tasks
-        # only the keys are read
-        set_aside = cast("list[dict[Task, object]]", [self.dormant.tasks, resting])
-        return ChainMap(awake, callers, *set_aside)
-
-    def _patience_left(self, waited: float) -> float:
-        """Returns how many more seconds an idle pass waits for its branches.
-
-            run.awaiting("approved", bool)  # in a `def`, whose thread passes the suspension on
-
-        If many such workflows leave the cache of a busy worker, one round of the event loop can
-        outlast `_HANGING`. So a branch that has to end also gets some rounds.
-        Test: `test_a_stalled_loop_does_not_make_an_unwinding_thread_look_hung`.
-        """
-        state = self.state
-        if state.is_ending and self._checks < _FEWEST_CHECKS:
-            return max(_HANGING - waited, _HANGING / _FEWEST_CHECKS)
-        patience = _HANGING if state.has_returned or state.is_ending else self._patience
-        return patience - waited
-
-    def _suspend_replay(self, outside: Outside) -> None:
-        """Suspends a pass that has not got to the end of the recorded order.
-
-            async with slots:  # a semaphore of the module, and other workflows have all its slots
-                await run.step("fetch", fetch)  # the order has it next
-
-        A replay needs as many slots as the first pass had. To skip the step would change the path,
-        so the workflow runs again later.
-        Test: `test_a_replay_that_gets_no_slot_suspends_and_keeps_the_order`.
-        """
-        self._restore_dormant()
-        if self.order is not None:
-            self.order.deadlines.log_unrecorded()
-        self._raise_suspension(self._waits(), outside)
-        self._cancel_tasks()  # the parked calls may not return
-
-    def _find_outside(
-        self, branches: Collection[Task], known: Collection[Task], since: float, *, is_blocked: bool
-    ) -> Outside:
-        """Returns the branches that something other than the order may wake."""
-        if self._stall is not None and not self.state.is_over:
-            sleepers = self._stall.sleepers()
-            branches = [task for task in branches if task not in sleepers]
-        # a future that seems the workflow's own may be what woke it on an earlier pass
-        if self._stall is None or not (is_blocked and self._stall.expects_outside_event()):
-            branches = self._waiters.not_at_own_futures(branches, known, since)
-        outside = self._waiters.outside(branches, known, since, is_blocked=is_blocked)
-        if outside.tasks and self.listener is not None:
-            return self.listener.still_awaited(outside)
-        return outside
-
-    def _handle_idle(self, branches: Collection[Task], outside: Outside) -> None:
-        """Ends or suspends the pass, or cancels a main task that hangs."""
-        if self._tell_strays(branches, outside):
-            return
-        if self.state.has_returned:
-            outside.log_left_behind(self._workflow)
-            if self._over is not None and not self._over.done():
-                self._over.set_result(None)
-            return
-        outside.log_cut_off(self._workflow)
-        has_calls = self._calls or self.dormant.calls
-        if self.state.is_ending or not has_calls:
-            self._idle_since = None
-            self._cancel_tasks()
-            self._check_soon()
-        else:
-            self._suspend(() if outside.tasks else branches, outside)
-
-    def _tell_strays(self, branches: Collection[Task], outside: Outside) -> bool:
-        """Lets `Cancelled` reach the strays, and returns whether there are any.
-
-            await asyncio.gather(book("a"), book("b"))  # each branch has a cleanup
-
-        `gather` raises the first `Cancelled`, and the pass would end without the other cleanup.
-        Test: `test_each_branch_cleans_up_although_gather_has_raised`.
-
-            await queue.join()  # `Cancelled` has ended all consumers
-
-        This branch is in no call that could raise `Cancelled`, so the branch would hang.
-        Test: `test_a_function_that_waits_for_its_pool_does_not_hang`.
-
-        Clauses: [RUN-CANCEL-BRANCHES]
-        """
-        if self.cancellation is None or self.state.is_over:
-            return False
-        if self.state.has_returned:
-            return self.cancellation.release(self._at_gate(), branches)
-        has_calls = self._calls or self.dormant.calls
-        if has_calls or not self.cancellation.waker.wake_strays(branches, outside):
-            return False
-        self._check_soon()
-        return True
-
-    def _suspend(self, branches: Collection[Task], outside: Outside) -> None:
-        """Suspends the pass, unless a call that waits can continue."""
-        now = self._clock()
-        waits = self._waits()
-        overdue = [call for call, wait in waits.items() if wait.due is not None and wait.due <= now]
-        overdue += self.dormant.take_overdue()
-        if overdue:
-            for call in overdue:
-                call.go_on()
-            return
-        waits_only_in_run = not (outside.tasks or outside.at_shared)
-        if waits_only_in_run and self._keep(waits, branches):
-            return
-        if self.dormant.calls or self.lane.resting is not None:
-            self._restore_dormant()
-            self._check_soon()
-            return
-        if self.cancellation is not None and self.cancellation.release(self._at_gate(), branches):
-            return
-        if self.order is None or self.order.keep_timers(is_complete=waits_only_in_run):
-            self._raise_suspension(waits, outside)
-
-    def _waits(self) -> dict[Call, Wait]:
-        return {call: call.wait for call in self._calls if call.wait is not None}
-
-    def _raise_suspension(self, waits: Mapping[Call, Wait], outside: Outside) -> None:
-        """Makes the waits of the pass final, and raises the suspension in each."""
-        final = tuple(waits.values())
-        if outside.at_shared:  # no wakeup comes when it is free [RUN-SUSPEND-SHARED]
-            retry_at = self._clock() + timedelta(seconds=self._patience)
-            final += (Wait("time", _SHARED, retry_at),)
-        self.state.note_suspended(final)
-        if self.before_suspension is not None:
-            self.before_suspension(waits)
-        if self.when_suspending is not None:
-            self.when_suspending()
-        outside.log_suspension(self._workflow, self._patience)
-        tasks = (*self.lane.branches(), *(call.task for call in self._calls))
-        # Each only once: `futures_around` reads all callbacks of a `gather` for each of its tasks.
-        # Test: `test_a_suspension_leaves_one_callback_on_a_gather`.
-        for future in dict.fromkeys(one for task in tasks for one in (task, *futures_around(task))):
-            remove_shield_log(future)
-            future.add_done_callback(_retrieve_suspension)
-        if self.order is not None:
-            self.order.suspending()
-        for call, wait in waits.items():
-            call.go_on(suspension(self._workflow, wait))
-        self._check_soon()
-
-
-def _retrieve_suspension(future: asyncio.Future[object]) -> None:
-    """Keeps asyncio from logging a suspension that the workflow had no chance to await.
-
-        paid = asyncio.create_task(run.awaiting("paid", bool))
-        await run.sleep("pause", HOUR)  # both raise `Suspended`
-        await paid
-
-    Test: `test_a_suspension_in_what_the_body_has_not_awaited_yet_is_no_error`.
-    """
-    error = error_in(future)
-    if error is not None and all(isinstance(leaf, Suspended) for leaf in leaves(error)):
-        future.exception()

@@ -6,7 +6,7 @@ Clauses: [RUN-SUSPEND-OUTSIDE] [RUN-SUSPEND-SHARED]
 import asyncio
 import time
 from collections.abc import Collection, Iterator, Mapping
-from contextvars import copy_context
+from contextvars import Context
 from dataclasses import dataclass
 from functools import cached_property
 from weakref import WeakSet
@@ -100,13 +100,14 @@ def _log_lines(tasks: Collection[Task], message: str, *arguments: object) -> Non
 class Waiters:
     """Looks at the branches of one pass, and remembers which primitives it has found to be shared.
 
-    `patience` is how many seconds the pass waits for a branch.
+    `patience` is how many seconds the pass waits for a branch, and `inherited` is the context in
+    which the pass began.
     """
 
-    def __init__(self, lane: Lane, patience: float) -> None:
+    def __init__(self, lane: Lane, patience: float, inherited: Context) -> None:
         self._lane = lane
         self._patience = patience
-        self._inherited = copy_context()
+        self._inherited = inherited
         self._is_thorough = False
         self._shared: set[int] = set()
         self._shared_futures: set[int] = set()  # since the pass is idle
@@ -223,7 +224,7 @@ class Waiters:
     ) -> dict[Task, bool]:
         """Returns the branches that need a slot from outside, and whether it will be freed.
 
-        `Calls._suspend_replay` has the workflow, whose step would otherwise be skipped as removed.
+        `IdleCheck._suspend_replay` has the workflow, whose step might otherwise be skipped.
         Test: `test_a_replay_that_gets_no_slot_suspends_and_keeps_the_order`.
 
         Only a walk of all tasks shows who holds the slot. Until a walk is due, the pass expects
