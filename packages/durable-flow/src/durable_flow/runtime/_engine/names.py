@@ -24,10 +24,7 @@ from itertools import filterfalse
 
 from durable_core import keys
 from durable_core.engines.steps import NotAwaited
-from durable_core.errors import (
-    DuplicateStep,
-    ReservedKey,
-)
+from durable_core.errors import DuplicateStep, ReservedKey
 from durable_flow.runtime._engine.added.missed import MissedCalls
 from durable_flow.runtime._engine.added.required import RequiredCalls
 from durable_flow.runtime._engine.branches import Branch, branch

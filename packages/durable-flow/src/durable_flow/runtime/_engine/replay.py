@@ -15,12 +15,7 @@ from typing import Never, cast
 from durable_core.contract import Durable, Recorded, Torn
 from durable_core.engines.failures import mark_step
 from durable_core.engines.steps import Planned
-from durable_core.errors import (
-    Cancelled,
-    EffectTorn,
-    Misconfigured,
-    StepFailed,
-)
+from durable_core.errors import Cancelled, EffectTorn, Misconfigured, StepFailed
 from durable_core.parsing import Parser, parsed
 from durable_flow.runtime._engine.added.ahead import HistoryAhead
 from durable_flow.runtime._engine.added.missed import CancellationRefused, MissedCalls

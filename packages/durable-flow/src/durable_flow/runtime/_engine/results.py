@@ -4,9 +4,7 @@ from collections.abc import Generator
 
 from durable_core import keys
 from durable_core.engines.values import ANY, metadata_of
-from durable_core.errors import (
-    NotParsed,
-)
+from durable_core.errors import NotParsed
 from durable_core.frozen import contextmanager
 from durable_core.parsing import Parser, parsed
 from durable_flow.runtime._engine.replay import Replay

@@ -30,7 +30,7 @@ class Parent(dict):
 def pass_with(records, *, is_replaying=False, is_under_way=False):
     """Returns a double of the `Replay` of a pass in which no step has failed."""
     replay = mock.Mock(records=Parent(records), interceptor=None)
-    replay.record_empty_reads = mock.AsyncMock()
+    replay.admission.record_empty_reads = mock.AsyncMock()
     replay.order.log = mock.Mock(is_replaying=is_replaying, required=0, saved=0)
     replay.calls.is_under_way.return_value = is_under_way
     replay.failures.unrecorded = mock.Mock(steps_in_view=list, due=[])

@@ -18,18 +18,14 @@ from durable_flow.runtime._engine.cancellation.relay import Relay, Stoppable
 from durable_flow.runtime._engine.cancellation.reports import Reports
 from durable_flow.runtime._engine.cancellation.shields import Shields
 from durable_flow.runtime._engine.cancellation.stage import Stage
-from durable_flow.runtime._engine.cancellation.strays import (
-    Strays,
-)
+from durable_flow.runtime._engine.cancellation.strays import Strays
 from durable_flow.runtime._engine.cancellation.targets import Targets
 from durable_flow.runtime._engine.cancellation.unfinished import Unfinished
 from durable_flow.runtime._engine.cancellation.unreached import UnreachedHandlers
 from durable_flow.runtime._engine.cancellation.waking import Waker
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
-from durable_flow.runtime._introspection.tasks import (
-    Task,
-)
+from durable_flow.runtime._introspection.tasks import Task
 
 
 class Cancellation:

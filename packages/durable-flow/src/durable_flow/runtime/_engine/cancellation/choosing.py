@@ -16,9 +16,7 @@ from durable_flow.runtime._engine.cancellation.stage import RULES, Stage
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
 from durable_flow.runtime._engine.suspension.call import gate_wait, is_gate
-from durable_flow.runtime.history._cancellation import (
-    PASSED_OVER,
-)
+from durable_flow.runtime.history._cancellation import PASSED_OVER
 from durable_flow.runtime.history._revived_children import AWAITED_SINCE
 
 
@@ -119,7 +117,7 @@ class Chooser:
             chosen = min(names, key=lambda one: (ranks[one], not failed.was_first_choice(one)))
             if failed.awaited:
                 due = await failed.next_look(now, chosen)
-                state.suspended += (Wait("child", failed.awaited, due),)
+                state.add_waits((Wait("child", failed.awaited, due),))
                 return
             is_cleaning_up = any(map(self._cleanups.is_for_protected_step, state.suspended))
             if has_children or is_cleaning_up or survey.awaited:
@@ -132,7 +130,7 @@ class Chooser:
             point = history.CancellationPoint(chosen, now, RULES)
             await self._records.record(keys.CANCELLED, point.as_record())
         self._waits_at_choice = state.suspended
-        state.suspended = (Wait("time", keys.CANCEL, now),)
+        state.replace_waits((Wait("time", keys.CANCEL, now),))
 
     async def _cancel_children(self, failed: FailedChildren) -> bool:
         """Cancels the children, and returns whether any has yet to report its first end."""

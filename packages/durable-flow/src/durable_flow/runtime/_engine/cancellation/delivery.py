@@ -7,18 +7,12 @@ from durable_flow.runtime._engine.cancellation.cleanups import Cleanups
 from durable_flow.runtime._engine.cancellation.reaction import Reaction
 from durable_flow.runtime._engine.cancellation.shields import Shields
 from durable_flow.runtime._engine.cancellation.stage import Stage
-from durable_flow.runtime._engine.cancellation.strays import (
-    Strays,
-)
+from durable_flow.runtime._engine.cancellation.strays import Strays
 from durable_flow.runtime._engine.cancellation.waking import Waker
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
-from durable_flow.runtime._introspection.tasks import (
-    Task,
-)
-from durable_flow.runtime.history._cancellation import (
-    PASSED_OVER,
-)
+from durable_flow.runtime._introspection.tasks import Task
+from durable_flow.runtime.history._cancellation import PASSED_OVER
 
 
 class Delivery:

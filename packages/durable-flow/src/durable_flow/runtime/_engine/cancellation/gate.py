@@ -15,9 +15,7 @@ from durable_flow.runtime._engine.cancellation.landings import Landings
 from durable_flow.runtime._engine.cancellation.loaded import Reprieve, messages_of_this_run
 from durable_flow.runtime._engine.cancellation.shields import Shields
 from durable_flow.runtime._engine.cancellation.stage import Stage
-from durable_flow.runtime._engine.cancellation.strays import (
-    Strays,
-)
+from durable_flow.runtime._engine.cancellation.strays import Strays
 from durable_flow.runtime._engine.cancellation.targets import Targets
 from durable_flow.runtime._engine.cancellation.unreached import UnreachedHandlers
 from durable_flow.runtime._engine.records.records import Records

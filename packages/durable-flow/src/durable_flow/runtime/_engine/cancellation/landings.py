@@ -5,9 +5,7 @@ from durable_flow.runtime._engine.cancellation.reports import Reports
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Calls
 from durable_flow.runtime._introspection.cleanup_blocks import Cleanup
-from durable_flow.runtime.history._cancellation import (
-    BEGUN,
-)
+from durable_flow.runtime.history._cancellation import BEGUN
 
 
 class Landings:

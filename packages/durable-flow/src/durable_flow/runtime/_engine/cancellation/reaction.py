@@ -24,13 +24,8 @@ from durable_flow.runtime._engine.cancellation.swallowed import CancellationSwal
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
 from durable_flow.runtime._introspection.futures import error_in
-from durable_flow.runtime._introspection.tasks import (
-    Task,
-    handled_exceptions,
-)
-from durable_flow.runtime.history._cancellation import (
-    dismiss_command,
-)
+from durable_flow.runtime._introspection.tasks import Task, handled_exceptions
+from durable_flow.runtime.history._cancellation import dismiss_command
 from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._sagas import UNDONE
 

@@ -7,9 +7,7 @@ from durable_core import keys
 from durable_core.errors import Cancelled, NotParsed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.records.records import Records
-from durable_flow.runtime.history._cancellation import (
-    cancel_reason,
-)
+from durable_flow.runtime.history._cancellation import cancel_reason
 from durable_flow.runtime.history._deadlines import is_cancelled_by_deadline
 
 RULES = 2  # see `CancellationPoint.rules`

@@ -9,9 +9,7 @@ from durable_flow.runtime._engine.cancellation import arrival
 from durable_flow.runtime._engine.cancellation.cleanups import Cleanups
 from durable_flow.runtime._engine.cancellation.shields import Shields
 from durable_flow.runtime._engine.cancellation.stage import Stage
-from durable_flow.runtime._engine.cancellation.strays import (
-    Strays,
-)
+from durable_flow.runtime._engine.cancellation.strays import Strays
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
 from durable_flow.runtime.history._results import VALUE_PREFIXES

@@ -8,9 +8,7 @@ from durable_core.engines.failures import log
 from durable_flow.runtime._engine.cancellation.cleanups import Cleanups
 from durable_flow.runtime._engine.cancellation.landings import Landings
 from durable_flow.runtime._engine.cancellation.stage import Stage
-from durable_flow.runtime._engine.cancellation.strays import (
-    Strays,
-)
+from durable_flow.runtime._engine.cancellation.strays import Strays
 from durable_flow.runtime._engine.cancellation.targets import Targets
 from durable_flow.runtime._engine.suspension import Call, Calls, Outside
 from durable_flow.runtime._introspection.futures import is_shared_with_thread

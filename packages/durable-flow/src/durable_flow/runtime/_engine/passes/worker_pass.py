@@ -280,7 +280,7 @@ class WorkerPass[E = Never](ActivePass[E]):
         """Returns whether the function has raised a collected failure in place of `Cancelled`."""
         if error is None or self._cancellation.cleanups.has_failed(error):
             return False
-        return self._collected.hides_cancellation(error)
+        return self.replay.collected.hides_cancellation(error)
 
     def skipped_cleanup(self, error: BaseException) -> str | None:
         """Returns what an error comes before, if a cleanup may be lost. [RUN-CANCEL-REFUSED]

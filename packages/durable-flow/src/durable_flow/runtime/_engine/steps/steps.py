@@ -11,13 +11,7 @@ from typing import Never
 from durable_core import Retry, keys
 from durable_core.contract import Recorded, Torn, Wait
 from durable_core.engines.steps import Planned, check_result_type, returning_declared
-from durable_core.errors import (
-    Misconfigured,
-    NotParsed,
-    StepFailed,
-    Suspended,
-    TooLarge,
-)
+from durable_core.errors import Misconfigured, NotParsed, StepFailed, Suspended, TooLarge
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.cancellation.shield_marks import mark_shield

@@ -6,13 +6,7 @@ from datetime import datetime, timedelta
 from threading import get_ident
 
 from durable_core.contract import Pass, Wait
-from durable_core.errors import (
-    Cancelled,
-    Fenced,
-    Interruption,
-    Misconfigured,
-    suspension,
-)
+from durable_core.errors import Cancelled, Fenced, Interruption, Misconfigured, suspension
 from durable_flow.runtime._engine.lane.lane import Lane
 from durable_flow.runtime._engine.suspension.call import (
     Call,
@@ -28,9 +22,7 @@ from durable_flow.runtime._engine.suspension.outside import Outside
 from durable_flow.runtime._engine.suspension.state import PassState
 from durable_flow.runtime._engine.suspension.unawaited import silence_suspension
 from durable_flow.runtime._functions.scope import scope
-from durable_flow.runtime._introspection.futures import (
-    retrieve_error,
-)
+from durable_flow.runtime._introspection.futures import retrieve_error
 from durable_flow.runtime._introspection.tasks import Task
 from durable_flow.runtime.hooks._relay import Ended
 

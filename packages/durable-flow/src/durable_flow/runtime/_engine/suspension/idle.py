@@ -8,11 +8,7 @@ from functools import cached_property
 from typing import cast
 
 from durable_core.contract import Wait
-from durable_flow.runtime._engine.suspension.call import (
-    Call,
-    Keeper,
-    Stalling,
-)
+from durable_flow.runtime._engine.suspension.call import Call, Keeper, Stalling
 from durable_flow.runtime._engine.suspension.calls import UNWINDING, Calls
 from durable_flow.runtime._engine.suspension.outside import Outside, Waiters
 from durable_flow.runtime._introspection.tasks import Task

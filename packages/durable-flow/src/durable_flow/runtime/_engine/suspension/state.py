@@ -22,8 +22,7 @@ class PassState:
     Attributes:
         is_over: Whether the pass may begin nothing more. Each call reads this flag, so the flag is
             stored.
-        suspended: What the pass waits for. Once the calls are closed, the stages that end the pass
-            may assign other waits. Only the methods here assign the other attributes.
+        suspended: What the pass waits for.
         is_kept: Whether the pass is suspended, but the waits have not raised. [RUN-CACHE]
         lost: The error, if another pass may have the workflow.
         aborted: The error, if the workflow has left the recorded path.
@@ -75,6 +74,14 @@ class PassState:
         """Notes that the waits of the pass are final."""
         self.suspended = waits
         self.is_over = True
+
+    def replace_waits(self, waits: tuple[Wait, ...]) -> None:
+        """Makes a pass whose calls are closed wait for something else."""
+        self.suspended = waits
+
+    def add_waits(self, waits: tuple[Wait, ...]) -> None:
+        """Makes a pass whose calls are closed wait for more."""
+        self.suspended += waits
 
     def note_kept(self, waits: tuple[Wait, ...]) -> None:
         """Notes that the pass is suspended, and may resume in a later turn."""

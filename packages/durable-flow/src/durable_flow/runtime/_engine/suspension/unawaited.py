@@ -4,14 +4,8 @@ import asyncio
 from collections.abc import Iterable
 
 from durable_core.engines.failures import leaves
-from durable_core.errors import (
-    Suspended,
-)
-from durable_flow.runtime._introspection.futures import (
-    error_in,
-    futures_around,
-    remove_shield_log,
-)
+from durable_core.errors import Suspended
+from durable_flow.runtime._introspection.futures import error_in, futures_around, remove_shield_log
 from durable_flow.runtime._introspection.tasks import Task
 
 
