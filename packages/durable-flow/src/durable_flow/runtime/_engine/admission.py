@@ -1,7 +1,7 @@
 """`Admission`: decides when a call without a record may begin, or write to the store."""
 
 from collections.abc import Awaitable, Callable, Collection
-from typing import NoReturn
+from typing import Never, NoReturn
 
 from durable_core.contract import Wait
 from durable_flow.runtime._engine.added.lost_sagas import refusal_for_lost_saga
@@ -32,7 +32,7 @@ class Admission:
         self,
         calls: Calls,
         records: Records,
-        interceptor: StepInterceptor | None,
+        interceptor: StepInterceptor[Never] | None,
         called: Collection[str],
         order: Order,
         cancellation: Cancellation,

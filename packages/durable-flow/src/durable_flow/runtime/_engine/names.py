@@ -21,6 +21,7 @@ from asyncio.tasks import sleep
 from collections.abc import Collection
 from enum import Enum, auto
 from itertools import filterfalse
+from typing import Never
 
 from durable_core import keys
 from durable_core.engines.steps import NotAwaited
@@ -68,7 +69,7 @@ class Names:
         reserved: dict[str, Reservation | None],
         calls: Calls,
         records: Records,
-        interceptor: StepInterceptor | None,
+        interceptor: StepInterceptor[Never] | None,
         order: Order,
         cancellation: Cancellation,
         failures: Failures,

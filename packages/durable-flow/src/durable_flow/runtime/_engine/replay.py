@@ -10,7 +10,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
-from typing import Never, cast
+from typing import Final, Never, cast
 
 from durable_core.contract import Durable, Recorded, Torn
 from durable_core.engines.failures import mark_step
@@ -63,8 +63,10 @@ class Replay[E = Never]:
         interceptor: StepInterceptor[E] | None,
     ) -> None:
         self.calls = calls
-        self.records = records
-        self.interceptor = interceptor  # of a tool, which may switch some rules off
+        self.records: Final = records
+        # Of a tool, which may switch some rules off. Only `Steps` needs its type argument, which
+        # would keep a `Replay[E]` from counting as a `Replay`.
+        self.interceptor = cast("StepInterceptor[Never] | None", interceptor)
         ends_sleeps = interceptor is None or not interceptor.sleeps_by_clock
         is_recorded_first = interceptor is None or interceptor.records_as_worker
         records_caught = interceptor is None or interceptor.records_caught_exceptions
@@ -126,7 +128,7 @@ class Replay[E = Never]:
             reserved,
             calls,
             records,
-            interceptor,
+            self.interceptor,
             self.order,
             self.cancellation,
             self.failures,
@@ -139,7 +141,7 @@ class Replay[E = Never]:
         self.admission: Admission = Admission(
             calls,
             records,
-            interceptor,
+            self.interceptor,
             self.called,
             self.order,
             self.cancellation,

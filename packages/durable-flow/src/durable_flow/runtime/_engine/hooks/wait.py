@@ -7,8 +7,8 @@ from typing import Never
 from durable_core.contract import Recorded
 from durable_core.engines.stores import thresholds
 from durable_core.errors import Misconfigured, NotParsed
+from durable_flow.runtime._engine.names import Route
 from durable_flow.runtime._engine.passes import ActivePass
-from durable_flow.runtime._engine.replay import Route
 from durable_flow.runtime._engine.results import reading_result
 from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime.hooks.wait import Found, Pause

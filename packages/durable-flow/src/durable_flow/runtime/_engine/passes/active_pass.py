@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Never, cast
+from typing import Final, Never, cast
 
 from durable_core.contract import Durable, Finished, Pass, Wait
 from durable_core.engines import claim as claim_of_core
@@ -85,16 +85,16 @@ class ActivePass[E = Never]:
         claim = records.claim
         self._workflow = claim.holder.workflow
         check_workflow(self._workflow)
-        self.records: Records[E] = records
+        self.records: Final[Records[E]] = records
         self.calls: Calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
         if interceptor is not None:
             self.calls.lane.habits.when_found = interceptor.on_asyncio_warning
         self._state = self.calls.state
         records.claim.store = durable
-        self.replay: Replay[E] = Replay(self.calls, records, durable, interceptor)
+        self.replay: Final[Replay[E]] = Replay(self.calls, records, durable, interceptor)
         self._cancellation = self.replay.cancellation
         self._listening = Listening(self.replay)
-        self.steps: Steps[E] = Steps(self.replay, self._listening)
+        self.steps: Final[Steps[E]] = Steps(self.replay, self._listening)
         self.waits: Waits = Waits(self.replay, self._listening)
         self._durable = durable
         self._dropped = DroppedChildren(self.replay, durable)

@@ -6,7 +6,7 @@ from datetime import timedelta
 from functools import cached_property, partial
 from itertools import repeat
 from types import MethodType
-from typing import Never
+from typing import Never, cast
 
 from durable_core import Retry, keys
 from durable_core.contract import Recorded, Torn, Wait
@@ -16,6 +16,7 @@ from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.cancellation.shield_marks import mark_shield
 from durable_flow.runtime._engine.failures.followers import only_reports
+from durable_flow.runtime._engine.interception import StepInterceptor
 from durable_flow.runtime._engine.listening.listening import Listening
 from durable_flow.runtime._engine.names import Route
 from durable_flow.runtime._engine.replay import Replay
@@ -545,7 +546,8 @@ class Steps[E = Never](StepTables[E]):
         self._calls.state.raise_if_over()
         effect = commit.watch(returning_declared(effect, parse))
         if replay.interceptor is not None:
-            effect = replay.interceptor.wrap_transaction(key, effect)
+            interceptor = cast("StepInterceptor[E]", replay.interceptor)  # as the pass was given it
+            effect = interceptor.wrap_transaction(key, effect)
         sent = records.claim.monotonic()
         call.effect = True
         try:
