@@ -71,11 +71,12 @@ class Replay[E = Never]:
         is_recorded_first = interceptor is None or interceptor.records_as_worker
         records_caught = interceptor is None or interceptor.records_caught_exceptions
 
-        log = OrderLog(records, ends_sleeps=ends_sleeps)
-        self.order: Order = Order(calls, records, log, is_recorded_first=is_recorded_first)
-
         cleanups = self.cleanups = Cleanups(calls, records)
-        self.order.deadlines.protected = cleanups.protected
+        log = OrderLog(records, ends_sleeps=ends_sleeps)
+        self.order: Order = Order(
+            calls, records, log, cleanups.protected, is_recorded_first=is_recorded_first
+        )
+
         unrecorded = Unrecorded(calls, records, cleanups.protected, cleanups.admitted)
         self.cancellation: Cancellation = Cancellation(
             calls, records, durable, cleanups, unrecorded.record_due
@@ -150,7 +151,7 @@ class Replay[E = Never]:
             self.late,
             self.late_shields,
         )
-        calls.lane.completions.when_unordered = self._refuse_as_completed
+        calls.lane.completions.call_when_unordered(self._refuse_as_completed)
 
     def _refuse_as_completed(self, line: str) -> None:
         """Fails the pass, unless it has to get past that line. [RUN-AS-COMPLETED-REFUSED]"""
@@ -252,7 +253,7 @@ class Replay[E = Never]:
         try:
             if (transaction := attempted.get()) is not None:
                 transaction.refuse_call_under_lock(self.workflow, key)
-            if self.missed.is_unchecked:
+            if self.cancellation.is_noticed and self.missed.is_unchecked:
                 await self._check_cleanup()
             if self.failures.errors:
                 await self.cancellation.check(call)
@@ -305,7 +306,7 @@ class Replay[E = Never]:
     ) -> Awaitable[T]:
         """Awaits a call, and returns to the workflow at the same point on every pass."""
         if is_wait and self.cancellation.is_noticed:
-            self.cancellation.shields.waits.add(key)
+            self.cancellation.shields.add_wait(key)
         return self.with_ticket(self.order.open(key, parts, is_wait=is_wait), key, work)
 
     async def with_ticket[T](

@@ -149,7 +149,7 @@ class SagaPass:
 
     def watch_branches(self, note: Callable[[Task, Context], None]) -> None:
         """Has `note` called for each new branch. An eager task may make a call before that."""
-        self._calls.lane.when_adopting = note
+        self._calls.lane.call_when_adopting(note)
 
     def branches_among(self, tasks: Collection[Task]) -> list[Task]:
         """Returns those of some tasks that are unfinished branches, the oldest first."""

@@ -154,7 +154,7 @@ async def replay[E](
     records = _copy_records(checkpointer, workflow, history)
     stopper = _Stopper(records, waiting)
     active = ActivePass(records, interceptor=stopper)
-    active.replay.required.paused_in = store
+    active.replay.required.look_up_pauses_in(store)
     dry_run = active.replay.admission.begin_dry_run()
     ending, held, problems = await _execute(active, function, timeout, outcome)
     asked = [wait.key for wait in active.calls.state.suspended if wait.kind == "value"]

@@ -59,7 +59,7 @@ class RequiredCalls:
     Attributes:
         held: The calls that wait, by the required call that they wait for.
         is_past_history: Whether the replay has reached or passed every recorded result.
-        paused_in: The store that knows the waits of the last pause. A worker sets it.
+        paused_in: The store that knows the waits of the last pause.
     """
 
     paused_in: object = None
@@ -95,6 +95,10 @@ class RequiredCalls:
     def begun(self) -> BegunCalls:
         """The calls that are not new."""
         return BegunCalls(self._records)
+
+    def look_up_pauses_in(self, store: object) -> None:
+        """Sets the store that knows the waits of the last pause."""
+        self.paused_in = store
 
     # A call begins
 
@@ -245,7 +249,7 @@ class RequiredCalls:
         if len(self._calls.lane.paths()) == 1:
             return False
         self.held.setdefault(required, []).append(call)
-        self._order.refuse_skip = self._refuse_held
+        self._order.refuse_skips(self._refuse_held)
         claim = self._records.claim
         due = claim.now() + _LEASES * claim.alive
         await self._calls.hold(call, Wait("time", keys.AGAIN + call.key, due))
@@ -409,7 +413,7 @@ class RequiredCalls:
         """Returns the error of a pass that has left a required call."""
         for kept in self._succeeded():
             if left in kept.followers:
-                self._followers.left = left  # which makes the error final
+                self._followers.mark_left(left)  # which makes the error final
                 reason = f"was about to {action} without having reached {left!r}"
                 return RetriedTooLate(self._records.workflow, kept.call, reason)
         return HistoryLeft(self._records.workflow, self._first_ahead(left), action)

@@ -222,7 +222,7 @@ class Cancellation:
         if stage.has_former_rules:
             self._readers.trust_asyncio()
         self.cleanups.begin(protects=not stage.has_former_rules)
-        self._calls.lane.around_creation = self._create_task
+        self._calls.lane.create_tasks_through(self._create_task)
         self.shields.adopt(self._calls.all_tasks())
         if stage.chosen_call is None and self._calls.executing_keys:
             self.relay.begin(self._durable, self._attempts)

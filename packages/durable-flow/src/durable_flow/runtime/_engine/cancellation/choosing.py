@@ -65,7 +65,7 @@ class Chooser:
             shielded = [call for call in shielded if call.key in shields.survey.awaited]
         shields.admit(shielded)
         if not shielded and (order := self._calls.order) is not None:
-            order.deadlines.around_shields = set(shields.timeouts_before_choice())
+            order.deadlines.limit_shields(shields.timeouts_before_choice())
         return bool(shielded)
 
     def _is_choice_held_up(self) -> bool:

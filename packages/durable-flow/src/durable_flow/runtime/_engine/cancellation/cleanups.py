@@ -78,7 +78,6 @@ class Cleanups:
         protectable: The keys of the steps that a cleanup would protect.
         shielded: The steps and children in a shield whose failure a retry may cure.
         admitted: The calls in a shield that have been let through the gate.
-        thread: For a workflow in a thread: the frame in which the thread waits for its call.
         has_unknown_task: A step's task is older than `begin`, and may belong to a cleanup.
     """
 
@@ -89,7 +88,7 @@ class Cleanups:
         self.protectable: set[str] = set()
         self.shielded: set[str] = set()
         self.admitted: set[str] = set()
-        self.thread: FrameType | None = None
+        self._thread: FrameType | None = None
         self.has_unknown_task: bool = False
         self._judged: set[str] = set()
         self._failed_earlier: set[str] = set()  # steps of a cleanup, before the cancellation
@@ -122,7 +121,11 @@ class Cleanups:
 
     def forget(self) -> None:
         """Lets go of the frames of a pass that is over."""
-        self.thread = None
+        self._thread = None
+
+    def follow_thread(self, frame: FrameType | None) -> None:
+        """Sets the frame in which the thread of a `def` workflow waits for its call."""
+        self._thread = frame
 
     # Where a call is made
 
@@ -135,7 +138,7 @@ class Cleanups:
         Test: `test_twin_a_cleanup_runs_to_its_end_after_a_read`.
         """
         for task in tasks:
-            in_thread = frames_from(self.thread) if task is self._calls.main_task else []
+            in_thread = frames_from(self._thread) if task is self._calls.main_task else []
             if (cleanup := cleanup_in([*waiting_frames(task), *in_thread])) is not None:
                 self._created_in.update(dict.fromkeys(tasks_awaited_by(task) - {task}, cleanup))
 
@@ -205,14 +208,14 @@ class Cleanups:
         task = asyncio.current_task()
         frames = running_frames(task)
         if task is self._calls.main_task:
-            frames += frames_from(self.thread)
+            frames += frames_from(self._thread)
         return frames
 
     def line_of_call(self, creator: Task | None) -> str:
         """Returns the line of the current call or, for a whole task, a creator's line."""
         frames = self.frames_of_caller()
         frames += [] if creator is None else waiting_frames(creator)
-        return first_line_of([*frames, *frames_from(self.thread)])
+        return first_line_of([*frames, *frames_from(self._thread)])
 
     def line_to_report(self) -> str:
         """Returns the line of the running task's call, or the line that has made it a task."""
@@ -253,6 +256,22 @@ class Cleanups:
         elif not self.is_exempt(key) and (cleanup := self.served_by(key)) is not None:
             self._steps_left -= 1
             self.protected[key] = cleanup
+
+    def unprotect(self, key: str) -> None:
+        """Lets a cancellation land on a step, if it is protected."""
+        self.protected.pop(key, None)
+
+    def add_shielded(self, key: str) -> None:
+        """Adds a step or a child in a shield, whose failure a retry may cure."""
+        self.shielded.add(key)
+
+    def admit(self, key: str) -> None:
+        """Marks a call in a shield as let through the gate."""
+        self.admitted.add(key)
+
+    def withdraw_admission(self, key: str) -> None:
+        """Takes back `admit`, because the name is used for another call."""
+        self.admitted.discard(key)
 
     def served_by(self, key: str) -> Cleanup | None:
         """Returns the cleanup around a call, unless that is only an `except` around its saga."""

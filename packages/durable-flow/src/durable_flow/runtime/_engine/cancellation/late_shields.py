@@ -55,7 +55,7 @@ class LateShields:
         if IN_SHIELD + child.key in self._records:
             return
         self._watched[child] = branch.get(None)
-        self._calls.lane.when_shielding = self.look_soon
+        self._calls.lane.call_when_shielding(self.look_soon)
         self._calls.call_before_suspension(self._look)
         self._look_at(child)  # a shield may have come during the start, or earlier in a replay
         self._save_soon()

@@ -20,12 +20,10 @@ from durable_flow.runtime.history._cancellation import AFTER_YIELD, IN_EXCEPT, g
 class Reports:
     """The warnings of one pass. A marker in the history keeps a replay from repeating a warning."""
 
-    last_ask: tuple[str, str] | None = None
-    """The hidden call with which the latest `run.ask` begins, and the name of that `run.ask`."""
-
     def __init__(self, records: Records) -> None:
         self._records = records
         self._unrecorded: dict[str, object] = {}
+        self._last_ask: tuple[str, str] | None = None  # see `name_ask`
 
     @cached_property
     def has_gone_on(self) -> bool:
@@ -36,6 +34,10 @@ class Reports:
     def _handlers(self) -> set[object]:
         """The lines in `except` blocks that this pass or an earlier one has reported."""
         return {self._records[key] for key in self._records if key.startswith(IN_EXCEPT)}
+
+    def name_ask(self, hidden: str, name: str) -> None:
+        """Makes a warning name the latest `run.ask`, and not the hidden call that begins it."""
+        self._last_ask = hidden, name
 
     def report_going_on(self, call: str, line: str, waited_at: str) -> None:
         """Reports a call, or with `""` the return, after a `Cancelled` that was never raised.
@@ -71,7 +73,7 @@ class Reports:
             advice = (
                 f". If it undoes nothing, give it cancellable=True, or cancel with give_up={call!r}"
             )
-            if (ask := self.last_ask) is not None and ask[0] == call:
+            if (ask := self._last_ask) is not None and ask[0] == call:
                 call, advice = ask[1], ""  # neither applies to a `run.ask`
             log.warning(
                 "%s: is cancelled, and still runs %r in %s, because that is an `except` block%s",

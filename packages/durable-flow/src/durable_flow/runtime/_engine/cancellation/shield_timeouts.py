@@ -32,6 +32,14 @@ class ShieldTimeouts:
         self.below: dict[Timer, WeakSet[Task]] = {}
         self.with_steps: WeakSet[Task] = WeakSet()
 
+    def mark_step_in(self, task: Task) -> None:
+        """Marks a task that calls a step, and the tasks above it."""
+        self.with_steps.update(self._strays.lineage(task))
+
+    def forget(self) -> None:
+        """Lets go of the timers, which refer to the pass."""
+        self.below.clear()
+
     def note_pending(self) -> None:
         """Notes the timers of an idle workflow."""
         for timer in self._timers.pending.values():

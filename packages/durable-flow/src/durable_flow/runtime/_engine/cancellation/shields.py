@@ -124,14 +124,18 @@ class Shields:
         for task in tasks:
             self._note_begun(task)
 
+    def add_wait(self, key: str) -> None:
+        """Marks a call as a wait for an answer or a message."""
+        self.waits.add(key)
+
     def note_call(self, key: str) -> None:
         """Notes a call that the running task makes."""
-        self._cleanups.admitted.discard(key)
+        self._cleanups.withdraw_admission(key)
         task = self._calls.current_task()
         if self._has_begun(key):
             self._note_begun(task)
         if key in self._cleanups.protectable:
-            self.timeouts.with_steps.update(self._strays.lineage(task))
+            self.timeouts.mark_step_in(task)
         if self._cleanups.precedes_request(key):
             self._note_earlier_failure(key, task)
             return
@@ -141,7 +145,7 @@ class Shields:
             self.of_sagas.add(key)
         self._since_request.add(self._calls.ordered_as(key))
         if key in self._cleanups.protectable or self._child_failure(key) == "Failed":
-            self._cleanups.shielded.add(key)
+            self._cleanups.add_shielded(key)
         for shielded in filter(self._cleanups.is_created_in_cleanup, self._strays.lineage(task)):
             self._strays.keep_shield(shielded)
         self.timeouts.note_above(task)
@@ -285,7 +289,7 @@ class Shields:
         """Lets calls through the gate."""
         for call in calls:
             self._held.pop(call, None)
-            self._cleanups.admitted.add(call.key)
+            self._cleanups.admit(call.key)
             self._note_begun(call.task)
             call.go_on()
 
@@ -441,5 +445,5 @@ class Shields:
         """Lets go of the tasks, whose frames refer to the pass."""
         self._begun.clear()
         self._held.clear()
-        self.timeouts.below.clear()
+        self.timeouts.forget()
         self._awaited_at_delivery.clear()

@@ -38,7 +38,6 @@ class Failures:
         is_enabled: Whether exceptions are recorded at all.
         thread: For a workflow in a thread: the exception that the thread handles, and the enclosing
             blocks.
-        thread_at_rest: Is set unless such a thread runs while an exception has no record.
         is_postponing: Whether new calls are refused or wait, because the pass will be repeated.
         final_steps: The steps whose recorded exceptions have ended the workflow.
     """
@@ -66,8 +65,8 @@ class Failures:
         self.will_retry = will_retry
         self.is_enabled = is_enabled
         self.thread: tuple[BaseException, list[BlockKind]] | None = None
-        self.thread_at_rest: asyncio.Event = asyncio.Event()
-        self.thread_at_rest.set()
+        self._thread_at_rest: asyncio.Event = asyncio.Event()
+        self._thread_at_rest.set()
         self.final_steps: list[str] = []
         self._left_in_background: dict[str, Exception] = {}
         self._logged_as_delayed: set[str] = set()
@@ -75,6 +74,27 @@ class Failures:
     @cached_property
     def _unread(self) -> Unread:
         return Unread(self._calls.lane)
+
+    def retry_by(self, will_retry: Callable[[BaseException], bool] | None) -> None:
+        """Sets the function that says whether an error is retried, or `None` if none is."""
+        self.will_retry = will_retry
+
+    def follow_thread(self, handling: tuple[BaseException, list[BlockKind]] | None) -> None:
+        """Sets the exception that the thread of a `def` workflow handles, and its blocks."""
+        self.thread = handling
+
+    def mark_thread_running(self) -> None:
+        """Makes other branches wait while an exception may be passing through the thread."""
+        if self.errors:
+            self._thread_at_rest.clear()
+
+    def mark_thread_waiting(self) -> None:
+        """Takes back `mark_thread_running`."""
+        self._thread_at_rest.set()
+
+    def limit_final_steps(self, steps: list[str]) -> None:
+        """Leaves only some of `final_steps` for `revive` to run again."""
+        self.final_steps = steps
 
     # A step raises
 
@@ -208,8 +228,8 @@ class Failures:
         Test: `test_a_sibling_waits_for_the_thread_to_unwind_also_at_a_shutdown`.
         """
         await self._calls.lane.until_quiet()
-        while not self.thread_at_rest.is_set():
-            await self.thread_at_rest.wait()
+        while not self._thread_at_rest.is_set():
+            await self._thread_at_rest.wait()
             await self._calls.lane.until_quiet()
         main_task = self._calls.main_task
         has_raised = main_task is None or (main_task.done() and not self._calls.state.has_returned)

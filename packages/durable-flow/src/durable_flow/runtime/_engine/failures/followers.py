@@ -158,6 +158,10 @@ class Followers:
         refusal = standing_refusal(self._records)
         return refusal.follower if refusal is not None and key in refusal.calls else None
 
+    def mark_left(self, follower: str) -> None:
+        """Marks a call that has followed a failure, and that this pass has ended without."""
+        self.left = follower
+
     def is_refused(self, key: str) -> bool:
         """Returns whether only a follower keeps a retry from withdrawing a recorded failure."""
         return is_repeatable(self._records, key) and self.of_call(key) is not None

@@ -25,7 +25,7 @@ class HeldCalls:
     """The calls that one pass holds.
 
     Attributes:
-        policies: Those of the steps that are not ordinary. `Steps` sets it.
+        policies: Those of the steps that are not ordinary.
     """
 
     def __init__(self, calls: Calls, records: Records, order: Order) -> None:
@@ -34,6 +34,10 @@ class HeldCalls:
         self._records = records
         self.policies: Mapping[str, FlowPolicy] = {}
         self._errors: dict[Call, Held] = {}
+
+    def use_policies(self, policies: Mapping[str, FlowPolicy]) -> None:
+        """Sets the table that has the policies of the steps that are not ordinary."""
+        self.policies = policies
 
     async def hold(self, call: Call, error: Held) -> None:
         """Waits until the call is woken, or the pass ends.

@@ -88,7 +88,7 @@ class GatesOfPass:
 
         Test: `test_a_cleanup_gets_the_slot_of_a_sibling_that_is_cancelled_too`.
         """
-        self._replay.cleanups.protected.pop(call.key, None)
+        self._replay.cleanups.unprotect(call.key)
         return self._replay.cancellation.gate_for(_own(call))
 
 

@@ -25,9 +25,7 @@ class ThreadRelay(ReadAhead[Never]):
         self._module = module
         self._caller: FrameType | None = None
         if (keeping := active._keeping) is not None:  # pyright: ignore[reportPrivateUsage]
-            if keeping.obstacle_in_thread is not None:  # which knows the frames of another thread
-                active.calls.never_keep()
-            keeping.obstacle_in_thread = self._obstacle_among
+            keeping.watch_thread(self._obstacle_among)
 
     def note_caller(self) -> None:
         super().note_caller()

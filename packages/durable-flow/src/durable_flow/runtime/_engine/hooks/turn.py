@@ -1,6 +1,7 @@
 """Implements the turn hook."""
 
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Never, cast
 
 from durable_core import keys
@@ -40,10 +41,8 @@ class TurnsOfPass:
 
     def listener[Listener: TurnListener](self, create: Callable[[Notes], Listener], /) -> Listener:
         records = self._active.records
-        hooks = records.hooks
-        if create not in hooks.listeners:
-            hooks.listeners = {**hooks.listeners, create: create(records)}
-        return cast("Listener", hooks.listeners[create])  # which `create` has made
+        listener = records.hooks.listener(create, partial(create, records))
+        return cast("Listener", listener)  # which `create` has made
 
     def never_cache(self) -> None:
         self._active.calls.never_keep()
@@ -71,7 +70,7 @@ class TurnsOfPass:
         return [waiter.workflow for _, waiter in found]
 
     def name_in_log(self, hidden: str, name: str, /) -> None:
-        self._active.replay.cancellation.reports.last_ask = hidden, name
+        self._active.replay.cancellation.reports.name_ask(hidden, name)
 
     def relay(self, find_obstacle: FindObstacle, module: str, /) -> Relay:
         from durable_flow.runtime._engine.hooks.relay import (

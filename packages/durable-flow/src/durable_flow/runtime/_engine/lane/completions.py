@@ -34,23 +34,23 @@ _CREATED_AT = "_durable_created_at"
 
 
 class Completions:
-    """The uses of `as_completed` in one pass.
-
-    Attributes:
-        when_unordered: Is called with the line of a use that cannot have one order.
-    """
+    """The uses of `as_completed` in one pass."""
 
     def __init__(self) -> None:
-        self.when_unordered: Callable[[str], None] | None = None
+        self._when_unordered: Callable[[str], None] | None = None
         # What the futures with these ranks report to. A strong reference would make the queue of
         # that `as_completed` look shared.
         self._reported: WeakMethod[Function] | None = None
         self._ranks: list[tuple[int, int]] = []
         self._positions: dict[int, int] = {}  # in the given list, by id
 
+    def call_when_unordered(self, refuse: Callable[[str], None]) -> None:
+        """Has the line of each use reported that cannot have one order."""
+        self._when_unordered = refuse
+
     def close(self) -> None:
         """Drops all that refers to the pass."""
-        self.when_unordered = self._reported = None
+        self._when_unordered = self._reported = None
 
     def check_start(self, coroutine: object) -> None:
         """Refuses a coroutine that is about to become a task, if `as_completed` does that."""
@@ -85,5 +85,5 @@ class Completions:
 
     def _refuse(self, completion: Completion) -> None:
         has_one_order = len(completion.given) == 1
-        if not has_one_order and completion.line is not None and self.when_unordered is not None:
-            self.when_unordered(completion.line)
+        if not has_one_order and completion.line is not None and self._when_unordered is not None:
+            self._when_unordered(completion.line)

@@ -12,14 +12,18 @@ from durable_core.engines.failures import is_first, log
 
 
 class Habits:
-    """The warnings of one pass. A test tool gets each through `when_found`."""
+    """The warnings of one pass. A test tool gets each through `call_when_found`."""
 
     def __init__(self) -> None:
-        self.when_found: Callable[[str], None] | None = None
+        self._when_found: Callable[[str], None] | None = None
+
+    def call_when_found(self, report: Callable[[str], None]) -> None:
+        """Has each message reported, also if this process has logged it before."""
+        self._when_found = report
 
     def warn(self, place: str, message: str) -> None:
         """Logs a message, unless this process has warned of that place."""
-        if self.when_found is not None:
-            self.when_found(message)
+        if self._when_found is not None:
+            self._when_found(message)
         if is_first("habit", place):
             log.warning("%s", message)

@@ -76,7 +76,7 @@ class Lane:
         when_shielding: Is called for each call of `asyncio.shield`.
         when_adopting: Is called for each branch that the lane learns of, with its context.
         around_creation: Creates each task of a branch, by calling the given function.
-        resting: The branches that have not run since `rest`. Set it to `None` to forget that.
+        resting: The branches that have not run since `rest`.
     """
 
     def __init__(self, mark: object) -> None:
@@ -114,6 +114,34 @@ class Lane:
         self._is_wrapped = False  # its first task, by a task factory or a monitoring tool
         self._is_eager = False  # the task factory has started that task eagerly
 
+    def hand_over_timers(
+        self, *, when_due: Callable[[], None], when_set: Callable[[], None]
+    ) -> None:
+        """Leaves it to the order to fire the timers."""
+        self.when_due = when_due
+        self.when_set = when_set
+
+    def call_when_quiet(self, act: Callable[[], bool]) -> None:
+        """Sets `when_quiet`, and makes the lane run."""
+        self.when_quiet = act
+        self.wake()
+
+    def stop_calling_when_quiet(self) -> None:
+        """Takes back `call_when_quiet`."""
+        self.when_quiet = None
+
+    def call_when_shielding(self, look: Callable[[], None]) -> None:
+        """Has each call of `asyncio.shield` reported."""
+        self.when_shielding = look
+
+    def call_when_adopting(self, look: Callable[[Task, Context], None]) -> None:
+        """Has each new branch reported, with its context."""
+        self.when_adopting = look
+
+    def create_tasks_through(self, create: Callable[[Callable[[], Task]], Task]) -> None:
+        """Puts a function around the creation of each task of a branch."""
+        self.around_creation = create
+
     def start[T](self, coroutine: Coroutine[object, object, T]) -> asyncio.Task[T]:
         """Creates the first task of the lane, which has to await `entered`. `close` must follow."""
         try:
@@ -150,7 +178,7 @@ class Lane:
         """Leaves all that comes later to the event loop."""
         self.when_due = self.when_set = None  # `when_quiet` may yet have calls to release
         self.around_creation = self.when_shielding = self.when_adopting = None
-        self.timers.is_expected = self.timers.when_ended = None
+        self.timers.disconnect()
         self.completions.close()
         self._tasks.clear()
         self.resting = None
@@ -424,7 +452,7 @@ class Lane:
         """Notes a task of the pass."""
         self._tasks[ref(task)] = context
         if self.resting is not None:
-            self.resting.others[ref(task)] = context
+            self.resting.add_awake(task, context)
         if self.when_adopting is not None and context.get(scope) is self.mark:
             self.when_adopting(task, context)
         if len(self._tasks) > self._prune_at:
@@ -433,7 +461,7 @@ class Lane:
     def set_aside(self, task: Task) -> Context | None:
         """Forgets a task, and returns the context with which to `adopt` the task again."""
         if self.resting is not None:
-            self.resting.others.pop(ref(task), None)
+            self.resting.drop_awake(task)
         return self._tasks.pop(ref(task), None)
 
     def rest(self, branches: Iterable[Task]) -> None:
@@ -481,9 +509,9 @@ class Lane:
             timer.alarm.cancel()
         timer.time = self.true_time() + seconds
         timer.alarm = self.later(seconds, self._ring, timer)
-        self.timers.due.pop(timer, None)
+        self.timers.unmark_due(timer)
         if seconds <= 0:
-            self.timers.due[timer] = None
+            self.timers.mark_due(timer)
 
     def _arm(self) -> None:
         for timer in self._unarmed:
@@ -495,7 +523,7 @@ class Lane:
         if self.when_due is None:
             self.fire(timer)
         else:
-            self.timers.due[timer] = None
+            self.timers.mark_due(timer)
             self.when_due()
 
     def fire(self, timer: Timer) -> None:

@@ -36,6 +36,14 @@ class Resting:
             if is_of_asyncio and (context := self.others.pop(ref(task), None)) is not None:
                 self.tasks[task] = context
 
+    def add_awake(self, task: Task, context: Context) -> None:
+        """Adds a task that does not rest."""
+        self.others[ref(task)] = context
+
+    def drop_awake(self, task: Task) -> None:
+        """Takes back `add_awake`."""
+        self.others.pop(ref(task), None)
+
     def note_callback(self, function: object) -> None:
         """Ends the rest of the task that a scheduled callback wakes, if any."""
         owner: object = getattr(function, "__self__", None)

@@ -194,6 +194,18 @@ class Timers:
         self._streaks: dict[str, int] = {}  # by setter; see `streak_of`
         self._streaks_since = 0  # how many timers had been set when a call last ended
 
+    def ask_order(self, is_expected: Callable[[str], bool]) -> None:
+        """Sets the function that knows which timers the order has yet to fire."""
+        self.is_expected = is_expected
+
+    def call_when_ended(self, report: Callable[[Timer], None]) -> None:
+        """Has each timer reported that fires or is cancelled."""
+        self.when_ended = report
+
+    def disconnect(self) -> None:
+        """Lets go of both functions, which refer to the pass."""
+        self.is_expected = self.when_ended = None
+
     def choose_origin(self, origin: str, former: str) -> str:
         """Returns a new timer's origin: `former` if the order has it. [RUN-LOOP-WRAPPED]
 
@@ -221,6 +233,14 @@ class Timers:
         if timer.kind == "wait":
             self._waits[timer.branch] = timer
         _recent.set((*filter(_lacks_call, _recent.get()), timer))
+
+    def mark_due(self, timer: Timer) -> None:
+        """Marks a timer whose time is over."""
+        self.due[timer] = None
+
+    def unmark_due(self, timer: Timer) -> None:
+        """Takes back `mark_due`, if the timer is due."""
+        self.due.pop(timer, None)
 
     def remove(self, timer: Timer) -> None:
         """Forgets a timer that fires or is cancelled."""

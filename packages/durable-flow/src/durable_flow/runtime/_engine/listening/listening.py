@@ -47,8 +47,6 @@ class Listening:
     """Polls the store for one pass, and wakes the calls. The `Listener` of the pass's calls.
 
     Attributes:
-        on_cancel: While this is set, the pass listens for a cancellation, and then calls this
-            function.
         may_overtake: Whether a wait was woken since `check_overtaking` last warned.
     """
 
@@ -65,7 +63,7 @@ class Listening:
         self._watch: Watch | None = None
         self._poll: asyncio.Task[None] | None = None
         self._timer_delay: TimerDelay | None = None
-        self.on_cancel: Callable[[], None] | None = None
+        self._on_cancel: Callable[[], None] | None = None
         self.may_overtake: bool = False
 
     # For the calls
@@ -168,6 +166,14 @@ class Listening:
                 self._replay.interceptor.on_listen(self.poll_soon)
             if (simulator := Simulator.current) is not None:
                 simulator.on_listen(self._replay.workflow, self.poll_soon)
+
+    def listen_for_cancel(self, stop_steps: Callable[[], None]) -> None:
+        """Makes the pass poll for a cancellation, and call a function when one has come."""
+        self._on_cancel = stop_steps
+
+    def stop_listening_for_cancel(self) -> None:
+        """Takes back `listen_for_cancel`."""
+        self._on_cancel = None
 
     def _find_watch(self) -> Watch:
         self._watch = self._watch or self._context.get(shared_watch)
@@ -276,7 +282,7 @@ class Listening:
     @property
     def is_cancellable(self) -> bool:
         """Whether a cancellable step runs."""
-        return self.on_cancel is not None
+        return self._on_cancel is not None
 
     @property
     def must_poll(self) -> bool:
@@ -322,8 +328,8 @@ class Listening:
         cancellation = self._replay.cancellation
         if not cancellation.is_noticed or cancellation.is_delivered:
             await cancellation.poll()
-        if cancellation.is_noticed and self.on_cancel is not None:
-            self.on_cancel()
+        if cancellation.is_noticed and self._on_cancel is not None:
+            self._on_cancel()
         self.wake_with_news()
 
     def wake_with_news(self) -> None:

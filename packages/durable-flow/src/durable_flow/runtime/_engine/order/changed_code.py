@@ -70,7 +70,7 @@ class AddedCalls:
         if key in self._log.known:  # so its end needs a position
             ticket.overlaps = True
             if marker is None:  # its beginning has just got one
-                self._log.to_name[key] = None
+                self._log.name_in_next_record(key)
         if marker is not None and not self._log.is_past(marker):
             ticket.is_early = True
             self.early.setdefault(marker, []).append(ticket)
@@ -78,6 +78,23 @@ class AddedCalls:
         ticket.is_known = False
         self.open.add(ticket)
         return True
+
+    def defer(self, ticket: Ticket) -> None:
+        """Keeps an added call from beginning until `advance` needs it."""
+        self.deferred.append(ticket)
+
+    def close(self, ticket: Ticket) -> None:
+        """Removes an added call that has ended."""
+        self.open.remove(ticket)
+
+    def forget_ended(self) -> None:
+        """Resets `has_ended_one`, because a call is released at its recorded position."""
+        self.has_ended_one = False
+
+    def forget_deferred(self) -> None:
+        """Drops the calls that may not begin yet, because the pass is over."""
+        self.deferred.clear()
+        self.early.clear()
 
     def admit_early(self, markers: list[int]) -> bool:
         """Lets the early calls of some records be inserted, and returns whether there are any."""
@@ -142,7 +159,7 @@ class AddedCalls:
             self.has_ended_one = True
             return self._parking.release_first(self._parking.unexpected)
         if self.has_ended_one:
-            self._log.skipped.append(head.key)
+            self._log.add_skipped(head.key)
             self._log.skip(head)
         return self.has_ended_one
 

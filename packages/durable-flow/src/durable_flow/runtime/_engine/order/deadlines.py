@@ -7,7 +7,7 @@ The timer ends with the pass. So the order keeps the timer's deadline, until the
 cancelled. Test: `test_a_timeout_around_a_wait_fires_at_its_deadline`.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from datetime import datetime, timedelta
 from itertools import count, takewhile
 
@@ -30,24 +30,36 @@ _MOST_POLLS = 20
 class Deadlines:
     """Records the deadlines of timers, and restores each to the same timers in later passes.
 
+    Args:
+        protected: The steps of cleanups, which run although the workflow is cancelled.
+
     Attributes:
         waits: The earliest deadline, once the pass is suspended.
-        protected: The steps of cleanups, which run although the workflow is cancelled.
-        around_shields: The timers that limit how long a cancellation waits for a shield.
     """
 
-    def __init__(self, calls: Calls, claim: Claim, order: OrderLog, parking: Parking) -> None:
+    def __init__(
+        self,
+        calls: Calls,
+        claim: Claim,
+        order: OrderLog,
+        parking: Parking,
+        protected: Container[str | None],
+    ) -> None:
         self._calls = calls
         self._lane = calls.lane
         self._claim = claim
         self._log = order
         self._parking = parking
         self.waits: tuple[Wait, ...] = ()
-        self.protected: Container[str | None] = ()
-        self.around_shields: Container[Timer] = ()
+        self._protected = protected
+        self._around_shields: Container[Timer] = ()
         self.is_in_use: bool = bool(order.deadlines)  # whether the pass began with any
         if self.is_in_use:
-            calls.lane.timers.when_ended = self._note_end
+            calls.lane.timers.call_when_ended(self._note_end)
+
+    def limit_shields(self, timers: Iterable[Timer]) -> None:
+        """Sets the timers that limit how long a cancellation waits for a shield."""
+        self._around_shields = set(timers)
 
     def _yields_to_cancellation(self, timer: Timer) -> bool:
         """Returns whether a deadline does not count, because `Cancelled` has yet to be raised.
@@ -61,7 +73,7 @@ class Deadlines:
         count. Test: `test_a_timeout_ends_the_retries_of_a_cleanup_that_delays_a_cancellation`.
         """
         cancellation = self._calls.cancellation
-        is_awaited = timer.call in self.protected or timer in self.around_shields
+        is_awaited = timer.call in self._protected or timer in self._around_shields
         return cancellation is not None and not cancellation.is_delivered and not is_awaited
 
     # In a later pass
@@ -73,7 +85,8 @@ class Deadlines:
             return
         for name in recorded.keys() & pending.keys():
             if not self._yields_to_cancellation(timer := pending[name]):
-                timer.recorded_as, timer.deadline = name, recorded.pop(name)
+                timer.recorded_as, timer.deadline = name, recorded[name]
+                self._log.take_deadline(name)
                 self._lane.reset(timer, (timer.deadline - self._claim.now()).total_seconds())
 
     def _note_end(self, timer: Timer) -> None:
@@ -89,7 +102,7 @@ class Deadlines:
             return
         if timer.deadline is not None:
             self._log.note_deadline(timer.recorded_as, None)
-        elif self._log.deadlines.pop(timer.name, None) is not None:
+        elif self._log.take_deadline(timer.name) is not None:
             self._log.note_deadline(timer.name, None)
 
     def overdue(self) -> Timer | None:

@@ -74,6 +74,10 @@ class OldHistory:
             self._has_inline_return = True
         return True
 
+    def forget_caller(self) -> None:
+        """Resets `caller`, because that branch has finished reacting."""
+        self.caller = None
+
     # A cancellation took some rounds of the event loop, and a replay has to take as many
 
     def note_interruption(self, ticket: Ticket) -> None:

@@ -14,7 +14,7 @@ module each: `timers`, `deadlines`, `outside_events`, `changed_code`, `recovery`
 """
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Container
 from datetime import datetime
 
 from durable_core import keys
@@ -55,6 +55,7 @@ class Order:
         calls: Calls,
         records: Records,
         log: OrderLog,
+        protected: Container[str | None],
         *,
         is_recorded_first: bool,
     ) -> None:
@@ -72,8 +73,7 @@ class Order:
         self.refuse_skip: Callable[[], Exception | None] | None = None  # once a call was held
         # whether the history gets an order before parallel calls begin; not for some tools
         self._is_recorded_first = is_recorded_first
-        lane.when_due = self.move
-        lane.when_set = self._notice_timer
+        lane.hand_over_timers(when_due=self.move, when_set=self._notice_timer)
 
         # The special cases
         self.outside: OutsideEvents = OutsideEvents(
@@ -84,7 +84,7 @@ class Order:
         self._interleaving = Interleaving(calls)
         self._recovery = Recovery()
         self.overtaking: Overtaking = Overtaking(self.log, self.parking)
-        self.deadlines: Deadlines = Deadlines(calls, records.claim, log, self.parking)
+        self.deadlines: Deadlines = Deadlines(calls, records.claim, log, self.parking, protected)
         self.timers: TimerOrder = TimerOrder(
             lane, self.log, self.parking, self.outside, self.added, self._recovery, self.deadlines
         )
@@ -110,8 +110,8 @@ class Order:
         last_caller = self._interleaving.last_caller
         if last_caller is None or last_caller() is not task:
             self._interleaving.notice_handover(task)
-        ticket = self.parking.by_key[key] = Ticket(key, task, LIVE, False)
-        self.parking.open.add(ticket)
+        ticket = Ticket(key, task, LIVE, False)
+        self.parking.add(ticket)
         return ticket
 
     def open(
@@ -138,13 +138,12 @@ class Order:
         if rank is LIVE and self._recovery.unrecorded:  # it may follow a failure [RUN-ORDER-KEPT]
             parking.overlap(ticket)
             self.log.require_open_calls()
-        parking.open.add(ticket)
-        parking.by_key[key] = ticket
+        parking.add(ticket)
         is_missing_from_replay = not is_known and self.log.is_replaying
         if is_missing_from_replay or key in self.log.added:
             self._open_added(ticket, is_wait=is_wait)
         if is_wait and rank is LIVE:
-            parking.looking[ticket] = Rank(Source.FOUND)
+            parking.promise_rank(ticket, Rank(Source.FOUND))
         # Its rival may have yet to open, and without an order its record would return inline.
         # Test: `test_a_race_keeps_its_winner_after_a_crash_at_any_write`. [RUN-ORDER-FIRST]
         if rank is LIVE and self._interleaving.is_noticed and self._is_recorded_first:
@@ -191,9 +190,10 @@ class Order:
 
     async def defer(self, ticket: Ticket) -> None:
         """Waits until the call may do its work."""
-        released = self.parking.deferred[ticket] = self._loop.create_future()
+        released = self._loop.create_future()
+        self.parking.defer(ticket, released)
         if not ticket.is_known:
-            self.added.deferred.append(ticket)
+            self.added.defer(ticket)
         self.move()
         try:
             await self._calls.park(ticket.key, released)
@@ -201,7 +201,7 @@ class Order:
             self._interrupt(ticket)
             raise
         finally:
-            self.parking.deferred.pop(ticket, None)
+            self.parking.end_deferral(ticket)
 
     @property
     def delays_steps(self) -> bool:
@@ -244,20 +244,19 @@ class Order:
             if not stays_paused:
                 self._resume_after(parking.by_key.get(self._calls.ordered_as(key)))
         if (ticket := parking.by_key.get(key)) is not None:
-            parking.has_new_wait = True
-            was_looking = parking.looking.pop(ticket, None) is not None
+            was_looking = parking.begin_wait(ticket)
             if was_looking and (ticket.overlaps or self._lane.timers.due):
                 self.move()
 
     def note_overdue(self, key: str, due: datetime) -> None:
         """Notes that its deadline ends a call, which ranks it behind all that waits have found."""
         if (ticket := self.parking.by_key.get(key)) is not None:
-            self.parking.looking[ticket] = Rank(Source.DUE, due.timestamp())
+            self.parking.promise_rank(ticket, Rank(Source.DUE, due.timestamp()))
 
     def note_found(self, key: str, entry: str) -> None:
         """Notes which entry of the inbox a wait has found before it began to wait."""
         if (ticket := self.parking.by_key.get(key)) in self.parking.looking:
-            self.parking.looking[ticket] = Rank(Source.FOUND, keys.inbox_number(entry))
+            self.parking.promise_rank(ticket, Rank(Source.FOUND, keys.inbox_number(entry)))
 
     def note_arrived(self, key: str, record: str) -> None:
         """Notes that a record from outside ends a wait, which ranks it among signals and messages.
@@ -267,7 +266,7 @@ class Order:
         Test: `test_the_workflow_that_ended_first_wins_a_race`.
         """
         if (ticket := self.parking.by_key.get(key)) is not None:
-            self.parking.looking[ticket] = self.ranking.of_arrival(record)
+            self.parking.promise_rank(ticket, self.ranking.of_arrival(record))
 
     def writes(self, key: str) -> None:
         """Notes that a step is about to record its result.
@@ -343,7 +342,8 @@ class Order:
         needs_position = ticket.overlaps or ticket.is_known
         if needs_position or not self._lane.is_quiet:
             return False
-        self.parking.is_in_use = True
+        if not self.parking.is_in_use:
+            self.parking.mark_in_use()
         return True
 
     async def finish(self, ticket: Ticket, error: BaseException | None = None) -> None:
@@ -364,15 +364,15 @@ class Order:
         if is_new_cancelled:
             self.log.put_first(event)
         elif isinstance(error, Exception) and self._records.result_of(ticket.key) is None:
-            self._recovery.unrecorded.add(ticket.key)
+            self._recovery.add_unrecorded(ticket.key)
         del error  # its traceback holds the frame of the caller
-        parked = self._park(ticket, event, self.parking.looking.pop(ticket, ticket.rank))
+        parked = self._park(ticket, event, self.parking.take_rank(ticket))
         try:
             await self._calls.park(ticket.key, parked.released)
         except asyncio.CancelledError:
             self._interrupt(ticket)
             if self.parking.expected.get(parked.event) is parked:
-                del self.parking.expected[parked.event]
+                self.parking.take_expected(parked.event)
             elif not parked.released.cancelled() and not self._calls.state.is_over:
                 self.log.retract(parked.event)
             raise
@@ -390,7 +390,7 @@ class Order:
         """
         if self._calls.state.is_over:
             return
-        self.parking.looking.pop(ticket, None)
+        self.parking.take_rank(ticket)
         # A write to the store may end long after its cancellation, and that is no timer.
         # Test: `test_a_transaction_that_ends_late_was_not_cancelled_by_a_timer`.
         self.move()
@@ -412,23 +412,18 @@ class Order:
 
     def close(self, ticket: Ticket) -> None:
         """Notes that a call has ended, in whichever way."""
-        parking = self.parking
-        parking.open.discard(ticket)
+        self.parking.remove(ticket)
         if ticket in self.added.open:
-            self.added.open.remove(ticket)
+            self.added.close(ticket)
             self._resume_after(ticket)
             self.move()
-        parking.looking.pop(ticket, None)
         ticket.task = None
-        self.timers.count_at_return = self._lane.timers.count
         if self._lane.timers.count:
-            self._lane.timers.end_streaks()
+            self.timers.mark_end_of_call()
         if self.deadlines.is_in_use and self._lane.timers.due:  # it may have waited for this call
             self.move()
         if self._interleaving.is_noticed:
             self.log.require_existence()
-        if parking.by_key.get(ticket.key) is ticket:
-            del parking.by_key[ticket.key]
         for closed in ticket.awaited_by:
             if not closed.done():
                 closed.set_result(None)
@@ -449,13 +444,12 @@ class Order:
         """
         if not self.is_moving:
             self.is_moving = True
-            self._lane.when_quiet = self._tick
-            self._lane.wake()
+            self._lane.call_when_quiet(self._tick)
 
     def _tick(self) -> bool:
         """Lets one thing happen, and returns whether there was one."""
         if not self._lane.is_paused:
-            self._old.caller = None
+            self._old.forget_caller()
         if self._calls.state.is_over:
             self._release_all()
         else:
@@ -472,7 +466,7 @@ class Order:
 
     def _come_to_rest(self) -> None:
         """Lets the admitted steps begin, as nothing is left to release."""
-        self._lane.when_quiet = None
+        self._lane.stop_calling_when_quiet()
         self._writing.clear()
         self.is_moving = False
         for admitted in self._admitted:
@@ -491,10 +485,10 @@ class Order:
     def _release_head(self) -> bool:
         """Releases the call that the order has next, and returns whether that one was parked."""
         head = self.log.head
-        if head is None or (parked := self.parking.expected.pop(head.event, None)) is None:
+        if head is None or (parked := self.parking.take_expected(head.event)) is None:
             return False
         self.log.advance()
-        self.added.has_ended_one = False
+        self.added.forget_ended()
         if head.event.kind == "returned":
             is_rerun = parked.ticket.rank is LIVE
             self._recovery.note_return(has_recovered=is_rerun and head.event.key in self._records)
@@ -585,11 +579,14 @@ class Order:
         self._calls.abort(error)
         self._release_all()
 
+    def refuse_skips(self, refuse: Callable[[], Exception | None]) -> None:
+        """Has a function decide whether the pass fails, before a recorded return is skipped."""
+        self.refuse_skip = refuse
+
     def _release_all(self) -> None:
         """Releases every call, because the pass is over: none can begin anything any more."""
         self.parking.release_all()
-        self.added.deferred.clear()
-        self.added.early.clear()
+        self.added.forget_deferred()
         self.outside.settle()
         self._lane.fire_due()
 
@@ -610,11 +607,11 @@ class Order:
 
     def keep_return(self, key: str) -> None:
         """Notes that a replay raises the error of a call too, even if the workflow repeats it."""
-        self._recovery.unrecorded.discard(key)
+        self._recovery.drop_unrecorded(key)
 
     def note_replayed_failure(self) -> None:
         """Notes that a step raises a recorded exception immediately, without a position."""
-        self.outside.has_replayed_failure = self.outside.is_spontaneous
+        self.outside.mark_replayed_failure()
 
     def note_passed_over(self, key: str) -> None:
         """Gives a position to a `Cancelled` that passes over a shielded call, as if that raised it.
@@ -645,7 +642,7 @@ class Order:
             return
         ticket.rank = self.ranking.of(key)
         if ticket.rank is LIVE and wait.kind in ("value", "message"):
-            self.parking.looking[ticket] = Rank(Source.FOUND)
+            self.parking.promise_rank(ticket, Rank(Source.FOUND))
             if is_overdue and wait.due is not None:
                 self.note_overdue(key, wait.due)
 
@@ -663,7 +660,7 @@ class Order:
         repeated. Test: `test_a_step_that_a_loop_repeats_keeps_one_position`.
         """
         if key in self._recovery.unrecorded:
-            self._recovery.unrecorded.remove(key)
+            self._recovery.drop_unrecorded(key)
             self.log.retract(Event("returned", key))
         if self.parking.open:
             self._notice_movement()
@@ -737,7 +734,7 @@ class Order:
         ticket.is_interrupted = self.has_interrupted_call = True
         ticket.interrupted_in = self._lane.causes
         ticket.is_timed_out = self._calls.lane.is_timing_out
-        self.outside.interrupted.append(ticket)
+        self.outside.add_interrupted(ticket)
 
     def _explain_interruptions(self) -> None:
         error = self.outside.explain_interruptions()

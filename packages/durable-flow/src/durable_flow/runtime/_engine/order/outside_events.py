@@ -79,6 +79,18 @@ class OutsideEvents:
         """Notes that the workflow moves, though no call was released."""
         self.is_spontaneous = self.is_unexplained = True
 
+    def mark_timer_fired(self) -> None:
+        """Marks that the workflow moves because of a new timer, which the order explains."""
+        self.is_spontaneous = True
+
+    def mark_replayed_failure(self) -> None:
+        """Marks that a step raises an exception without a position, if no call was released."""
+        self.has_replayed_failure = self.is_spontaneous
+
+    def add_interrupted(self, ticket: Ticket) -> None:
+        """Adds a call that the workflow has cancelled."""
+        self.interrupted.append(ticket)
+
     def explain_beginning(self, key: str) -> None:
         """Notes that the workflow has begun a call by itself, unless the order has it already."""
         if key in self._log.known and self._log.is_replaying:

@@ -44,16 +44,54 @@ class Parking:
         self.has_new_wait: bool = False
         self.is_in_use: bool = False
 
+    def add(self, ticket: Ticket) -> None:
+        """Adds a call that opens."""
+        self.open.add(ticket)
+        self.by_key[ticket.key] = ticket
+
+    def remove(self, ticket: Ticket) -> None:
+        """Removes a call that has ended. Its name may belong to a later call by now."""
+        self.open.discard(ticket)
+        if self.looking:
+            self.looking.pop(ticket, None)
+        if self.by_key.get(ticket.key) is ticket:
+            del self.by_key[ticket.key]
+
+    def mark_in_use(self) -> None:
+        """Marks that a call or a timer has gone through the order without being parked."""
+        self.is_in_use = True
+
+    def promise_rank(self, ticket: Ticket, rank: Rank) -> None:
+        """Sets the rank that a wait gets if it ends without having to wait."""
+        self.looking[ticket] = rank
+
+    def take_rank(self, ticket: Ticket) -> Rank:
+        """Returns the rank of a call whose work is over, and drops what was promised to it."""
+        return self.looking.pop(ticket, ticket.rank)
+
+    def begin_wait(self, ticket: Ticket) -> bool:
+        """Drops the promised rank of a call that has to wait, and returns whether it had one."""
+        self.has_new_wait = True
+        return self.looking.pop(ticket, None) is not None
+
     def overlap(self, ticket: Ticket) -> None:
         """Notes that a call is open beside another, so its end needs a position."""
         ticket.overlaps = True
         if ticket.key not in self._log.known:
-            self._log.to_name[ticket.key] = None
+            self._log.name_in_next_record(ticket.key)
 
     def overlap_all(self) -> None:
         """Notes that something happens beside the open calls."""
         if len(self.open) == 1 and not (only := next(iter(self.open))).overlaps:
             self.overlap(only)  # several have overlapped with each other
+
+    def defer(self, ticket: Ticket, released: asyncio.Future[None]) -> None:
+        """Keeps a call from its work, until `begin` ends the future."""
+        self.deferred[ticket] = released
+
+    def end_deferral(self, ticket: Ticket) -> None:
+        """Takes back `defer`, for a call that has begun or was cancelled."""
+        self.deferred.pop(ticket, None)
 
     def begin(self, tickets: list[Ticket]) -> bool:
         """Lets deferred calls begin their work, and returns whether there were any."""
@@ -77,6 +115,10 @@ class Parking:
         else:
             heapq.heappush(self.unexpected, parked)
         return parked
+
+    def take_expected(self, event: Event) -> Parked | None:
+        """Removes and returns the parked call that has the position of an event, if any."""
+        return self.expected.pop(event, None)
 
     def has_calls_without_position(self) -> bool:
         """Returns whether a parked call has no position yet."""

@@ -101,6 +101,18 @@ class OrderLog:
         """Returns whether an event is still to come."""
         return event in self._pending
 
+    def name_in_next_record(self, key: str) -> None:
+        """Has the next record name a call that has overlapped with others."""
+        self.to_name[key] = None
+
+    def add_skipped(self, key: str) -> None:
+        """Adds a call that this pass gives up waiting for."""
+        self.skipped.append(key)
+
+    def take_deadline(self, name: str) -> datetime | None:
+        """Removes and returns the recorded deadline of a timer, if there is one."""
+        return self.deadlines.pop(name, None)
+
     def cancelled_with(self, event: Event) -> list[Event]:
         """Returns the coming cancellations of calls that are known to be open at an event."""
         calls = open_before(self._records.loaded, event)

@@ -34,6 +34,18 @@ class Recovery:
         self.is_skipping: bool = False
         self._has_recovered = False
 
+    def add_unrecorded(self, key: str) -> None:
+        """Adds a call that has failed without a record."""
+        self.unrecorded.add(key)
+
+    def drop_unrecorded(self, key: str) -> None:
+        """Drops a call that is repeated, or whose failure gets a record."""
+        self.unrecorded.discard(key)
+
+    def stop_skipping(self) -> None:
+        """Waits for the recorded cancellations again, because a recorded timer fires."""
+        self.is_skipping = False
+
     def note_return(self, *, has_recovered: bool) -> None:
         """Notes that a call returns at its position, and whether an earlier pass failed there."""
         self.is_skipping = has_recovered

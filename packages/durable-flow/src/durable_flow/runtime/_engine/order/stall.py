@@ -145,7 +145,7 @@ class Stall:
                     self._order.abort(error)
                     return True
             if head.event.kind != "fired":
-                self._log.skipped.append(head.event.key)
+                self._log.add_skipped(head.event.key)
                 self._log_added_waits(head.event.key)
             self._log.skip(head.event)
             has_skipped = True

@@ -91,16 +91,13 @@ class Ranking:
 
     A sleep whose return is in the order is over, even if the store's clock has gone back since.
     Test: `test_a_sleep_that_returned_inline_does_so_again_when_the_clock_goes_back`.
-
-    Attributes:
-        cursors: By the name of a read: the entry of the inbox after which the read begins.
     """
 
     def __init__(self, records: Records, order: OrderLog) -> None:
         self._order = order
         self._records = records
         self._of_reads: dict[str, Rank | None] = {}
-        self.cursors: dict[str, str | None] = {}
+        self._cursors: dict[str, str | None] = {}
 
     @cached_property
     def _positions(self) -> dict[str, int]:
@@ -110,6 +107,10 @@ class Ranking:
         """Notes the positions of records that were added to the loaded records."""
         first = len(self._records.loaded) - len(news)
         self._positions.update(zip(news, count(first)))
+
+    def set_cursor(self, read: str, after: str | None) -> None:
+        """Sets the entry of the inbox after which a read begins."""
+        self._cursors[read] = after
 
     def of_last(self, parts: Collection[str]) -> Rank:
         """Returns the highest rank of some steps. An `each` may have a million."""
@@ -155,8 +156,8 @@ class Ranking:
     def _of_read(self, key: str) -> Rank | None:
         """Returns where in the inbox a wait has ended, or `None` for an answer or another call."""
         records = self._records
-        if key in self.cursors and records.get(keys.READ + key) is not None:
-            entries = records.entries(self.cursors[key])
+        if key in self._cursors and records.get(keys.READ + key) is not None:
+            entries = records.entries(self._cursors[key])
             entry = next((one for one in entries if keys.REFUSED + one not in records), None)
         else:
             entry = self._origin_of_copy(key)

@@ -44,14 +44,19 @@ class TimerOrder:
         self._added = added
         self._recovery = recovery
         self._deadlines = deadlines
-        self.count_at_return: int = 0  # how many had been set when the last call ended
-        lane.timers.is_expected = lambda name: order.expects(Event("fired", name))
+        self._count_at_return: int = 0  # how many had been set when the last call ended
+        lane.timers.ask_order(lambda name: order.expects(Event("fired", name)))
+
+    def mark_end_of_call(self) -> None:
+        """Marks the timers that have been set so far as older than the end of a call."""
+        self._count_at_return = self._lane.timers.count
+        self._lane.timers.end_streaks()
 
     def repeat(self, timer: Timer) -> None:
         """Fires the timer that the order has next."""
         self._log.advance()
-        self._parking.is_in_use = True
-        self._recovery.is_skipping = False
+        self._parking.mark_in_use()
+        self._recovery.stop_skipping()
         self._lane.fire(timer)
 
     def fire_due(self, listener: Listener | None, abort: Callable[[Exception], None]) -> bool:
@@ -88,7 +93,7 @@ class TimerOrder:
             self._log.require_open_calls()
         if not self._added.open:
             self._recovery.note_new_timer()
-        self._outside.is_spontaneous = True
+        self._outside.mark_timer_fired()
         self._lane.fire(timer)
 
     def _may_fire(self) -> Callable[[Timer], bool]:
@@ -109,5 +114,5 @@ class TimerOrder:
 
     def _needs_position(self, timer: Timer) -> bool:
         """Returns whether a timer has met a call or another timer."""
-        has_met_call = bool(self._parking.open) or timer.number < self.count_at_return
+        has_met_call = bool(self._parking.open) or timer.number < self._count_at_return
         return has_met_call or len(self._lane.timers.pending) > 1

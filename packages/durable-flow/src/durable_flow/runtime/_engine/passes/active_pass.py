@@ -88,7 +88,7 @@ class ActivePass[E = Never]:
         self.records: Final[Records[E]] = records
         self.calls: Calls = Calls(claim.holder, claim.now, claim.alive.total_seconds())
         if interceptor is not None:
-            self.calls.lane.habits.when_found = interceptor.on_asyncio_warning
+            self.calls.lane.habits.call_when_found(interceptor.on_asyncio_warning)
         self._state = self.calls.state
         records.claim.store = durable
         self.replay: Final[Replay[E]] = Replay(self.calls, records, durable, interceptor)

@@ -231,7 +231,7 @@ class HeadStart(StepTables):
         if (events := self.records.events) is not None:
             if is_replayed:
                 events.emit_replayed(key)
-            events.before_pass += (key,)
+            events.omit_replay(key)
 
     async def _take_result(self, attempt: EarlyAttempt) -> Recorded:
         recorded = await attempt.run(None)

@@ -72,7 +72,6 @@ class Keeping:
 
     Attributes:
         stopped: Is done when the workflow is kept, or has ended.
-        obstacle_in_thread: Looks for an obstacle, if the workflow function runs in a thread.
     """
 
     def __init__(
@@ -94,12 +93,18 @@ class Keeping:
         self._loaded_size: int | None = None
         self._roll_call_at = replay.records.claim.holder.at
         self._continuity: Continuity | None = None  # once the pass is kept
-        self.obstacle_in_thread: Callable[[Collection[Task]], Obstacle | None] | None = None
+        self._obstacle_in_thread: Callable[[Collection[Task]], Obstacle | None] | None = None
 
     def stop(self, _: object = None) -> None:
         """Notes that the workflow is kept, or has ended."""
         if not self.stopped.done():
             self.stopped.set_result(None)
+
+    def watch_thread(self, find_obstacle: Callable[[Collection[Task]], Obstacle | None]) -> None:
+        """Sets the search for an obstacle, for a workflow function that runs in a thread."""
+        if self._obstacle_in_thread is not None:  # which knows the frames of another thread
+            self._calls.never_keep()
+        self._obstacle_in_thread = find_obstacle
 
     @property
     def size(self) -> int:
@@ -178,8 +183,8 @@ class Keeping:
         return obstacle is not None
 
     def _find_obstacle(self, tasks: Collection[Task]) -> Obstacle | None:
-        if self.obstacle_in_thread is not None:
-            return self.obstacle_in_thread(tasks) or self._failure_beside(tasks)
+        if self._obstacle_in_thread is not None:
+            return self._obstacle_in_thread(tasks) or self._failure_beside(tasks)
         if self._policy.defer_cleanup:
             return None
         line = self._passive.obstacle_among(tasks)

@@ -78,12 +78,12 @@ class ReadAhead[E = Never]:
         """Lets the run know whether the thread's next call is in `except` or in a cleanup."""
         handled = sys.exception()
         where = None if handled is None else (handled, blocks_around_caller(None))
-        self._replay.failures.thread = where
-        self._replay.cleanups.thread = current_frame()
+        self._replay.failures.follow_thread(where)
+        self._replay.cleanups.follow_thread(current_frame())
 
     def catch_up(self) -> None:
         """Lets the run know of the steps that `take` has replayed."""
-        self._replay.failures.thread_at_rest.set()
+        self._replay.failures.mark_thread_waiting()
         taken, self._taken = self._taken, []
         for key, function, args in taken:
             self._replay.names.reserve(key, function, args)
@@ -94,8 +94,7 @@ class ReadAhead[E = Never]:
     def prepare(self) -> None:
         """Decodes the next records, and pauses the other branches, before the thread continues."""
         self._pause_other_branches()
-        if self._replay.failures.errors:
-            self._replay.failures.thread_at_rest.clear()
+        self._replay.failures.mark_thread_running()
         if not self._is_sequential():
             self._decoded.clear()
             return

@@ -59,7 +59,7 @@ async def end_siblings(replay: Replay, error: BaseException, *, may_be_outdated:
         if isinstance(ending, (Exception, Cancelled)) and ending is not error:
             raise ending
     for step in protected.keys() - before:  # it has not kept a cancellation from the function
-        del protected[step]
+        replay.cleanups.unprotect(step)
 
 
 def _is_final(replay: Replay, error: BaseException, *, may_be_outdated: bool) -> bool:

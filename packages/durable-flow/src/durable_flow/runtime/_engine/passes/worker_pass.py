@@ -50,15 +50,14 @@ class WorkerPass[E = Never](ActivePass[E]):
             will_retry: Says whether the worker retries the workflow after an error.
         """
         self.waits_for_other_code = waits_for_other_code
-        self.records.failed_passes = failed_passes
-        self._failures.will_retry = will_retry
-        self.replay.required.paused_in = self._durable
+        self.records.count_failed_passes(failed_passes)
+        self._failures.retry_by(will_retry)
+        self.replay.required.look_up_pauses_in(self._durable)
 
     def forget_turn(self) -> None:
         """Lets go of the turn, which the cache would otherwise keep alive with the pass."""
-        self.records.hooks.on_failure = None
-        self.records.hooks.on_raised = None
-        self._failures.will_retry = None
+        self.records.hooks.forget_turn()
+        self._failures.retry_by(None)
 
     # While the pass runs
 
@@ -321,4 +320,4 @@ class WorkerPass[E = Never](ActivePass[E]):
     def leave_only_cleanup_to_revive(self) -> None:
         """Keeps `revive` from running a failed step again, unless it belongs to a cleanup."""
         failures = self._failures
-        failures.final_steps = self._cancellation.cleanups.among(failures.final_steps)
+        failures.limit_final_steps(self._cancellation.cleanups.among(failures.final_steps))

@@ -37,3 +37,13 @@ class PassHooks:
 
     listeners: Mapping[object, TurnListener] = {}
     """Those of `Turns.listener`, by what has created them."""
+
+    def forget_turn(self) -> None:
+        """Drops the worker's hooks, which refer to a turn."""
+        self.on_raised = self.on_failure = None
+
+    def listener(self, key: object, create: Callable[[], TurnListener]) -> TurnListener:
+        """Returns the listener under a key. The first call creates it."""
+        if key not in self.listeners:
+            self.listeners = {**self.listeners, key: create()}
+        return self.listeners[key]

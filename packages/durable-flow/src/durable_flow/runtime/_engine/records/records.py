@@ -84,19 +84,23 @@ class _Extended(Mapping[str, object]):
     def __init__(self, first: Mapping[str, object]) -> None:
         self._first = first
         self._first_keys = first.keys()  # faster than a store's lazy mapping
-        self.added: dict[str, object] = {}
+        self._added: dict[str, object] = {}
+
+    def extend(self, news: Mapping[str, object]) -> None:
+        """Adds later records."""
+        self._added.update(news)
 
     def __getitem__(self, key: str) -> object:
-        return self.added[key] if key in self.added else self._first[key]
+        return self._added[key] if key in self._added else self._first[key]
 
     def __contains__(self, key: object) -> bool:
-        return key in self.added or key in self._first_keys
+        return key in self._added or key in self._first_keys
 
     def __iter__(self) -> Iterator[str]:
-        return chain(self._first, self.added)
+        return chain(self._first, self._added)
 
     def __len__(self) -> int:
-        return len(self._first) + len(self.added)
+        return len(self._first) + len(self._added)
 
 
 class Records[E = Never]:
@@ -127,7 +131,7 @@ class Records[E = Never]:
         self.claim: Claim = claim
         self.workflow: str = claim.holder.workflow
         self.hooks: PassHooks = PassHooks()
-        self.failed_passes = 0  # in a row, before this one; the worker sets it
+        self.failed_passes = 0  # in a row, before this one
         self._observer = observer
         self.events: StepEvents | None = self._create_events()
         self.loaded: Mapping[str, object] = loaded
@@ -215,7 +219,7 @@ class Records[E = Never]:
         if not isinstance(self.loaded, _Extended):
             self.loaded = self._loaded_keys = _Extended(self.loaded)
             self._decodes_loaded = False
-        self.loaded.added.update(news)
+        self.loaded.extend(news)
         if isinstance(self.loaded_without_backlog, list):
             self.loaded_without_backlog += news
         else:
@@ -496,6 +500,18 @@ class Records[E = Never]:
         if details != details_of(as_noted(self, Failed(reason))):
             key = details_key(count_numbered(self, DETAILS) + 1)
             await self.note(key, {"reason": reason} | as_field(details))
+
+    def count_failed_passes(self, count: int) -> None:
+        """Sets how many passes in a row have failed before this one."""
+        self.failed_passes = count
+
+    def mark_read(self, entry: str) -> None:
+        """Sets the last message that the workflow has read in this pass."""
+        self.read_upto = entry
+
+    def add_cut_off(self, attempt: Interrupted) -> None:
+        """Adds an interrupted attempt, which the worker records as the turn ends."""
+        self.cut_off += (attempt,)
 
     async def record_too_large(self, key: str, refused: TooLarge) -> StepFailed:
         """Records a refused result as the failure of its step, and returns that. [RUN-SIZE-STEP]

@@ -15,7 +15,7 @@ from durable_flow.runtime.events import (
 class StepEvents:
     """Emits the events of one pass to its observer."""
 
-    before_pass: tuple[str, ...] = ()  # the calls of a head start, which have had their events
+    _omitted: tuple[str, ...] = ()  # see `omit_replay`
 
     def __init__(self, observer: Observer, holder: Pass) -> None:
         self._observer = observer
@@ -37,5 +37,9 @@ class StepEvents:
 
     def emit_replayed(self, key: str) -> None:
         """Emits `StepReplayed`."""
-        if key not in self.before_pass:
+        if key not in self._omitted:
             notify(self._observer, StepReplayed(self._workflow, self._token, key))
+
+    def omit_replay(self, key: str) -> None:
+        """Emits no `StepReplayed` for a call of a head start, which has had its events."""
+        self._omitted += (key,)

@@ -573,7 +573,7 @@ class StepAttempt:
         position = history.attempt_count(records, self._key) + 1
         now = records.claim.now()
         started = now - records.claim.since(began)
-        records.cut_off += (Interrupted(self._key, position, cause, started, now),)
+        records.add_cut_off(Interrupted(self._key, position, cause, started, now))
 
     def _translate(self, raised: BaseException) -> BaseException:
         """Returns the meaning of a step function's exception for the step.

@@ -42,7 +42,7 @@ class CancellableSteps:
         if self._cancellation.is_noticed and self._cancellation.gate_for(call) is None:
             return await attempt
         self._running[call] = stop
-        self._listening.on_cancel = self._stop_all
+        self._listening.listen_for_cancel(self._stop_all)
         self._listening.begin()
         cancellations = call.task.cancelling()
         try:
@@ -57,10 +57,10 @@ class CancellableSteps:
             self._stopped.discard(call.key)
             del self._running[call]
             if not self._running:
-                self._listening.on_cancel = None
+                self._listening.stop_listening_for_cancel()
 
     def _stop_all(self) -> None:
-        self._listening.on_cancel = None
+        self._listening.stop_listening_for_cancel()
         for call, stop in list(self._running.items()):
             if self._cancellation.gate_for(call) is not None:
                 self._stopped.add(call.key)

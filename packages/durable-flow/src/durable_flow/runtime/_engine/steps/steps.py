@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from datetime import timedelta
 from functools import cached_property, partial
-from itertools import repeat
 from types import MethodType
 from typing import Never, cast
 
@@ -63,7 +62,7 @@ class Steps[E = Never](StepTables[E]):
         self._listening = listening
         self._calls = replay.calls
         self.limits: Limits = Limits(replay.calls, replay.records)
-        replay.held.policies = self.policies
+        replay.held.use_policies(self.policies)
         self._default_retry: Retry | None = None  # of `@workflow(retry=)`
         replay.cancellation.watch_attempts(self.attempts)
         # The parser is looked up again only if one of these changes: in a loop they stay the same.
@@ -460,7 +459,7 @@ class Steps[E = Never](StepTables[E]):
         each = Each(f"{keys.EACH}{key}", asyncio.Semaphore(at_once), window.make_room)
         if names:
             self._replay.followers.note_follower(key)
-        self._calls.each_of.update(zip(names, repeat(each)))
+        self._calls.add_each(each, names)
         self._replay.late.note_each(names[: int(min(at_once, len(names)))])
         causes: dict[str, Exception] = {}
         let_overtake(self._replay, keys.EACH + key, names)

@@ -1,15 +1,7 @@
 """One call of a run, and what the calls of a pass need from the layers above."""
 
 import asyncio
-from collections.abc import (
-    Awaitable,
-    Callable,
-    Collection,
-    Container,
-    Coroutine,
-    Generator,
-    Mapping,
-)
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Generator, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NoReturn, Protocol
 
@@ -117,7 +109,8 @@ class Each:
 class Timing(Protocol):
     """What the calls and a cancellation need of `Deadlines`, which has the details."""
 
-    around_shields: Container[Timer]
+    def limit_shields(self, timers: Iterable[Timer]) -> None:
+        """Sets the timers that limit how long a cancellation waits for a shield."""
 
     def is_over_after_end(self, timer: Timer) -> bool:
         """Returns whether a timeout has run out, for a pass whose function has ended."""

@@ -1,8 +1,9 @@
 """`Calls`: keeps the open calls of a pass, and makes them wait, suspend or end."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import datetime, timedelta
+from itertools import repeat
 from threading import get_ident
 
 from durable_core.contract import Pass, Wait
@@ -201,6 +202,10 @@ class Calls:
             self.unwind()
         self.activity += 1
 
+    def add_each(self, each: Each, steps: Iterable[str]) -> None:
+        """Declares the names of the steps of an `each`, before any of them is made."""
+        self.each_of.update(zip(steps, repeat(each)))
+
     def begin(self, key: str) -> Call:
         """Begins a call."""
         task = asyncio.current_task(self._loop)  # as in `current_task`: each step saves a call
@@ -220,7 +225,8 @@ class Calls:
         A call that fails after the workflow function has returned fails the workflow.
         Test: `test_closed_the_failure_of_a_call_that_outlived_its_body_is_the_body_s`.
         """
-        self._failures.pop(call.key, None)
+        if self._failures:
+            self._failures.pop(call.key, None)
         self._remove(call, error)
 
     def _remove(self, call: Call, error: BaseException | None) -> None:

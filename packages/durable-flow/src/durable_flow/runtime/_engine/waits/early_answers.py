@@ -43,7 +43,7 @@ class EarlyAnswers:
         self.asked: dict[str, bool] = {}
         self._has_positions = True  # whether `record_positions` has seen all early answers
         self.read: set[str] = set()  # the keys whose answers the workflow has got
-        self.lines: dict[str, str] = {}  # by name: where the workflow has made each wait
+        self._lines: dict[str, str] = {}  # by name: where the workflow has made each wait
 
     def note_question(self, key: str) -> None:
         """Notes that the workflow asks for an answer."""
@@ -55,6 +55,15 @@ class EarlyAnswers:
         """Notes that an answer came while the workflow waited. [RUN-CACHE]"""
         if key in self.asked:
             self.asked[key] = True
+
+    def mark_read(self, key: str, line: str) -> None:
+        """Marks an answer that the workflow has got, from the wait in that line."""
+        self.read.add(key)
+        self._lines[key] = line
+
+    def mark_unread(self, names: Collection[str]) -> None:
+        """Takes back `mark_read`, for answers that the workflow has not looked at."""
+        self.read.difference_update(names)
 
     def signal_for(self, key: str, returns: Parser[object]) -> Signal | None:
         """Returns the oldest signal that a wait can read. Raises: `NotParsed`."""
@@ -230,7 +239,7 @@ class EarlyAnswers:
         for signal in _untaken_signals(records, self.read)[1]:
             waits = ended_waits(self.read, signal.key)
             if waits and not any(is_same_value(signal.value, records[name]) for name in waits):
-                lost[signal.key] = self.lines[waits[-1]]
+                lost[signal.key] = self._lines[waits[-1]]
         for key, line in lost.items():
             log.warning(
                 "%s: Again discards the signal %r, which came too late for the wait in %s. To keep "

@@ -76,7 +76,7 @@ class Waits:
             return seen
         timed_out = self._later.timed_out()
         self._side.log_doubtful(timed_out)
-        self.early.read -= unseen - timed_out
+        self.early.mark_unread(unseen - timed_out)
         if unseen.isdisjoint(self._reads):
             return seen
         ends = (after if key in unseen else last for key, (after, last) in self._reads.items())
@@ -237,8 +237,7 @@ class Waits:
             if not refused.fresh:  # a corrected signal may follow, as a step may work next time
                 self._replay.note_raised(refused, {key: refused})
             raise
-        self.early.read.add(key)
-        self.early.lines[key] = self._side.line_of_wait()
+        self.early.mark_read(key, self._side.line_of_wait())
         self._side.note_return(key)
         if timeout is not None:
             self._later.note_return(key, partial(as_declared, read_as, given_default))
@@ -368,13 +367,14 @@ class Waits:
             timeout = check_timeout(timeout, f"the timeout of {key!r}")
         self._records.adopt(keys.READ, key)
         record = keys.READ + key
-        self._replay.order.ranking.cursors[key] = after
+        self._replay.order.ranking.set_cursor(key, after)
         self._side.note_handled()
         work = partial(self._wait_for_messages, returns)
         last = await self._replay.call(
             key, record, optional(str), work, after, limit, timeout, wait, is_wait=True
         )
-        self._seen = self._records.read_upto = max(self._seen or "", last or after or "")
+        self._seen = max(self._seen or "", last or after or "")
+        self._records.mark_read(self._seen)
         self._reads[key] = (after or "", last or after or "")
         if last is None:
             return ()
