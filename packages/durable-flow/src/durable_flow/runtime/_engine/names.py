@@ -152,7 +152,7 @@ class Names:
             self._revivable.clear()
             self._rejections.withdraw()
         if self._collected.failed:
-            self._collected.note_call()
+            self._collected.drop_handled()
 
         # 2. The name. For the later stages, a call with a wrong name was never made.
         try:
@@ -172,19 +172,19 @@ class Names:
             place.first_call = key
         self.not_awaited.pop(key, None)
 
-        # 3. What led to the call: timers, and exceptions that have no record. `note_call` may
+        # 3. What led to the call: timers, and exceptions that have no record. `check_call` may
         # refuse the call, and has to see the earlier names without this one.
         if self._calls.lane.timers.pending:
             self._calls.lane.timers.name_after(key)
         if self._failures.errors:
-            self._failures.note_call(key, self._reserved)
+            self._failures.check_call(key, self._reserved)
 
         # 4. The reservation. A later stage that raises frees the name, as a failed call does.
         self._reserved[key] = (freed, what, given, place if freed else None)
         if self._calls.sagas is not None:
-            self._calls.sagas.note_call(key, is_protectable=is_protectable)
+            self._calls.sagas.enter_call(key, is_protectable=is_protectable)
         if self._required.held:
-            self._required.note_call()
+            self._required.wake_held()
 
         # 5. A recorded exception. An earlier pass raised it here, so it outranks `Cancelled`.
         if (
@@ -192,7 +192,7 @@ class Names:
             and (repeated := self._failures.take_repeated(key)) is not None
         ):
             self.free(key)
-            self._order.note_replayed_failure()
+            self._order.mark_replayed_failure()
             raise self._revivable.error_from(key, repeated)
 
         # 6. The cancellation.
@@ -203,10 +203,10 @@ class Names:
     def _route_when_cancelled(self, key: str, *, is_protectable: bool) -> Route:
         """Returns the route of a call in a cancelled workflow, or raises an overlooked `Cancelled`.
 
-        Both depend on whether a cleanup protects the call, so `note_call` decides that first.
+        Both depend on whether a cleanup protects the call, so that is decided first.
         """
-        self._missed.note_call(key)
-        self._cancellation.note_call(key, is_protectable=is_protectable)
+        self._missed.watch_new_call(key)
+        self._cancellation.decide_protection(key, is_protectable=is_protectable)
         if (overlooked := self._cancellation.reaction.take_overlooked(key)) is not None:
             self.free(key)
             raise overlooked
@@ -226,7 +226,7 @@ class Names:
         """Frees a name for another use, after a call that was cancelled or recorded nothing."""
         self._reserved[key] = None
         self._required.allow_other_kind(key)
-        self._reuse.note_freed(key, has_failed=has_failed)
+        self._reuse.count_freed(key, has_failed=has_failed)
         self._failures.unrecorded.end_repetition(key)
 
     def is_free(self, key: str) -> bool:
@@ -270,7 +270,7 @@ class Names:
     def _refuse_if_reused(self, key: str) -> None:
         """Refuses a call that would get an earlier result, unless in a retry. [RUN-STEP-REUSED]"""
         handled = sys.exception() if self._failures.thread is None else self._failures.thread[0]
-        self._reuse.note_call(key, handled, is_new=key not in self._reserved)
+        self._reuse.classify_call(key, handled, is_new=key not in self._reserved)
         earlier = self._reserved.get(key)
         if earlier is None or key in self._repeated_waits:
             return

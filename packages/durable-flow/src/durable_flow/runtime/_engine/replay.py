@@ -170,29 +170,29 @@ class Replay[E = Never]:
 
     # What the workflow calls, and which errors it gets
 
-    def note_raised(self, error: Exception, causes: Mapping[str, Exception]) -> None:
+    def track_error(self, error: Exception, causes: Mapping[str, Exception]) -> None:
         """Notes that a call raises an error in the workflow, caused by these steps' exceptions."""
-        for key in self.failures.note_raised(error, causes):
+        for key in self.failures.track_error(error, causes):
             self.names.free(key)
         for key, cause in causes.items():
             if isinstance(cause, StepFailed) and cause.key == key:
-                self.note_step_failed(key)
+                self.track_step_failed(key)
             else:
-                self.followers.note_failure(key)
+                self.followers.add_failure(key)
 
-    def note_step_failed(self, key: str) -> None:
+    def track_step_failed(self, key: str) -> None:
         """Notes that a step or a child raises `StepFailed` in the workflow."""
-        self.followers.note_failure(key)
-        self.collected.note_failure(key)
+        self.followers.add_failure(key)
+        self.collected.add_failure(key)
 
-    def note_effect(self, key: str, function: object = None) -> None:
+    def track_effect(self, key: str, function: object = None) -> None:
         """Notes that a reserved name is that of a step or a child. [RUN-RETRY-FOLLOWED]"""
         if self.abandoned.calls and key != self.names.last_repeated:
-            self.abandoned.note_effect(key, function)
+            self.abandoned.add_effect(key, function)
         if self.calls.state.has_returned:
-            self.late.note_call(key, function, self.cleanups.line_to_report())
+            self.late.add_effect(key, function, self.cleanups.line_to_report())
         thread = self.failures.thread
-        self.followers.note_call(key, function, None if thread is None else thread[0])
+        self.followers.add_effect(key, function, None if thread is None else thread[0])
 
     # The record, or the work
 
@@ -282,7 +282,7 @@ class Replay[E = Never]:
         try:
             await self.execute(key, key, self.cancellation.gate.wait)
         except Cancelled:
-            self.missed.note_cancelled()
+            self.missed.begin_cleanup()
             raise
 
     async def _check_cleanup(self) -> None:
@@ -334,14 +334,14 @@ class Replay[E = Never]:
                 value = await work
             except (Exception, Cancelled, Stopped) as error:
                 if isinstance(error, Exception):
-                    order.note_failure(ticket)
+                    order.position_failure(ticket)
                 if not order.may_return(ticket):
                     just_failed = set(
                         self.revivable.just_failed
                     )  # calls of other branches clear it
                     await order.finish(ticket, error)
                     self.revivable.add(*just_failed)
-                if sagas is not None and sagas.note_error(key, error):
+                if sagas is not None and sagas.handle_error(key, error):
                     self.names.free(key)
                 raise
             if not order.may_return(ticket):
@@ -356,7 +356,7 @@ class Replay[E = Never]:
         finally:
             order.close(ticket)
             if sagas is not None:
-                sagas.note_end()
+                sagas.leave_call()
 
     def _report_cancelled(self, ticket: Ticket) -> None:
         """Reports that a call raises `asyncio.CancelledError`, to the log and the interceptor."""

@@ -24,7 +24,7 @@ def let_overtake(replay: Replay, key: str, steps: Collection[str]) -> None:
         return
     unfinished = [step for step in steps if step not in records]
     if unfinished and not any(_has_attempt(records, step) for step in unfinished):
-        replay.order.overtaking.note_failed(key, partial(replay.ahead.unreached, replay.called))
+        replay.order.overtaking.add_failed(key, partial(replay.ahead.unreached, replay.called))
 
 
 async def record_positions(replay: Replay) -> None:

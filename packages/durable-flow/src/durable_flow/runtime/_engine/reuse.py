@@ -68,7 +68,7 @@ class Reuse:
         is_descendant = len(then.lineage) > depth and then.lineage[:depth] == now.lineage
         return (then, bisect(self._freed_at, then.lineage[depth])) if is_descendant else None
 
-    def note_freed(self, key: str, *, has_failed: bool) -> None:
+    def count_freed(self, key: str, *, has_failed: bool) -> None:
         """Notes that a call has failed, or else was interrupted."""
         self.freed += 1
         self._freed_at.append(next(ticks))
@@ -78,7 +78,7 @@ class Reuse:
         elif key not in self._waits:
             self._after_work = self.freed
 
-    def note_call(self, key: str, handled: BaseException | None, *, is_new: bool) -> None:
+    def classify_call(self, key: str, handled: BaseException | None, *, is_new: bool) -> None:
         """Notes a call that is made after a name was freed, and the exception around it."""
         if not is_new:
             self._repeated.add(key)

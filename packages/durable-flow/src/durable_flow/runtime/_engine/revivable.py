@@ -13,8 +13,8 @@ from durable_flow.runtime._engine.failures.followers import Followers, is_repeat
 from durable_flow.runtime._engine.failures.refusals import find_refusal
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.records.revival import (
-    note_refusal,
-    note_revivable,
+    record_refusal,
+    record_revivable,
     reserve_for_revive,
 )
 from durable_flow.runtime._failure_report import failed_steps_in
@@ -115,11 +115,11 @@ class Revivable:
         left_behind = set[str]() if is_undone else self._left_behind(error) - failed - set(final)
         reserved = await reserve_for_revive(records, failed, self._interrupted, left_behind)
         noted = [*final, *sorted(reserved.difference(final))]
-        await note_refusal(records, refusal, reason, noted)
+        await record_refusal(records, refusal, reason, noted)
         for key in sorted(failed - reserved):
             if history.exhausted_key(records, key) or keys.CHILD + key in records:
                 await records.record(history.next_attempt_key(records, key), None)
-        await note_revivable(records, noted)
+        await record_revivable(records, noted)
 
     def _left_behind(self, error: BaseException | None) -> set[str]:
         """Returns the failed calls of an error after which the workflow has only slept or waited.

@@ -17,7 +17,7 @@ class SkippedHandlers:
         self._cancels_tasks = False
         self._interruptible: set[CodeType] = set()
 
-    def note_delivery(self, main_task: Task | None, tasks: Collection[Task]) -> None:
+    def collect_interruptible(self, main_task: Task | None, tasks: Collection[Task]) -> None:
         """Notes the functions that the workflow itself may interrupt, while all tasks still wait.
 
             async with asyncio.timeout(60):

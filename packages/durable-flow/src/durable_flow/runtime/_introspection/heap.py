@@ -93,7 +93,7 @@ class Heap:
         self._search_cost = time.thread_time() - began
         return holders
 
-    def note_search(self, one: object, *, is_shared: bool) -> None:
+    def add_verdict(self, one: object, *, is_shared: bool) -> None:
         """Notes the verdict of a search."""
         if not is_shared:
             self._search_cost = 0
@@ -111,7 +111,7 @@ class Heap:
             self._confirmed.clear()
         return self._collected_at >= since
 
-    def note_collection(self, doubted: set[int], shared: set[int]) -> None:
+    def confirm_after_collection(self, doubted: set[int], shared: set[int]) -> None:
         """Notes which of the objects that seemed shared before a collection still do."""
         for one in doubted & shared:
             if (confirmed := self._confirmed.pop(one, None)) is not None:

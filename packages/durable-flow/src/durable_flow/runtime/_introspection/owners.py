@@ -127,15 +127,15 @@ def is_of_user(frame: FrameType) -> bool:
     return not is_ours and owner_of(frame) is Owner.APPLICATION and not is_of_framework(frame)
 
 
-def note_wrapper(code: CodeType) -> None:
+def register_wrapper(code: CodeType) -> None:
     """Notes a function that has been found around the coroutine of a task."""
     _wrappers[id(code)] = code
 
 
-def note_wrapping_coroutine(coroutine: object) -> None:
+def register_wrapping_coroutine(coroutine: object) -> None:
     """Notes the function of a coroutine that has been found around that of a task."""
     if type(coroutine) is CoroutineType:
-        note_wrapper(coroutine.cr_code)
+        register_wrapper(coroutine.cr_code)
 
 
 def is_of_tool(coroutine: object) -> bool:
@@ -144,7 +144,7 @@ def is_of_tool(coroutine: object) -> bool:
     return frame is not None and owner_of(frame) is Owner.TOOL
 
 
-def note_callers_as_wrappers(runner: Callable[..., object]) -> None:
+def register_callers_as_wrappers(runner: Callable[..., object]) -> None:
     """Notes all that lies between the caller and `runner`, the function that runs its task."""
     callers: list[CodeType] = []
     frame = inspect.currentframe()
@@ -154,7 +154,7 @@ def note_callers_as_wrappers(runner: Callable[..., object]) -> None:
         frame = frame.f_back
     if frame is not None:
         for code in callers:
-            note_wrapper(code)
+            register_wrapper(code)
 
 
 def is_of_asyncio(frame: FrameType) -> bool:

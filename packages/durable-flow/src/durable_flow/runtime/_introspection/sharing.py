@@ -98,7 +98,7 @@ def shared_among(
         elif may_search and not HEAP.is_settled(candidate):
             in_contexts = _references_from_contexts([objects[one] for one in surplus], edges)
             surplus = {one: extra for one, extra in surplus.items() if extra > in_contexts[one]}
-            HEAP.note_search(objects[candidate], is_shared=bool(surplus))
+            HEAP.add_verdict(objects[candidate], is_shared=bool(surplus))
         if surplus or is_inherited:
             shared.add(candidate)
     return shared

@@ -102,9 +102,9 @@ class SagaPass:
         self.raise_if_over()
         raise error
 
-    def note_stopped(self, calls: Collection[str]) -> None:
+    def mark_children_stopped(self, calls: Collection[str]) -> None:
         """Notes that the children of these calls do not go on. [RUN-CHILD-ABANDONED]"""
-        self._replay.abandoned.note_stopped(calls)
+        self._replay.abandoned.mark_stopped(calls)
 
     def is_in_step(self, call: Call | None = None) -> bool:
         """Returns whether a step function has made a call, or else is the caller."""
@@ -257,7 +257,7 @@ class SagaPass:
         replay = self._replay
         return not (self.is_run_by_tool or replay.failures.errors)
 
-    async def note_after_order(self, marker: str, value: object = None) -> None:
+    async def record_after_order(self, marker: str, value: object = None) -> None:
         """Writes a marker that depends on the winners of races."""
         if self._replay.order.is_unsaved:
             await self._replay.order.log.save()
@@ -280,7 +280,7 @@ class SagaPass:
             ]
             failures.unrecorded.make_due(failed, is_for_cleanup=True)
 
-    def note_replaced(self, failure: BaseException, by: BaseException) -> None:
+    def mark_replacement(self, failure: BaseException, by: BaseException) -> None:
         """Notes that a saga raises `by` in place of a failure. [RUN-STEP-GROUP-LOG]"""
         if (step := take_step_of_group(failure)) is not None:
             mark_out_of_group(by, step)
@@ -294,9 +294,9 @@ class SagaPass:
         """
         self._replay.cleanups.declare(task or self._calls.current_task(), line)
 
-    def note_finishing(self) -> None:
+    def mark_running_children(self) -> None:
         """Has the history show which children are running in a block that calls `finish`."""
-        self._replay.late_shields.look_soon()
+        self._replay.late_shields.check_soon()
 
     def request_poll(self) -> None:
         """Has the next call look for a cancellation in the store, before it writes."""

@@ -119,7 +119,7 @@ class _EndWait:
             register = ask = partial(_stay_registered, store, waiter)
         if not self._is_noted:
             ended = await self._claim.insist(self._key, register)
-            await self._note(awaited)
+            await self._record_marker(awaited)
             if ended is not None:
                 return Found(end_record(ended))
             if self._on_registered is not None:
@@ -145,7 +145,7 @@ class _EndWait:
         """
         awaited = self._describe()
         if not self._is_noted:
-            await self._note(awaited)
+            await self._record_marker(awaited)
         if self._has_waited_for_answer:
             return Found(end_record(None), awaited.until)
         self._has_waited_for_answer = True
@@ -168,7 +168,7 @@ class _EndWait:
     def _is_noted(self) -> bool:
         return keys.WAITS_FOR + self._key in self._notes
 
-    async def _note(self, awaited: Awaited) -> None:
+    async def _record_marker(self, awaited: Awaited) -> None:
         await self._notes.note(keys.WAITS_FOR + self._key, awaited.as_record())
 
     def _checked_store(self) -> Durable:

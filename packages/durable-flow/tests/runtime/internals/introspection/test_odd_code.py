@@ -24,7 +24,7 @@ from durable_flow.runtime._introspection.futures import (
     retrieve_error,
 )
 from durable_flow.runtime._introspection.heap import Heap
-from durable_flow.runtime._introspection.owners import Owner, note_callers_as_wrappers, owner_of
+from durable_flow.runtime._introspection.owners import Owner, owner_of, register_callers_as_wrappers
 from durable_flow.runtime._introspection.receivers import (
     Read,
     Receiver,
@@ -97,7 +97,7 @@ def test_a_call_from_c_counts_as_the_applications():
 
 
 def test_callers_outside_the_runner_are_no_wrappers():
-    note_callers_as_wrappers(nothing)
+    register_callers_as_wrappers(nothing)
     assert owner_of(sys._getframe()) is Owner.APPLICATION
 
 
@@ -145,9 +145,9 @@ def test_an_object_is_shared_unless_it_is_reached_and_its_references_are_counted
 
 def test_a_collection_settles_only_what_a_search_has_confirmed():
     heap, confirmed, other = Heap(), asyncio.Event(), asyncio.Event()
-    heap.note_search(confirmed, is_shared=True)
+    heap.add_verdict(confirmed, is_shared=True)
     both = {id(confirmed), id(other)}
-    heap.note_collection(both, both)
+    heap.confirm_after_collection(both, both)
     assert set(filter(heap.is_settled, both)) == {id(confirmed)}
 
 

@@ -168,10 +168,10 @@ async def test_a_step_that_fails_beside_a_spinning_callback_can_be_repeated(prob
 @pytest.mark.parametrize(
     "note",
     [
-        lambda order: order.note_overdue("inner", datetime.now(UTC)),
-        lambda order: order.note_found("inner", keys.inbox_key(1)),
-        lambda order: order.note_arrived("inner", "notice"),
-        lambda order: order.note_passed_over("inner"),
+        lambda order: order.rank_by_deadline("inner", datetime.now(UTC)),
+        lambda order: order.rank_by_entry("inner", keys.inbox_key(1)),
+        lambda order: order.rank_by_arrival("inner", "notice"),
+        lambda order: order.position_passed_over("inner"),
     ],
     ids=["overdue", "found", "arrived", "passed over"],
 )
@@ -193,7 +193,7 @@ async def test_a_call_that_is_passed_over_ahead_of_its_position_moves_there(prob
         shielded = asyncio.create_task(run.awaiting("a", int))
         await asyncio.sleep(0)
         order = run._pass.replay.order
-        order.note_passed_over("a")
+        order.position_passed_over("a")
         assert not order.expects_return("a")
         await step(run, "b")
         shielded.cancel()

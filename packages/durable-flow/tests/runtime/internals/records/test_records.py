@@ -10,7 +10,7 @@ from durable_flow.runtime import history
 from durable_flow.runtime._claim import Claim
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.records.rejections import Rejections
-from durable_flow.runtime._engine.records.revival import note_revivable, revive_steps
+from durable_flow.runtime._engine.records.revival import record_revivable, revive_steps
 from durable_flow.runtime.execution import ActivePass, read_ahead, resume
 from probe import ALIVE, BUDGET
 
@@ -63,7 +63,7 @@ async def test_a_revival_begins_no_round_for_a_step_with_a_result(probe):
     """RUN-CAUGHT-FINAL: such a record would mark the result as failed for tools."""
     await probe.supply_now("ship", "shipped")
     records = await records_of(probe)
-    await note_revivable(records, ["ship"])
+    await record_revivable(records, ["ship"])
     await revive_steps(records, is_redelivered=False)
     assert history.attempt_count(records, "ship") == 0
 

@@ -49,7 +49,7 @@ class BegunCalls:
     def _loading(self) -> asyncio.Lock:
         return asyncio.Lock()
 
-    def note_step(self, key: str, function: object, args: Collection[object]) -> None:
+    def check_for_inner_calls(self, key: str, function: object, args: Collection[object]) -> None:
         """Notes whether a step may have made the calls that seem to lie ahead of it.
 
             await run.step("checkout", checkout, run)  # has crashed after its own step "charge"

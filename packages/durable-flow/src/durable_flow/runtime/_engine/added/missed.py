@@ -122,7 +122,7 @@ class MissedCalls:
 
     # A deploy after the choice
 
-    def note_call(self, key: str) -> None:
+    def watch_new_call(self, key: str) -> None:
         """Notes whether a call may get `Cancelled` in place of the chosen one, or beside it."""
         if self._new_call is not None or self._cancellation.is_delivered:
             return
@@ -130,7 +130,7 @@ class MissedCalls:
         if point is not None and key != point.call and keys.UNSEEN not in self._records:
             self._new_call = key if self._cancellation.gate.must_wait(key) else None
 
-    def note_cancelled(self) -> None:
+    def begin_cleanup(self) -> None:
         """Notes that a call raises `Cancelled`."""
         is_first, self._is_cleanup_begun = not self._is_cleanup_begun, True
         may_be_early = is_first and self._new_call is not None

@@ -256,7 +256,7 @@ class RequiredCalls:
         is_retrying = any(map(self._order.is_next, self._order.parking.by_key))
         return is_retrying or self._is_reached(required)
 
-    def note_call(self) -> None:
+    def wake_held(self) -> None:
         """Wakes the calls that have waited for the one that the workflow has just made.
 
         A call that the workflow makes only as the suspension passes through does not count.

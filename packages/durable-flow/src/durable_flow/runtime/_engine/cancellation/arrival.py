@@ -91,7 +91,7 @@ async def _arrival(records: Records, written: Mapping[str, Written]) -> datetime
     return min([*cancellations_in(written, now), *above.values()], default=now)
 
 
-async def note_overdue_sleeps(records: Records, at_gate: Iterable[str], now: datetime) -> None:
+async def mark_overdue_sleeps(records: Records, at_gate: Iterable[str], now: datetime) -> None:
     """Makes the sleeps at the gate raise `Cancelled` although they are over at the choice."""
     for key in at_gate:
         is_overdue = keys.SLEEP + key in records and sleep_end(records, key) <= now
@@ -99,7 +99,7 @@ async def note_overdue_sleeps(records: Records, at_gate: Iterable[str], now: dat
             await records.note(keys.TOLD + key, None)
 
 
-async def note_spared(records: Records, calls: Collection[str]) -> None:
+async def spare_children(records: Records, calls: Collection[str]) -> None:
     """Lets the running children of these calls go on. [RUN-CANCEL-ARRIVAL-CHILD]"""
     if not calls or not history.is_cancellation_pending(records):
         return

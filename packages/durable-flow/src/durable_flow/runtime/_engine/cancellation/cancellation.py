@@ -265,10 +265,10 @@ class Cancellation:
 
     # Before a call
 
-    def note_call(self, key: str, *, is_protectable: bool) -> None:
+    def decide_protection(self, key: str, *, is_protectable: bool) -> None:
         """Decides whether a cleanup or a shield protects a call that the running task makes."""
-        self.cleanups.note_call(key, is_protectable=is_protectable)
-        self.shields.note_call(key)  # reads what `cleanups` has just noted
+        self.cleanups.protect_if_in_cleanup(key, is_protectable=is_protectable)
+        self.shields.protect_if_shielded(key)  # reads what `cleanups` has just noted
         if self.is_delivered:
             self.reaction.check_handlers()
 

@@ -22,7 +22,7 @@ async def cancel_children(
     """Cancels the children that have not ended, and returns whether there are any. [RUN-CHILD]"""
     if not records.may_have_children:
         return False
-    await arrival.note_spared(records, spared)
+    await arrival.spare_children(records, spared)
     with records.crossing():
         return await cancel_children_of(
             durable,

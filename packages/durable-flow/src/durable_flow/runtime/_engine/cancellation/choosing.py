@@ -126,7 +126,7 @@ class Chooser:
                 await self._records.note(PASSED_OVER + chosen, None)
             failed.warn(chosen)
             others = set(self.calls_at_gate()) - survey.protected - {chosen}
-            await arrival.note_overdue_sleeps(self._records, sorted(others), now)
+            await arrival.mark_overdue_sleeps(self._records, sorted(others), now)
             point = history.CancellationPoint(chosen, now, RULES)
             await self._records.record(keys.CANCELLED, point.as_record())
         self._waits_at_choice = state.suspended

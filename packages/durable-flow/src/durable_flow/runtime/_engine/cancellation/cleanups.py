@@ -226,7 +226,7 @@ class Cleanups:
 
     # Which steps are protected
 
-    def note_call(self, key: str, *, is_protectable: bool) -> None:
+    def protect_if_in_cleanup(self, key: str, *, is_protectable: bool) -> None:
         """Decides whether a call that the running task begins is protected."""
         self.protected.pop(key, None)
         self._judged.discard(key)
@@ -378,7 +378,7 @@ def _steps_behind(error: BaseException) -> Iterator[str]:
                 pending += leaves(earlier)
 
 
-async def note_failed_cleanup(records: Records, error: BaseException) -> None:
+async def record_failed_cleanup(records: Records, error: BaseException) -> None:
     """Notes a cleanup step at which a workflow fails permanently, if the step has no record.
 
         finally:

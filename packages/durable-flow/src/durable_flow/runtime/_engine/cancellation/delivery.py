@@ -86,9 +86,9 @@ class Delivery:
         tasks = self._calls.all_tasks()
         self._reaction.watch(branches, tasks)
         self._strays.begin(tasks)
-        self._shields.note_delivery()
+        self._shields.remember_awaited()
         for call in at_gate:
-            self._strays.note_at_gate(call.task, True)
+            self._strays.set_at_gate(call.task, True)
         self._deliver(at_gate, branches)
         return True
 
@@ -130,7 +130,7 @@ class Delivery:
         group = each_of.get(chosen.key, chosen)
         for call in at_gate:
             if each_of.get(call.key, call) is group:
-                self._strays.note_told(call.task)
+                self._strays.mark_reached(call.task)
                 call.go_on(self._stage.error_at(call.key))
 
     def _substitute_among(self, at_gate: list[Call]) -> Call:

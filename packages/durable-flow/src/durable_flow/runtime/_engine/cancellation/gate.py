@@ -134,7 +134,7 @@ class Gate:
         if wait is not None and not self._is_reprieved(call.key):
             return wait
         if self._stage.is_delivered or self._stage.chosen_call is None:
-            self._shields.note_work(call)
+            self._shields.admit_held(call)
         return None
 
     def wait_before_choice(self, call: Call) -> Wait | None:
@@ -185,7 +185,7 @@ class Gate:
         # not later: while an exception is thrown into a task, not all its frames show
         cleanup = None if self._stage.chosen_call is None else self._cleanups.served_by(call.key)
         after_yield = line_after_yield(self._cleanups.frames_of_caller())
-        self._unreached.note_at_gate(self._cleanups.frames_of_caller())
+        self._unreached.collect_from(self._cleanups.frames_of_caller())
         try:
             await self._pass_gate(call)
         except Cancelled:
@@ -225,11 +225,11 @@ class Gate:
             is_timed_out = self._calls.lane.is_timing_out and not self._stage.has_former_rules
             if self._stage.is_delivered and not is_timed_out:
                 # its `TaskGroup` raises `Cancelled` next
-                self._strays.note_told(call.task)
+                self._strays.mark_reached(call.task)
             raise
         if self._targets.must_raise(call.key, is_shielded=self._shields.saga_protects(call)):
             await self._targets.raise_in(call)
-        self._strays.note_at_gate(call.task, False)
+        self._strays.set_at_gate(call.task, False)
         is_left_behind = has_to_wait and self._calls.state.has_returned
         is_protected = call.key in self._cleanups.protected or self._shields.protects(call)
         if is_left_behind and not is_protected:  # like any wait

@@ -42,7 +42,7 @@ class LateShields:
         self._calls = calls
         self._records = records
         self._watched: dict[Call, Branch | None] = {}
-        self._is_look_due = False
+        self._is_check_due = False
         self._unsaved: dict[str, str | None] = {}  # the markers
         self._saving: asyncio.Task[None] | None = None
 
@@ -55,28 +55,28 @@ class LateShields:
         if IN_SHIELD + child.key in self._records:
             return
         self._watched[child] = branch.get(None)
-        self._calls.lane.call_when_shielding(self.look_soon)
-        self._calls.call_before_suspension(self._look)
-        self._look_at(child)  # a shield may have come during the start, or earlier in a replay
+        self._calls.lane.call_when_shielding(self.check_soon)
+        self._calls.call_before_suspension(self._check)
+        self._check_child(child)  # a shield may have come during the start, or earlier in a replay
         self._save_soon()
 
     def forget(self, child: Call) -> None:
         """Ends `watch`."""
         self._watched.pop(child, None)
 
-    def look_soon(self) -> None:
+    def check_soon(self) -> None:
         """Looks at the children once the running task has paused."""
         if self._watched and not self._calls.state.is_over:
-            self._is_look_due = True
+            self._is_check_due = True
             self._save_soon()
 
-    def _look(self, _waits: object = None) -> None:
-        if self._is_look_due:
-            self._is_look_due = False
+    def _check(self, _waits: object = None) -> None:
+        if self._is_check_due:
+            self._is_check_due = False
             for child in list(self._watched):
-                self._look_at(child)
+                self._check_child(child)
 
-    def _look_at(self, child: Call) -> None:
+    def _check_child(self, child: Call) -> None:
         if is_in_shield(child.task, self._watched[child], self._calls):
             self._unsaved[IN_SHIELD + child.key] = None
             self.forget(child)
@@ -89,11 +89,11 @@ class LateShields:
     @property
     def is_unsaved(self) -> bool:
         """Whether `save` may have something to write."""
-        return self._is_look_due or bool(self._unsaved)
+        return self._is_check_due or bool(self._unsaved)
 
     async def save(self) -> None:
         """Writes the markers that are due."""
-        self._look()
+        self._check()
         async with self._writing:
             while self._unsaved:
                 marker, value = next(iter(self._unsaved.items()))

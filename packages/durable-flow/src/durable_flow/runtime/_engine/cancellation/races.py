@@ -72,14 +72,14 @@ class HandlersOfRaces:
         """The holders of the races' futures, which do not make the futures shared."""
         return [holder for race in self._races for holder in (race, race.tasks)]
 
-    def note_call(self) -> None:
+    def drop_running_handlers(self) -> None:
         """Notes the handlers that are running as the workflow makes a call."""
         for race in self._races:
             race.handlers = {handler for handler in race.handlers if not handler.is_running}
 
     def close(self, tasks: Iterable[object]) -> None:
         """Decides by the errors that have ended the tasks, and lets go of all frames."""
-        self.note_call()
+        self.drop_running_handlers()
         lost = list(filter(_is_decided_by_cancellation, self._races))
         self._races = []
         if lost:

@@ -67,14 +67,14 @@ class Reaction:
         """Looks at the tasks while all still wait, just before `Cancelled` is first raised."""
         self._overlooked.watch(branches, tasks)
         self._races.watch(branches)
-        self._skipped.handlers.note_delivery(self._calls.main_task, tasks)
+        self._skipped.handlers.collect_interruptible(self._calls.main_task, tasks)
 
     # At each later call
 
     def check_handlers(self) -> None:
         """Looks at the handlers that have run so far: the workflow may catch `Cancelled`."""
         self._skipped.report(sys.exception())
-        self._races.note_call()
+        self._races.drop_running_handlers()
 
     def refuse_if_swallowed(self, call: Call | None) -> None:
         """Fails the pass if a call, or with `None` the return, follows a swallowed `Cancelled`.
@@ -132,7 +132,7 @@ class Reaction:
         if overlooked is None and key is None:
             self.refuse_if_swallowed(None)
         if overlooked is not None and key is not None:
-            self._strays.note_told(self._calls.current_task())
+            self._strays.mark_reached(self._calls.current_task())
             if self._landings.cleanup_of(overlooked.key) is None:
                 self._landings.report(key, self._cleanups.around_call(key))
         return overlooked

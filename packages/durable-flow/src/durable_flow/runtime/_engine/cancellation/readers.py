@@ -43,14 +43,14 @@ class _Reads:
     is_raised: bool = False
     is_read_by_callback: bool = False
 
-    def note(self, receiver: Receiver, *, raises: bool) -> None:
+    def add_receiver(self, receiver: Receiver, *, raises: bool) -> None:
         """Notes who gets the exception, and whether it is raised there."""
         is_for_branch = receiver is Receiver.BRANCH
         self.is_read |= is_for_branch
         self.is_raised |= receiver is Receiver.GROUP or (is_for_branch and raises)
         self.is_read_by_callback |= receiver is Receiver.CALLBACK
         for source in self.sources:
-            source.note(receiver, raises=raises)
+            source.add_receiver(receiver, raises=raises)
 
 
 class Readers:
@@ -84,7 +84,7 @@ class Readers:
             return method()
         is_branch = asyncio.current_task(task.get_loop()) is not None or is_called_for_awaiter()
         read = read_by_caller() if is_branch else Read(Receiver.CALLBACK)
-        self.tasks[task].note(read.receiver, raises=name == "result")
+        self.tasks[task].add_receiver(read.receiver, raises=name == "result")
         if read.passed_to is not None:
             self.watch(read.passed_to).sources.append(self.tasks[task])
         if is_branch:

@@ -23,7 +23,7 @@ from durable_core import keys
 from durable_core.contract import Durable
 from durable_core.engines.failures import log
 from durable_core.errors import Fenced
-from durable_flow.runtime._engine.cancellation.arrival import note_spared
+from durable_flow.runtime._engine.cancellation.arrival import spare_children
 from durable_flow.runtime._engine.cancellation.cleanups import Cleanups
 from durable_flow.runtime._engine.cancellation.shields import Shields
 from durable_flow.runtime._engine.records.records import Records
@@ -135,7 +135,7 @@ class Relay:
         """
         records = self._records
         shielded = {call.key for call in self._shields.protected_among(self._calls.all_waits())}
-        await note_spared(records, shielded | self._shields.spared)
+        await spare_children(records, shielded | self._shields.spared)
         children = records.children()
         starts = {starting_call(records, child) for child in noted_children(records)}
         spared = shielded | self._shields.spared | self.cancelled | (starts - children.keys())

@@ -40,19 +40,19 @@ class ShieldTimeouts:
         """Lets go of the timers, which refer to the pass."""
         self.below.clear()
 
-    def note_pending(self) -> None:
+    def collect_pending(self) -> None:
         """Notes the timers of an idle workflow."""
         for timer in self._timers.pending.values():
-            self._note(timer)
+            self._collect(timer)
 
-    def note_above(self, task: Task) -> None:
+    def collect_above(self, task: Task) -> None:
         """Notes the timers above a task now, as a replay may end them before it is idle."""
         for above in self._strays.lineage(task):
             for timer in self._timers.set_by(above):
                 if task not in self.below.get(timer, ()):
-                    self._note(timer)
+                    self._collect(timer)
 
-    def _note(self, timer: Timer) -> None:
+    def _collect(self, timer: Timer) -> None:
         self.below[timer] = WeakSet(tasks_awaited_by(timer.task) - {timer.task})
 
     def limiting(self, calls: Collection[Call]) -> dict[Timer, list[Call]]:

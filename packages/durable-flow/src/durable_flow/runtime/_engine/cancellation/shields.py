@@ -122,22 +122,22 @@ class Shields:
         """Notes the tasks that are older than the notice. Their shields count as begun."""
         self._strays.adopt(tasks)
         for task in tasks:
-            self._note_begun(task)
+            self._mark_begun(task)
 
     def add_wait(self, key: str) -> None:
         """Marks a call as a wait for an answer or a message."""
         self.waits.add(key)
 
-    def note_call(self, key: str) -> None:
+    def protect_if_shielded(self, key: str) -> None:
         """Notes a call that the running task makes."""
         self._cleanups.withdraw_admission(key)
         task = self._calls.current_task()
         if self._has_begun(key):
-            self._note_begun(task)
+            self._mark_begun(task)
         if key in self._cleanups.protectable:
             self.timeouts.mark_step_in(task)
         if self._cleanups.precedes_request(key):
-            self._note_earlier_failure(key, task)
+            self._add_earlier_failure(key, task)
             return
         if not self.is_shielded(task):
             return
@@ -148,9 +148,9 @@ class Shields:
             self._cleanups.add_shielded(key)
         for shielded in filter(self._cleanups.is_created_in_cleanup, self._strays.lineage(task)):
             self._strays.keep_shield(shielded)
-        self.timeouts.note_above(task)
+        self.timeouts.collect_above(task)
 
-    def _note_earlier_failure(self, key: str, task: Task) -> None:
+    def _add_earlier_failure(self, key: str, task: Task) -> None:
         has_failed = history.exhausted_key(self._records, key) or self._child_failure(key)
         if not has_failed or not self.is_shielded(task):
             return
@@ -191,7 +191,7 @@ class Shields:
             return True
         return records.result_of(key) is not None or history.attempt_count(records, key) > 0
 
-    def _note_begun(self, task: Task) -> None:
+    def _mark_begun(self, task: Task) -> None:
         self._begun.update(self._strays.lineage(task))
         self._begun.update(scope for scope, _ in shielded_scopes(task))
 
@@ -266,7 +266,7 @@ class Shields:
             renewing = asyncio.shield(keep_lease())
             await run.step("train", train)  # takes hours, and `cancel` comes meanwhile
 
-        If not, or without `may_go_on`, the call waits for the next `note_work`.
+        If not, or without `may_go_on`, the call waits for the next `admit_held`.
         Test: `test_a_heartbeat_goes_on_while_others_work`.
         """
         if call.key not in self._cleanups.admitted and self.protects(call):
@@ -279,7 +279,7 @@ class Shields:
     def _is_other_work(self, call: Call) -> bool:
         return call.key in self._cleanups.protected or not self.is_shielded(call.task)
 
-    def note_work(self, call: Call) -> None:
+    def admit_held(self, call: Call) -> None:
         """Lets the shielded calls leave the gate, if a call of another branch begins its work."""
         if self._held and self._is_other_work(call):
             held, self._held = self._held, {}
@@ -290,7 +290,7 @@ class Shields:
         for call in calls:
             self._held.pop(call, None)
             self._cleanups.admit(call.key)
-            self._note_begun(call.task)
+            self._mark_begun(call.task)
             call.go_on()
 
     def may_outlast_function(self, call: Call) -> bool:
@@ -366,10 +366,10 @@ class Shields:
 
     # From the delivery on
 
-    def note_delivery(self) -> None:
+    def remember_awaited(self) -> None:
         """Notes the shields that the workflow function waits for as `Cancelled` is raised."""
         self._awaited_at_delivery = set(filter(has_shield, tasks_awaited_by(self._calls.main_task)))
-        self.timeouts.note_pending()
+        self.timeouts.collect_pending()
         for timer, below in self.timeouts.below.items():
             if timer.is_pending and timer.task and any(map(has_shield, (timer.task, *below))):
                 self._timed_at_delivery.update(self._strays.lineage(timer.task))
@@ -399,7 +399,7 @@ class Shields:
 
     def timeouts_before_choice(self) -> list[Timer]:
         """Returns the timers that limit the wait for the calls in `Survey.awaited`."""
-        self.timeouts.note_pending()
+        self.timeouts.collect_pending()
         limiting = self.timeouts.limiting(self.protected_among(self._calls.all_waits()))
         awaited = self.survey.awaited
         return [timer for timer in limiting if any(call.key in awaited for call in limiting[timer])]
@@ -414,7 +414,7 @@ class Shields:
 
         Test: `test_twin_a_child_that_is_awaited_again_outlasts_its_first_timeout`.
         """
-        self.timeouts.note_pending()
+        self.timeouts.collect_pending()
         awaited = awaiters_among(self._calls.lane.branches()).keys()
         return {
             call

@@ -212,11 +212,11 @@ class Strays:
                 node.awaited = ref(awaited)
                 node.awaits_peer = _awaits_peer(task)
 
-    def note_at_gate(self, task: Task, is_at_gate: bool) -> None:
+    def set_at_gate(self, task: Task, is_at_gate: bool) -> None:
         """Notes that a task waits at the gate as `Cancelled` is first raised, or has left it."""
         self._node_of(task).is_at_gate = is_at_gate
 
-    def note_told(self, task: Task) -> None:
+    def mark_reached(self, task: Task) -> None:
         """Notes that `Cancelled` is raised in a task."""
         node = self._node_of(task)
         node.is_stray = False
@@ -296,7 +296,7 @@ class Strays:
         if task is None or not self.is_stray(task):
             return False
         if handles_cancellation(task):
-            self.note_told(task)
+            self.mark_reached(task)
             return False
         return not is_unwinding(running_frames(task))
 

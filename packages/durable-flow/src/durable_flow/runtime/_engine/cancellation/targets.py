@@ -191,7 +191,7 @@ class Targets:
         if marker not in self._records:
             await self._records.note(marker, None)
         self._told[call.key] += 1
-        self._strays.note_told(call.task)
+        self._strays.mark_reached(call.task)
         raise self._stage.error_at(call.key)
 
     def told_key(self, key: str) -> str:

@@ -30,7 +30,7 @@ class UnreachedHandlers:
     def __init__(self) -> None:
         self._around_gate: str | None = None
 
-    def note_at_gate(self, frames: Iterable[FrameType]) -> None:
+    def collect_from(self, frames: Iterable[FrameType]) -> None:
         """Notes the frames of a call that waits for `Cancelled`, which another branch may prevent.
 
             await asyncio.gather(rent(run), check_stock(run))  # `check_stock` raises `GiveUp`

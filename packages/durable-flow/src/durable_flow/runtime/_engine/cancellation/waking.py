@@ -80,7 +80,7 @@ class Waker:
         for task in filter(self._strays.is_stray, branches if self._is_main_task_stray else ()):
             is_at_own_future = task not in outside.tasks and bare_futures(task)
             if (blocked_at(task) or is_at_own_future) and (awaited := awaited_by(task)) is not None:
-                self._strays.note_told(task)
+                self._strays.mark_reached(task)
                 self._raise_at(task, awaited)
                 is_any_woken = True
         return is_any_woken or self._wake_cleanups()
@@ -122,9 +122,9 @@ class Waker:
             if (blocked_at(task) or bare_futures(task)) and (awaited := awaited_by(task)):
                 waiting[task] = awaited
         if waiting and self._calls.order is not None:
-            self._calls.order.note_passed_over(chosen.key)
+            self._calls.order.position_passed_over(chosen.key)
         for task, awaited in waiting.items():
-            self._strays.note_told(task)
+            self._strays.mark_reached(task)
             if not awaited.done():  # several branches may await one shield
                 self._raise_at(task, awaited)
         return bool(waiting)

@@ -119,7 +119,7 @@ class Children:
         await self._replay.names.before_reserve(key, child, value)
         route = self._replay.names.reserve(key, child, value)
         self._replay.abandoned.forget(child)
-        self._replay.note_effect(key)
+        self._replay.track_effect(key)
         if keys.CHILD + key not in self._records or is_start_requested(self._records, key):
             value = self._records.snapshot(keys.INPUT, value, child)
         if is_failure_returned:
@@ -127,7 +127,7 @@ class Children:
         self._refusals[key] = refusals
         start = Start(child, value, queue, **options) if options else Start(child, value, queue)
         result = self._resolve(key, route, start, returns)
-        self._dropped.note_call(key)
+        self._dropped.keep_if_repeated(key)
         ticket = self._replay.order.open(key)
         if cancellable is None and ticket is not None:
             self._replay.abandoned.watch(child, ticket)
@@ -135,7 +135,7 @@ class Children:
             return await self._replay.with_ticket(ticket, key, result)
         except StepFailed:
             if not is_failure_returned:
-                self._replay.note_step_failed(key)
+                self._replay.track_step_failed(key)
             raise
         except asyncio.CancelledError:
             # the end of a pass cancels calls too, and does not count as an interruption
@@ -213,7 +213,7 @@ class Children:
             await self._replay.admission.before_write(call, is_child=True)
             await self._replay.admission.before_effect(call)
             await mark_child(call, self._records, self._replay.calls)
-            await self._note_start(key, start)
+            await self._announce_start(key, start)
             end = await self._start_to_completion(key, self._with_notes(start))
             if end is _IN_CLEANUP:
                 due = self._records.claim.now() + _RECHECK
@@ -266,17 +266,17 @@ class Children:
     def _with_notes(self, start: Start) -> Start:
         """Adds the context, and the holds above the running task's child. [RUN-HOLD-CHILDREN]"""
         of_call = cast("dict[str, object]", start.note or {})  # from `checked_options`
-        note = of_call | self._note_of_holds()
+        note = of_call | self._marker_of_holds()
         chosen = context_within(self._around_worker, start.workflow)
         context = self._records.context if chosen is None else chosen
         return replace(start, note=with_context(note, context))
 
-    def _note_of_holds(self) -> dict[str, object]:
+    def _marker_of_holds(self) -> dict[str, object]:
         holds = as_enclosing(self._replay.admission.holds)
         around = [] if holds is None else holds.holds_around()
         return note_for_child(self._workflow, self._records, around)
 
-    async def _note_start(self, key: str, start: Start) -> None:
+    async def _announce_start(self, key: str, start: Start) -> None:
         """Checks the call, and notes the child for the end of this workflow. [RUN-CHILD-ORPHAN]
 
             await run.child("ship", "shipment/1", returns=str)  # the worker dies as it starts this

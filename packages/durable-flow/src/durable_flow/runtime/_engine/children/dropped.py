@@ -79,7 +79,7 @@ class DroppedChildren:
         self.pending.setdefault(key, _Drop(child, causes, replay.order.log.required))
         self.begin()
 
-    def note_call(self, key: str) -> None:
+    def keep_if_repeated(self, key: str) -> None:
         """Keeps the child of a call that is repeated after an exception that has no record.
 
             for _ in range(3):

@@ -175,7 +175,7 @@ class FanOut:
             # so that reviving this workflow revives them
             for failed in self._failures.values():
                 self._replay.revivable.add(failed.key)
-                self._replay.note_step_failed(failed.key)
+                self._replay.track_step_failed(failed.key)
             raise self._failures[min(self._failures)]
         return self._ends
 
@@ -198,7 +198,7 @@ class FanOut:
                     refusals=self._refusals,
                 )
             except StepFailed as failed:
-                self._note_failure(slice(position, position + 1), failed)
+                self._add_failure(slice(position, position + 1), failed)
             else:
                 self._ends[position] = {"value": value}
 
@@ -220,11 +220,11 @@ class FanOut:
                 refusals=self._refusals,
             )
         except StepFailed as failed:
-            self._note_failure(positions, failed)
+            self._add_failure(positions, failed)
         else:
             self._ends[positions] = ends
 
-    def _note_failure(self, positions: slice, failed: StepFailed) -> None:
+    def _add_failure(self, positions: slice, failed: StepFailed) -> None:
         """Notes a failed call, which a revival leaves alone while other calls may have its slots.
 
             await asyncio.gather(run.children(...), audit(run))  # `audit` fails the workflow

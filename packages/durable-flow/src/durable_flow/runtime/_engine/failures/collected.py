@@ -62,20 +62,20 @@ class CollectedFailures:
 
     # Whether the workflow has acted on a failure
 
-    def note_failure(self, key: str) -> None:
+    def add_failure(self, key: str) -> None:
         """Notes that a call raises `StepFailed` in the running task."""
         place = branch.get(None)
         if place is None or self._calls.state.is_closed:
             return
         self.failed[key] = None
         self._of_branch.setdefault(place, []).append(key)
-        self._calls.call_before_suspension(self._note_suspension)
+        self._calls.call_before_suspension(self._remember_waits)
         if self._calls.cancellation is not None and self._calls.cancellation.is_delivered:
             self._before_delivery.clear()
         else:
             self._before_delivery.add(key)
 
-    def note_call(self) -> None:
+    def drop_handled(self) -> None:
         """Notes that the running task makes a call after a failure."""
         if isinstance(handled := sys.exception(), StepFailed):  # it may have awaited the branch
             self.failed.pop(handled.key, None)
@@ -84,7 +84,7 @@ class CollectedFailures:
 
     # Whether the failure waits
 
-    def _note_suspension(self, waits: Mapping[Call, Wait]) -> None:
+    def _remember_waits(self, waits: Mapping[Call, Wait]) -> None:
         """Notes what the function waits for, while its tasks still show that.
 
             asyncio.create_task(remind_daily(run))
@@ -98,7 +98,7 @@ class CollectedFailures:
         self._awaited = in_foreground or list(self._calls.state.suspended)
         self._is_cancelling_tasks = any(task.cancelling() for task in tasks)
 
-    def note_raised(self, error: BaseException) -> None:
+    def judge_error(self, error: BaseException) -> None:
         """Notes the error with which the function ends.
 
         A `TaskGroup` that has cancelled its tasks raises the failure together with the suspension

@@ -126,7 +126,7 @@ class Failures:
         caught = read_caught(self._records[upcoming[0]]) if upcoming else None
         return caught is not None and caught.is_repeated and key not in self._calls.each_of
 
-    def note_raised(self, error: Exception, causes: Mapping[str, Exception]) -> list[str]:
+    def track_error(self, error: Exception, causes: Mapping[str, Exception]) -> list[str]:
         """Notes that a call raises an error in the workflow. Returns the steps that replayed one.
 
         `causes` are the exceptions of the call's steps: an `each` may have several.
@@ -139,7 +139,7 @@ class Failures:
                 continue
             if upcoming := self._records.caught.upcoming(self._records, key):
                 caught = read_caught(self._records[upcoming.popleft()])
-                self.unrecorded.note_recorded(
+                self.unrecorded.add_recorded(
                     key, error, caught is not None and caught.is_for_cleanup
                 )
                 self.unrecorded.keep_position(key)
@@ -155,7 +155,7 @@ class Failures:
 
     # The workflow's next call
 
-    def note_call(self, key: str, called: Collection[str]) -> None:
+    def check_call(self, key: str, called: Collection[str]) -> None:
         """Decides what a call means for the unrecorded exceptions. Raises if the call is refused.
 
             while True:
@@ -173,7 +173,7 @@ class Failures:
             if self._is_any_cleanup_running():
                 self._refuse(key)
             return
-        if self.unrecorded.note_repetition(key):
+        if self.unrecorded.begin_repetition(key):
             return
         is_repeated_by_loop = key in called and key not in self.unrecorded.recorded
         if is_repeated_by_loop:

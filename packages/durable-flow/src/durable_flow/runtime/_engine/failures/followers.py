@@ -73,12 +73,12 @@ class Followers:
 
     # While the pass runs
 
-    def note_failure(self, key: str) -> None:
+    def add_failure(self, key: str) -> None:
         """Notes that a step or a child raises its failure in the workflow."""
         self._followed.pop(key, None)
         self._unfollowed[key] = None
 
-    def note_call(self, key: str, function: object, in_thread: BaseException | None) -> None:
+    def add_effect(self, key: str, function: object, in_thread: BaseException | None) -> None:
         """Notes a step or a child. `in_thread` is the exception that a `def` workflow handles."""
         handled = self._calls.lane.handled_exception() or in_thread
         place = branch.get(None)
@@ -94,7 +94,7 @@ class Followers:
         if place is not None and place.take_bug():
             self._after_tasks.add(key)
         if key not in self._calls.each_of:
-            self.note_follower(key)
+            self.add_follower(key)
         errors = list(self._behind(handled))
         if follows_bug or any(map(may_be_bug, errors)):
             self.of_bugs.add(key)
@@ -118,7 +118,7 @@ class Followers:
         """
         return key in self.aside or key in self._reports
 
-    def note_follower(self, key: str) -> None:
+    def add_follower(self, key: str) -> None:
         """Notes a call that follows all failures so far. An `each` is one call, with all items."""
         self._unfollowed.pop(key, None)  # a repetition compensates for nothing
         self._followed.update(dict.fromkeys(self._unfollowed, key))

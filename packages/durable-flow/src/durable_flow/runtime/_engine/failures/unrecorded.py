@@ -104,7 +104,7 @@ class Unrecorded:
         self.raised[step] = Raised(caught, task, visibility, path, self._calls.lane.causes, now)
         self.errors[step] = error
 
-    def note_repetition(self, step: str) -> bool:
+    def begin_repetition(self, step: str) -> bool:
         """Returns whether a call repeats a step whose exception needs no record so far.
 
             while True:
@@ -123,7 +123,7 @@ class Unrecorded:
         """Takes back the repetition of a step, which has failed again or was cancelled."""
         self.repeating.discard(step)
 
-    def note_recorded(self, step: str, error: Exception, is_for_cleanup: bool) -> None:
+    def add_recorded(self, step: str, error: Exception, is_for_cleanup: bool) -> None:
         """Notes an exception that has a record, from this pass or an earlier pass."""
         self.recorded[step] = error
         self.for_cleanup.discard(step)
@@ -197,7 +197,7 @@ class Unrecorded:
         """Records the exceptions that a step has raised since its last record."""
         raised = self.raised[step]
         await self._write(step, raised.caught)
-        self.note_recorded(step, self.errors[step], raised.caught[-1].is_for_cleanup)
+        self.add_recorded(step, self.errors[step], raised.caught[-1].is_for_cleanup)
         self._forget(step)
 
     async def _write(self, step: str, exceptions: list[Caught]) -> None:

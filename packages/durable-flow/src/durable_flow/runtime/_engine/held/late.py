@@ -42,7 +42,7 @@ class LateCalls:
         self._is_past_one = False
         self._in_time: set[str] = set()
 
-    def note_each(self, first_items: Iterable[str]) -> None:
+    def exempt_items(self, first_items: Iterable[str]) -> None:
         """Notes the items that begin with their `each`. A replay may call them after the return.
 
         Test: `test_twin_a_branch_that_begins_no_new_work_lets_the_workflow_finish`.
@@ -50,7 +50,7 @@ class LateCalls:
         if not self._calls.state.has_returned:
             self._in_time.update(first_items)
 
-    def note_call(self, key: str, function: object, line: str) -> None:
+    def add_effect(self, key: str, function: object, line: str) -> None:
         """Notes that the running task calls a step or a child after the return."""
         is_exempt = self._is_past_one or key in self._in_time
         if is_exempt or self._calls.state.is_over or self._is_in_cleanup():

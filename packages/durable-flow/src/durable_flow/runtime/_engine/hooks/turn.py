@@ -83,7 +83,7 @@ class TurnsOfPass:
         self._active.records.hooks.on_unasked_signal = warn
 
     def note_handled(self) -> None:
-        self._active.waits.note_handled()
+        self._active.waits.mark_handled()
 
     def leave_to_next_iteration(self, read: str, /) -> bool:
         task = self._active.calls.main_task

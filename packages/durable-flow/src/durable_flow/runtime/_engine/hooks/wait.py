@@ -56,9 +56,9 @@ class WaitsOfPass:
         while isinstance(seen := await self._look(look), Pause):
             await self._pause(call, seen, other)
         if isinstance(seen.cause, str):
-            replay.order.note_arrived(call.key, seen.cause)
+            replay.order.rank_by_arrival(call.key, seen.cause)
         elif seen.cause is not None:
-            replay.order.note_overdue(call.key, seen.cause)
+            replay.order.rank_by_deadline(call.key, seen.cause)
         await replay.admission.before_write(call)
         with thresholds.copying() if other else nullcontext():
             return await self._records.record(call.key, seen.value)

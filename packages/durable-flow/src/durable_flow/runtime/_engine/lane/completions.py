@@ -58,7 +58,7 @@ class Completions:
         if not is_call and (completion := calling_completion()) is not None:
             self._refuse(completion)
 
-    def note_task(self, task: Task, created_at: int) -> None:
+    def stamp_task(self, task: Task, created_at: int) -> None:
         """Notes when a branch has created a task."""
         setattr(task, _CREATED_AT, created_at)
 

@@ -24,12 +24,12 @@ from durable_flow.runtime._engine.lane.wait_tasks import create_wait_task, is_wa
 from durable_flow.runtime._engine.lane.wrapped_tasks import (
     AnyCoroutine,
     layers_of,
-    note_wrapping,
     place_of,
+    register_wrappers,
 )
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime._introspection.futures import error_in, is_of_as_completed, is_onlooker
-from durable_flow.runtime._introspection.owners import note_callers_as_wrappers
+from durable_flow.runtime._introspection.owners import register_callers_as_wrappers
 from durable_flow.runtime._introspection.tasks import Task, outermost_coroutine
 
 _MOST_ROUNDS = 200  # after so many, a task counts as spinning: see `Lane._has_round`
@@ -172,7 +172,7 @@ class Lane:
             self._is_eager = True
             await sleep(0)
         if self._is_wrapped:
-            note_callers_as_wrappers(Lane._run_round)
+            register_callers_as_wrappers(Lane._run_round)
 
     def close(self) -> None:
         """Leaves all that comes later to the event loop."""
@@ -239,9 +239,9 @@ class Lane:
         Test: `test_a_timeout_that_fired_as_the_step_began_fires_again`.
         """
         if args and isinstance(args[0], asyncio.Task):
-            self._note_ended(cast("Task", args[0]))  # of any result
+            self._check_for_bug(cast("Task", args[0]))  # of any result
         if self.resting is not None:
-            self.resting.note_callback(function)
+            self.resting.wake_owner_of(function)
         owner = None if args else getattr(function, "__self__", None)
         if context is None:
             context = copy_context()
@@ -281,7 +281,7 @@ class Lane:
         handled = sys.exception()
         return None if handled is self._around_loop else handled
 
-    def _note_ended(self, task: Task) -> None:
+    def _check_for_bug(self, task: Task) -> None:
         """Notes if the workflow learns that a branch has ended with an exception of its own.
 
             outcomes = await asyncio.gather(ship(run), return_exceptions=True)
@@ -440,9 +440,9 @@ class Lane:
             self._starting -= 1
             branch.reset(token)
         place.task = ref(task)
-        self.completions.note_task(task, place.created_at)
+        self.completions.stamp_task(task, place.created_at)
         mark_onlookers(task)
-        note_wrapping(task, layers)
+        register_wrappers(task, layers)
         is_unknown = ref(task) not in self._tasks and not task.done()
         if is_unknown and (context := task.get_context()).get(guest) is self:
             self.adopt(task, context)
@@ -508,7 +508,7 @@ class Lane:
         if timer.alarm is not None:
             timer.alarm.cancel()
         timer.time = self.true_time() + seconds
-        timer.alarm = self.later(seconds, self._ring, timer)
+        timer.alarm = self.later(seconds, self._become_due, timer)
         self.timers.unmark_due(timer)
         if seconds <= 0:
             self.timers.mark_due(timer)
@@ -516,10 +516,10 @@ class Lane:
     def _arm(self) -> None:
         for timer in self._unarmed:
             if timer.is_pending and timer.alarm is None:
-                timer.alarm = self.later(timer.time - self.true_time(), self._ring, timer)
+                timer.alarm = self.later(timer.time - self.true_time(), self._become_due, timer)
         self._unarmed.clear()
 
-    def _ring(self, timer: Timer) -> None:
+    def _become_due(self, timer: Timer) -> None:
         if self.when_due is None:
             self.fire(timer)
         else:

@@ -30,7 +30,7 @@ class Resting:
         self.others = others
 
     def add(self, tasks: Iterable[Task]) -> None:
-        """Lets tasks rest, except those whose wakeup `note_callback` would miss."""
+        """Lets tasks rest, except those whose wakeup `wake_owner_of` would miss."""
         for task in tasks:
             is_of_asyncio = isinstance(task, asyncio.Task)  # pyright: ignore[reportUnnecessaryIsInstance] - a task factory may differ
             if is_of_asyncio and (context := self.others.pop(ref(task), None)) is not None:
@@ -44,7 +44,7 @@ class Resting:
         """Takes back `add_awake`."""
         self.others.pop(ref(task), None)
 
-    def note_callback(self, function: object) -> None:
+    def wake_owner_of(self, function: object) -> None:
         """Ends the rest of the task that a scheduled callback wakes, if any."""
         owner: object = getattr(function, "__self__", None)
         if isinstance(owner, asyncio.Task):

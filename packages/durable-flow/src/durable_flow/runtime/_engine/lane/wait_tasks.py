@@ -47,23 +47,23 @@ class WaitTask(asyncio.Task[object]):
 
     def done(self) -> bool:
         """As in `asyncio.Task`."""
-        self._note_look(owner_of_caller(), is_reading=True)
+        self._mark_touched(owner_of_caller(), is_reading=True)
         return super().done()
 
     def result(self) -> object:
         """As in `asyncio.Task`."""
-        self._note_look(owner_of_caller(), is_reading=True)
+        self._mark_touched(owner_of_caller(), is_reading=True)
         self.looks.is_touched |= super().done()  # whoever asks
         return super().result()
 
     def exception(self) -> BaseException | None:
         """As in `asyncio.Task`."""
-        self._note_look(owner_of_caller(), is_reading=False)
+        self._mark_touched(owner_of_caller(), is_reading=False)
         return super().exception()
 
     def cancelled(self) -> bool:
         """As in `asyncio.Task`."""
-        self._note_look(owner_of_caller(), is_reading=False)
+        self._mark_touched(owner_of_caller(), is_reading=False)
         return super().cancelled()
 
     def cancel(self, msg: object = None) -> bool:
@@ -88,7 +88,7 @@ class WaitTask(asyncio.Task[object]):
 
     __iter__ = __await__
 
-    def _note_look(self, caller: Owner, *, is_reading: bool) -> None:
+    def _mark_touched(self, caller: Owner, *, is_reading: bool) -> None:
         if caller is Owner.ENGINE or not super().done():
             return
         self.looks.is_touched = True

@@ -16,7 +16,7 @@ from typing import cast
 from durable_core.engines.failures import may_be_bug
 from durable_flow.runtime._engine.branches import Branch, branch
 from durable_flow.runtime._introspection.cleanup_blocks import site_that_called_engine
-from durable_flow.runtime._introspection.owners import is_of_tool, note_wrapping_coroutine
+from durable_flow.runtime._introspection.owners import is_of_tool, register_wrapping_coroutine
 from durable_flow.runtime._introspection.references import containers_in
 from durable_flow.runtime._introspection.tasks import Task, outermost_coroutine
 
@@ -54,13 +54,13 @@ def place_of(layers: list[AnyCoroutine], handled: BaseException | None) -> Branc
     return place
 
 
-def note_wrapping(task: Task, layers: list[AnyCoroutine]) -> None:
+def register_wrappers(task: Task, layers: list[AnyCoroutine]) -> None:
     """Notes the wrappers that a new task has around the original coroutine."""
     outermost = outermost_coroutine(task)
     if outermost is None or outermost is layers[-1]:
         return
     if outermost is not layers[0]:
-        note_wrapping_coroutine(outermost)
+        register_wrapping_coroutine(outermost)
     task.add_done_callback(_Closer(layers))
 
 

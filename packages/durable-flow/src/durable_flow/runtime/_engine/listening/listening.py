@@ -114,7 +114,7 @@ class Listening:
             watch.remove(revived)
             if revived.poll is not None:
                 revived.poll.cancel()
-        self._replay.order.note_arrived(call.key, call.key)
+        self._replay.order.rank_by_arrival(call.key, call.key)
 
     def check_overtaking(self, key: str) -> None:
         """Judges a step that is about to begin. [RUN-LISTEN-OVERTAKING]"""
@@ -140,7 +140,7 @@ class Listening:
                 if max(self._heard_at, self._records.claim.holder.at) < due:
                     await self._catch_up_despite_outage()
         if not call.is_woken_early:
-            order.note_overdue(call.key, due)
+            order.rank_by_deadline(call.key, due)
 
     async def _catch_up_despite_outage(self) -> None:
         """Keeps asking an unavailable store for as long as a step function runs.
@@ -374,7 +374,7 @@ class Listening:
         return may_refuse or not awaited.is_mistyped()
 
     def _wake(self, call: Call) -> None:
-        self._replay.order.wakes(call.key, self._waits.pop(call).wait, is_overdue=False)
+        self._replay.order.rank_woken(call.key, self._waits.pop(call).wait, is_overdue=False)
         self._replay.order.move()
         self._calls.dormant.restore(call)
         call.is_woken_early = self.may_overtake = True

@@ -55,7 +55,7 @@ class Deadlines:
         self._around_shields: Container[Timer] = ()
         self.is_in_use: bool = bool(order.deadlines)  # whether the pass began with any
         if self.is_in_use:
-            calls.lane.timers.call_when_ended(self._note_end)
+            calls.lane.timers.call_when_ended(self._drop_deadline)
 
     def limit_shields(self, timers: Iterable[Timer]) -> None:
         """Sets the timers that limit how long a cancellation waits for a shield."""
@@ -89,7 +89,7 @@ class Deadlines:
                 self._log.take_deadline(name)
                 self._lane.reset(timer, (timer.deadline - self._claim.now()).total_seconds())
 
-    def _note_end(self, timer: Timer) -> None:
+    def _drop_deadline(self, timer: Timer) -> None:
         """Drops the deadline of a timer, before anything follows from its end.
 
             async with asyncio.timeout(3600):
@@ -101,9 +101,9 @@ class Deadlines:
         if self._calls.state.is_over:
             return
         if timer.deadline is not None:
-            self._log.note_deadline(timer.recorded_as, None)
+            self._log.set_deadline(timer.recorded_as, None)
         elif self._log.take_deadline(timer.name) is not None:
-            self._log.note_deadline(timer.name, None)
+            self._log.set_deadline(timer.name, None)
 
     def overdue(self) -> Timer | None:
         """Returns the first timer whose recorded deadline has passed."""
@@ -178,7 +178,7 @@ class Deadlines:
             # cleanup at once. Test: `test_a_timeout_in_a_cleanup_fires`.
             is_obsolete = deadline <= now if name in pending else is_complete
             if is_obsolete:
-                self._log.note_deadline(name, None)
+                self._log.set_deadline(name, None)
         if not self._parking.open:  # the workflow has no input yet
             return
         timers = [one for one in pending.values() if not self._yields_to_cancellation(one)]
@@ -242,7 +242,7 @@ class Deadlines:
             self._log_lost(timer, f"it has fired {_MOST_POLLS} times with no call in between")
         else:
             timer.recorded_as, timer.deadline = timer.name, self._claim.now() + left
-            self._log.note_deadline(timer.name, timer.deadline)
+            self._log.set_deadline(timer.name, timer.deadline)
 
     def is_over_after_end(self, timer: Timer) -> bool:
         """Returns whether a timeout is over, for whose shield an ended function would still wait.
@@ -260,7 +260,7 @@ class Deadlines:
         limit = now + timedelta(seconds=min(left, MAX_DURATION.total_seconds()))
         deadline = self._log.deadlines.get(name) or timer.deadline or limit
         if deadline > now:
-            self._log.note_deadline(name, deadline)
+            self._log.set_deadline(name, deadline)
             self.waits += (Wait("time", _TIMER, deadline),)
         return deadline <= now
 

@@ -80,7 +80,7 @@ class OldHistory:
 
     # A cancellation took some rounds of the event loop, and a replay has to take as many
 
-    def note_interruption(self, ticket: Ticket) -> None:
+    def count_rounds_of(self, ticket: Ticket) -> None:
         """Begins to count the rounds that a cancelled call takes to end.
 
             loser = asyncio.create_task(run.step("upload", upload))  # has a long cleanup
@@ -172,7 +172,7 @@ class OldHistory:
             )
         return False
 
-    def note_added_return(self, key: str) -> None:
+    def insert_added_return(self, key: str) -> None:
         """Gives the step that ran alone a position among the inline returns."""
         if self._records.result_of(key) is not None:
             self._log.insert(Entry(Event("returned", key), is_inline=True, has_all_noted=True))

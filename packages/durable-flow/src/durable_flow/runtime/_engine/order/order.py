@@ -134,7 +134,7 @@ class Order:
             return None
         task = calls.current_task()
         ticket = Ticket(key, task, rank, is_known)
-        self._note_neighbours(ticket, task)
+        self._check_overlap(ticket, task)
         if rank is LIVE and self._recovery.unrecorded:  # it may follow a failure [RUN-ORDER-KEPT]
             parking.overlap(ticket)
             self.log.require_open_calls()
@@ -150,7 +150,7 @@ class Order:
             self.log.require_existence()
         return ticket
 
-    def _note_neighbours(self, ticket: Ticket, task: Task) -> None:
+    def _check_overlap(self, ticket: Ticket, task: Task) -> None:
         """Notes what else goes on while a call opens, which decides if it needs a position."""
         parking = self.parking
         has_work = ticket.rank is LIVE
@@ -234,7 +234,7 @@ class Order:
         self._admitted.append(admitted := self._loop.create_future())
         await admitted
 
-    def waits(self, key: str) -> None:
+    def begin_wait(self, key: str) -> None:
         """Notes that a call waits for a time or for an external event."""
         parking = self.parking
         if self._old.running_alone is not None:
@@ -248,17 +248,17 @@ class Order:
             if was_looking and (ticket.overlaps or self._lane.timers.due):
                 self.move()
 
-    def note_overdue(self, key: str, due: datetime) -> None:
+    def rank_by_deadline(self, key: str, due: datetime) -> None:
         """Notes that its deadline ends a call, which ranks it behind all that waits have found."""
         if (ticket := self.parking.by_key.get(key)) is not None:
             self.parking.promise_rank(ticket, Rank(Source.DUE, due.timestamp()))
 
-    def note_found(self, key: str, entry: str) -> None:
+    def rank_by_entry(self, key: str, entry: str) -> None:
         """Notes which entry of the inbox a wait has found before it began to wait."""
         if (ticket := self.parking.by_key.get(key)) in self.parking.looking:
             self.parking.promise_rank(ticket, Rank(Source.FOUND, keys.inbox_number(entry)))
 
-    def note_arrived(self, key: str, record: str) -> None:
+    def rank_by_arrival(self, key: str, record: str) -> None:
         """Notes that a record from outside ends a wait, which ranks it among signals and messages.
 
             await asyncio.wait([result_of(a), result_of(b)], ...)  # both ended between two passes
@@ -268,7 +268,7 @@ class Order:
         if (ticket := self.parking.by_key.get(key)) is not None:
             self.parking.promise_rank(ticket, self.ranking.of_arrival(record))
 
-    def writes(self, key: str) -> None:
+    def begin_write(self, key: str) -> None:
         """Notes that a step is about to record its result.
 
         If the step needs a position in the order, result and position can share one commit.
@@ -278,9 +278,9 @@ class Order:
             return
         if ticket.overlaps or self.is_moving:
             self._writing.append(ticket)
-            self._book()
+            self._position_writing_steps()
 
-    def _book(self) -> None:
+    def _position_writing_steps(self) -> None:
         """Gives steps their positions while they write, unless another call waits for one.
 
         Not after an unrecorded failure either: [RUN-ORDER-FAILED]
@@ -314,7 +314,7 @@ class Order:
 
     # 3. It returns, or is cancelled
 
-    def note_failure(self, ticket: Ticket) -> None:
+    def position_failure(self, ticket: Ticket) -> None:
         """Gives a position to a failure without a record, if other branches may go on after it.
 
             asyncio.create_task(book_if_first("north"))  # raises once, while no other call is open
@@ -337,7 +337,7 @@ class Order:
         if self._calls.state.is_over:
             return True
         if ticket is self._old.running_alone and self._resume_after(ticket):
-            self._old.note_added_return(ticket.key)
+            self._old.insert_added_return(ticket.key)
             return True
         needs_position = ticket.overlaps or ticket.is_known
         if needs_position or not self._lane.is_quiet:
@@ -380,7 +380,7 @@ class Order:
     def interrupt(self, key: str) -> None:
         """Notes that the workflow has just cancelled a call, which may take a while to end."""
         if (ticket := self.parking.by_key.get(self._calls.ordered_as(key))) is not None:
-            self._old.note_interruption(ticket)
+            self._old.count_rounds_of(ticket)
             self._interrupt(ticket)
 
     async def finish_cancelled(self, ticket: Ticket) -> None:
@@ -457,14 +457,14 @@ class Order:
             if self._is_undisturbed() and self._release_head():
                 return True
             self._explain_interruptions()
-            self._book()
+            self._position_writing_steps()
             has_advanced = not self._lane.is_paused and self.advance()
             if has_advanced or self.timers.fire_due(self._calls.listener, self.abort):
                 return True
-        self._come_to_rest()
+        self._stop_moving()
         return False
 
-    def _come_to_rest(self) -> None:
+    def _stop_moving(self) -> None:
         """Lets the admitted steps begin, as nothing is left to release."""
         self._lane.stop_calling_when_quiet()
         self._writing.clear()
@@ -491,7 +491,9 @@ class Order:
         self.added.forget_ended()
         if head.event.kind == "returned":
             is_rerun = parked.ticket.rank is LIVE
-            self._recovery.note_return(has_recovered=is_rerun and head.event.key in self._records)
+            self._recovery.skip_if_recovered(
+                has_recovered=is_rerun and head.event.key in self._records
+            )
         self.parking.release(parked)
         return True
 
@@ -552,7 +554,7 @@ class Order:
         self.deadlines.record(is_complete=is_complete)
         return True
 
-    def suspending(self) -> None:
+    def require_open_calls(self) -> None:
         """Notes the open waits, so that the next pass takes their results as they arrived."""
         self.log.require_open_calls()
 
@@ -609,11 +611,11 @@ class Order:
         """Notes that a replay raises the error of a call too, even if the workflow repeats it."""
         self._recovery.drop_unrecorded(key)
 
-    def note_replayed_failure(self) -> None:
+    def mark_replayed_failure(self) -> None:
         """Notes that a step raises a recorded exception immediately, without a position."""
         self.outside.mark_replayed_failure()
 
-    def note_passed_over(self, key: str) -> None:
+    def position_passed_over(self, key: str) -> None:
         """Gives a position to a `Cancelled` that passes over a shielded call, as if that raised it.
 
         The call stays open, and gets a second position on returning. Without the first position, a
@@ -631,12 +633,12 @@ class Order:
             self.log.skip(event)
         self.log.insert(Entry(event))
 
-    def continues(self, news: Collection[str]) -> None:
+    def resume_with(self, news: Collection[str]) -> None:
         """Notes the new records of a kept pass. The calls that they wake end before any release."""
         self.ranking.extend(news)
         self.move()
 
-    def wakes(self, key: str, wait: Wait, *, is_overdue: bool) -> None:
+    def rank_woken(self, key: str, wait: Wait, *, is_overdue: bool) -> None:
         """Gives a call that was waiting, and is woken now, the rank that a replay would."""
         if (ticket := self.parking.by_key.get(key)) is None:
             return
@@ -644,7 +646,7 @@ class Order:
         if ticket.rank is LIVE and wait.kind in ("value", "message"):
             self.parking.promise_rank(ticket, Rank(Source.FOUND))
             if is_overdue and wait.due is not None:
-                self.note_overdue(key, wait.due)
+                self.rank_by_deadline(key, wait.due)
 
     # Where the special cases join the path
 

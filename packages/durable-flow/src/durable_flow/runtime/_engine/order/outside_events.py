@@ -298,7 +298,7 @@ class OutsideEvents:
             timers = [timer for timer in timers if timer.kind == "wait"] or timers
         return timers[0] if len(timers) == 1 else None
 
-    def note_maybe_moved(self, timer: Timer) -> None:
+    def mark_maybe_moved(self, timer: Timer) -> None:
         """Notes a timer that the order may have under its name from before a deploy.
 
             await asyncio.create_task(pause(1))  # was `await pause(1)`, and fires with no call open

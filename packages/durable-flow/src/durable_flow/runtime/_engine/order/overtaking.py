@@ -55,7 +55,7 @@ class Overtaking:
         self.overtaken: list[Ticket] = []
         self.unreached: Collection[str] = ()
 
-    def note_failed(self, key: str, find_unreached: Callable[[], Collection[str]]) -> None:
+    def add_failed(self, key: str, find_unreached: Callable[[], Collection[str]]) -> None:
         """Notes a step that has a position, but no record. The function finds recorded calls."""
         self._failed.add(key)
         self._find_unreached = find_unreached

@@ -197,7 +197,7 @@ class OrderLog:
                 self._position -= 1
                 return self._remove(index)
 
-    def note_deadline(self, timer: str, due: datetime | None) -> None:
+    def set_deadline(self, timer: str, due: datetime | None) -> None:
         """Makes the next `save` record the deadline of a timer, or that it has none any more."""
         self._unsent_deadlines[timer] = None if due is None else due.isoformat()
         self._require_change()

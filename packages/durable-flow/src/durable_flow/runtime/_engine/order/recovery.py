@@ -24,7 +24,7 @@ class Recovery:
 
     Attributes:
         unrecorded: The calls that have failed in this pass, and left no record of the failure.
-            While there is such a call, `Order._book` gives no step its position early.
+            While there is such a call, `Order` gives no step its position early.
         is_skipping: Whether to skip the cancellations that the workflow does not repeat. Set when a
             step succeeds after an earlier failure, until the next recorded return or timer.
     """
@@ -46,12 +46,12 @@ class Recovery:
         """Waits for the recorded cancellations again, because a recorded timer fires."""
         self.is_skipping = False
 
-    def note_return(self, *, has_recovered: bool) -> None:
+    def skip_if_recovered(self, *, has_recovered: bool) -> None:
         """Notes that a call returns at its position, and whether an earlier pass failed there."""
         self.is_skipping = has_recovered
         self._has_recovered |= has_recovered
 
-    def note_new_timer(self) -> None:
+    def resume_skipping(self) -> None:
         """Notes a timer that the order does not have: the workflow may poll for a later call.
 
             while not export.done():  # its return is behind a cancellation that does not come

@@ -74,7 +74,7 @@ class TimerOrder:
             return True
         # With no call open the pass does not become idle, so `Stall` has not looked at it.
         if not self._parking.open and self._needs_position(timer):
-            self._outside.note_maybe_moved(timer)
+            self._outside.mark_maybe_moved(timer)
         self.fire_new(timer)
         return True
 
@@ -92,7 +92,7 @@ class TimerOrder:
             self._log.insert(Entry(Event("fired", timer.name), origin=origin))
             self._log.require_open_calls()
         if not self._added.open:
-            self._recovery.note_new_timer()
+            self._recovery.resume_skipping()
         self._outside.mark_timer_fired()
         self._lane.fire(timer)
 

@@ -69,7 +69,7 @@ class WorkflowFunction:
                 f"the function of workflow {self._workflow!r} raised {type(left).__name__}({left})"
             ) from left
         except (Cancelled, StepFailed, BaseExceptionGroup) as error:
-            self._replay.collected.note_raised(error)
+            self._replay.collected.judge_error(error)
             if all(
                 lets_others_clean_up(self._cancellation, self._records, one)
                 for one in leaves(error)
@@ -79,7 +79,7 @@ class WorkflowFunction:
         value = result_as_declared(function, value)
         if self._cancellation.is_noticed:
             self._raise_cancelled_at_return(value)
-        self._calls.state.note_return()
+        self._calls.state.mark_returned()
         return value
 
     def _raise_cancelled_at_return(self, value: object) -> None:
@@ -116,7 +116,7 @@ class WorkflowFunction:
         """
         self._left_behind = self._cancellation.waker.other_branches()
         if self._left_behind:
-            self._calls.state.note_return()
+            self._calls.state.mark_returned()
 
     def error_of[T](self, task: asyncio.Task[T]) -> BaseException | None:
         """Returns the error of the workflow, or else of a cleanup that has failed afterwards.

@@ -107,7 +107,7 @@ class HeadStart(StepTables):
 
     async def close(self) -> None:
         """Ends an attempt that no pass has adopted, and waits for its record. Raises: `Fenced`."""
-        self.state.note_cancelled()
+        self.state.mark_cancelled()
         try:
             if self._attempt is not None and not self._attempt.is_adopted:
                 await self._attempt.end()
@@ -120,7 +120,7 @@ class HeadStart(StepTables):
 
     def lose(self, lost: Fenced) -> None:
         """Ends the head start with this error, because another pass may have the workflow."""
-        self.state.note_lost(lost)
+        self.state.mark_lost(lost)
         if self.main_task is not None:
             self.main_task.cancel()
 
@@ -259,4 +259,4 @@ class HeadStart(StepTables):
     def poll_soon(self) -> None:
         """Has a pass begin, which polls."""
         if self._attempt is not None:
-            self._attempt.note_news()
+            self._attempt.request_pass()

@@ -305,7 +305,7 @@ class Keeping:
         self.stopped = asyncio.get_running_loop().create_future()
         self._records.extend(news)
         order = self._replay.order
-        order.continues(news)
+        order.resume_with(news)
         self._calls.continue_kept()
         dormant = self._calls.dormant
         causes = dict.fromkeys(cause for key in news for cause in self._causes_in(key))
@@ -320,7 +320,7 @@ class Keeping:
         for call in overdue:
             call.is_woken_early = False
         for call in dict.fromkeys([*with_news, *overdue]):
-            order.wakes(call.key, dormant.calls[call], is_overdue=not call.is_woken_early)
+            order.rank_woken(call.key, dormant.calls[call], is_overdue=not call.is_woken_early)
             dormant.restore(call)
             call.go_on()
         dormant.start_timer()

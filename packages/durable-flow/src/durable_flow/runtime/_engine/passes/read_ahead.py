@@ -87,7 +87,7 @@ class ReadAhead[E = Never]:
         taken, self._taken = self._taken, []
         for key, function, args in taken:
             self._replay.names.reserve(key, function, args)
-            self._replay.followers.note_call(key, function, None)
+            self._replay.followers.add_effect(key, function, None)
             if self._records.events is not None:
                 self._records.events.emit_replayed(key)
 

@@ -40,12 +40,12 @@ async def end_siblings(replay: Replay, error: BaseException, *, may_be_outdated:
     tasks = _unshielded({*calls.lane.branches(), *replay.order.callers()} - {calls.current_task()})
     if not any(map(obstacle_in, tasks)):
         return
-    replay.abandoned.note_failure()
+    replay.abandoned.mark_function_failed()
     for task in tasks:
         # a retry of fixed code must not go on after its cleanup [RUN-RETRY-HANDLER]
         task.get_context()[branch].follows_bug |= may_be_bug(next(leaves(error)))
         if replay.cancellation.is_noticed:  # it gets no `Cancelled` [RUN-CANCEL-REFUSED]
-            replay.cancellation.unreached.note_at_gate(waiting_frames(task))
+            replay.cancellation.unreached.collect_from(waiting_frames(task))
     protected = replay.cleanups.protected
     before = set(protected)
     try:

@@ -14,7 +14,7 @@ from typing import Never
 from durable_core.contract import Wait
 from durable_core.errors import Fenced
 from durable_core.keys import CANCEL, FAILED_SINCE_CANCEL
-from durable_flow.runtime._engine.cancellation.cleanups import note_failed_cleanup
+from durable_flow.runtime._engine.cancellation.cleanups import record_failed_cleanup
 from durable_flow.runtime._engine.cancellation.late_shields import unreached_in_shield
 from durable_flow.runtime._engine.cancellation.ways_on import WaysOn
 from durable_flow.runtime._engine.passes.active_pass import ActivePass
@@ -88,7 +88,7 @@ class WorkerPass[E = Never](ActivePass[E]):
 
     def drain(self) -> None:
         """Lets running `at_most_once` steps end when the pass is cancelled next."""
-        self._state.note_draining()
+        self._state.mark_draining()
 
     def lose(self, lost: Fenced) -> None:
         """Ends the pass with this error, because another pass may have the workflow."""
@@ -162,7 +162,7 @@ class WorkerPass[E = Never](ActivePass[E]):
         self.early.log_unread_signals()
         return self.early.skip_signals(seen)
 
-    def note_pause(self, waits: Collection[Wait]) -> None:
+    def report_stray_signal(self, waits: Collection[Wait]) -> None:
         """Reports a signal that may have been meant as a message. [RUN-SIGNAL-STRAY]"""
         if self.records.has_signals and any(wait.kind == "message" for wait in waits):
             self.early.report_unasked_signal()
@@ -253,7 +253,7 @@ class WorkerPass[E = Never](ActivePass[E]):
         if is_permanent:
             await self.replay.revivable.reset_attempts(error, reason)
             if error is not None:
-                await note_failed_cleanup(self.records, error)
+                await record_failed_cleanup(self.records, error)
 
     # A cancelled workflow
 

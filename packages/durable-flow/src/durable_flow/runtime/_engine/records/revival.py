@@ -114,13 +114,13 @@ def _having_waited(records: Records, failed: Set[str]) -> set[str]:
     }
 
 
-async def note_revivable(records: Records, steps: Sequence[str]) -> None:
+async def record_revivable(records: Records, steps: Sequence[str]) -> None:
     """Notes the steps that `revive` runs again, as the workflow fails permanently."""
     if steps and noted_steps(records) != list(steps):
         await records.note(next_note_key(records), list(steps))
 
 
-async def note_refusal(
+async def record_refusal(
     records: Records, refusal: Refusal | None, reason: str, noted: Sequence[str]
 ) -> None:
     """Records the refusal of a workflow that fails permanently, or that it has none.
@@ -169,7 +169,7 @@ async def revive_steps(records: Records, *, is_redelivered: bool) -> None:
     if steps := noted_steps(records):
         await _decide_on(records, steps, is_redelivered=is_redelivered)
     if is_redelivered:
-        await _note_crash(records)
+        await _mark_crash(records)
 
 
 async def _decide_on(records: Records, steps: list[str], *, is_redelivered: bool) -> None:
@@ -195,7 +195,7 @@ async def _decide_on(records: Records, steps: list[str], *, is_redelivered: bool
     await records.note(next_note_key(records), [])
 
 
-async def _note_crash(records: Records) -> None:
+async def _mark_crash(records: Records) -> None:
     """Marks the calls that have a new round, and have yet to revive a child. [RUN-REVIVED-CRASH]
 
         await run.children("send", parcel, items, at_once=1)  # two have failed

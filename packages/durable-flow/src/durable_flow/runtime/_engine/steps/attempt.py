@@ -250,7 +250,7 @@ class StepAttempt:
         if isinstance(value, Committed):
             return value.recorded
         if self._calls.order is not None:
-            self._calls.order.writes(self._key)
+            self._calls.order.begin_write(self._key)
         took = records.claim.since(began)
         result = None if self.policy.is_undo else value
         try:
@@ -447,7 +447,7 @@ class StepAttempt:
             await self._record_start()
             await records.claim.ready(records.checkpointer, self._key, within)
         elif self._counts_lost:
-            await self._note_attempt()
+            await self._record_attempt_start()
             await records.claim.ready(records.checkpointer, self._key, within)
         if calls.state.is_over and not calls.spares(self._call):
             calls.state.raise_if_over()
@@ -464,7 +464,7 @@ class StepAttempt:
         if not start.first:
             raise OutcomeUnknown(self._workflow, self._key)
 
-    async def _note_attempt(self) -> None:
+    async def _record_attempt_start(self) -> None:
         """Notes that an attempt with `count_lost` is about to run.
 
         The step counts as running from now on, or a shutdown would lose an attempt that never ran.

@@ -57,7 +57,7 @@ class EarlyAttempt(StepAttempt):
         if not self._alert.done():
             self._alert.set_result(None)
 
-    def note_news(self) -> None:
+    def request_pass(self) -> None:
         """Asks for a pass, unless it is too late to cancel the function."""
         if not self._has_returned:
             self.has_news = True

@@ -21,7 +21,7 @@ class LateSteps:
         self._replay = replay
         self._failed: dict[str, str] = {}  # their lines, by their names
 
-    def note_failure(self, key: str) -> None:
+    def add_failure(self, key: str) -> None:
         """Notes that a step raises in the running task."""
         self._failed[key] = self._replay.cleanups.line_to_report()
 

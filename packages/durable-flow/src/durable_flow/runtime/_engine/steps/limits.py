@@ -105,7 +105,7 @@ class Limits:
             self._left.clear()
         else:
             del self._asking[call.key]
-            if self._noted_lists():
+            if self._recorded_lists():
                 self._left |= _lists_of([entrance])
         return ended
 
@@ -135,7 +135,7 @@ class Limits:
         async with self._withdrawing:
             self._calls.state.raise_if_over()
 
-    def note_end(self, key: str, limit: Limiting) -> None:
+    def end_step(self, key: str, limit: Limiting) -> None:
         """Notes that a step has returned or raised. A suspended step still waits."""
         if self._calls.state.suspended:
             return
@@ -148,7 +148,7 @@ class Limits:
     @property
     def is_used(self) -> bool:
         """Whether the pass has come to a step with a limit, or an earlier one has waited there."""
-        return bool(self._entrances or self._abandoned or self._noted_lists())
+        return bool(self._entrances or self._abandoned or self._recorded_lists())
 
     @property
     def has_abandoned(self) -> bool:
@@ -164,7 +164,7 @@ class Limits:
         pass, the waiters behind would wait for the running step.
         Test: `test_all_begin_while_the_first_still_runs`.
         """
-        noted = self._noted_lists()
+        noted = self._recorded_lists()
         if not noted or not offers(self._records.claim.store, Withdrawals):
             return set()
         return noted - _lists_of(self._entrances.values()) - self._lists_of_holds() - self._left
@@ -231,7 +231,7 @@ class Limits:
         Test: `test_waiters_that_never_get_to_their_step_again_leave`.
         """
         claim = self._records.claim
-        noted = self._noted_lists()
+        noted = self._recorded_lists()
         current = self._lists()
         stale = noted - current - self._lists_of_holds() - self._left
         if offers(claim.store, Withdrawals):
@@ -241,7 +241,7 @@ class Limits:
         if current - noted and claim.store is not None:  # [RUN-HOLD-CHILDREN] reads it too
             await self._records.note(f"{keys.WAIT_LISTS}{self._marker_count + 1}", sorted(current))
 
-    def _noted_lists(self) -> set[str]:
+    def _recorded_lists(self) -> set[str]:
         """Returns the lists in which the workflow may have a position from an earlier pass."""
         while f"{keys.WAIT_LISTS}{self._marker_count + 1}" in self._records:
             self._marker_count += 1

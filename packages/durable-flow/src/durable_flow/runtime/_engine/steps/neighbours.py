@@ -32,13 +32,13 @@ class Neighbours:
         self._failures: dict[str, _Failure] = {}
         self._interrupted: list[str] = []
 
-    def note_failure(self, key: str) -> None:
+    def add_failure(self, key: str) -> None:
         """Notes that such a step raises in the running task."""
         self._failures[key] = _Failure(
             self._replay.cleanups.line_to_report(), len(self._interrupted)
         )
 
-    def note_cancelled(self, key: str) -> None:
+    def add_interrupted(self, key: str) -> None:
         """Notes that a step was cancelled while running. The function may have returned anyway."""
         if self._failures and self._replay.records.result_of(key) is None:
             self._interrupted.append(key)

@@ -141,7 +141,7 @@ class Steps[E = Never](StepTables[E]):
         if is_open or self._records.has_failures:  # most steps save the call
             await replay.names.before_reserve(key, function, args)
         route = replay.names.reserve(key, function, args, is_protectable=not is_cancellable)
-        replay.note_effect(key, function)
+        replay.track_effect(key, function)
         try:
             if route is Route.VIA_GATE or not replay.order.is_alone(key):
                 let_overtake(replay, key, (key,))
@@ -158,13 +158,13 @@ class Steps[E = Never](StepTables[E]):
             fresh = recorded.first and type(recorded) is not Planned
             return parsed(self._workflow, key, parse, recorded.value, fresh)
         except (Exception, asyncio.CancelledError) as error:
-            self._note_error(key, error, options)
+            self._track_error(key, error, options)
             raise
         finally:
             if options and (limit := options.get("limit")) is not None:
-                self.limits.note_end(key, limit)
+                self.limits.end_step(key, limit)
 
-    def _note_error(
+    def _track_error(
         self, key: str, error: Exception | asyncio.CancelledError, options: Options
     ) -> None:
         """Notes that a step raises an error in the workflow."""
@@ -178,11 +178,11 @@ class Steps[E = Never](StepTables[E]):
         if isinstance(error, NotParsed) and (error.workflow, error.key) == this_step:
             error.advice = _SAVED.format(example=_FOR_NONE if error.stored == "None" else "")
         if self._calls.state.has_returned:
-            self.late.note_failure(key)
+            self.late.add_failure(key)
         elif options.get("retry") is None:
-            self.neighbours.note_failure(key)
+            self.neighbours.add_failure(key)
         if key not in self._calls.each_of:  # the workflow gets only what the `each` raises
-            self._replay.note_raised(error, {key: error})
+            self._replay.track_error(error, {key: error})
 
     async def _admit(
         self, call: Call, function: object, args: Collection[object], options: Options
@@ -211,7 +211,7 @@ class Steps[E = Never](StepTables[E]):
             await required.protect_order(call)
         elif not self.policies.get(call.key, ORDINARY).is_undo:
             if not required.is_past_history:
-                required.begun.note_step(call.key, function, args)
+                required.begun.check_for_inner_calls(call.key, function, args)
             await required.admit(call)
         return await guard.admit(call)
 
@@ -224,7 +224,7 @@ class Steps[E = Never](StepTables[E]):
             await required.mark_report(call)
         elif not policy.is_undo:
             if not required.is_past_history:
-                required.begun.note_step(call.key, function, args)
+                required.begun.check_for_inner_calls(call.key, function, args)
             await self._replay.admission.before_effect(call)
         if not policy.has_marked_shield:
             await mark_shield(call, self._records, self._calls.state)
@@ -295,7 +295,7 @@ class Steps[E = Never](StepTables[E]):
                 if each is not None:
                     each.slots.release()
                 if self.attempts.pop(key, None) is None:
-                    _leave_line(call, entrance)
+                    _leave_wait_list(call, entrance)
                 if key in self._checkpoints:
                     await self._checkpoints.pop(key).close()
 
@@ -337,7 +337,7 @@ class Steps[E = Never](StepTables[E]):
         if cancellation.relay.has_stopped(call):
             return cancellation.gate_for(call)
         if call.effect:
-            self.neighbours.note_cancelled(call.key)
+            self.neighbours.add_interrupted(call.key)
         return None
 
     async def _enter_each(
@@ -347,10 +347,10 @@ class Steps[E = Never](StepTables[E]):
         try:
             await each_slots.acquire()
         except BaseException:
-            _leave_line(call, entrance)
+            _leave_wait_list(call, entrance)
             raise
         if self._calls.state.has_returned:
-            self._replay.late.note_call(call.key, None, self._replay.cleanups.line_to_report())
+            self._replay.late.add_effect(call.key, None, self._replay.cleanups.line_to_report())
 
     def _prepare[*Ts](
         self,
@@ -426,7 +426,7 @@ class Steps[E = Never](StepTables[E]):
             else:
                 await self._calls.wait_for(call, wait)
         except BaseException:
-            _leave_line(call, entrance)
+            _leave_wait_list(call, entrance)
             raise
 
     async def each[T](
@@ -458,16 +458,16 @@ class Steps[E = Never](StepTables[E]):
         )
         each = Each(f"{keys.EACH}{key}", asyncio.Semaphore(at_once), window.make_room)
         if names:
-            self._replay.followers.note_follower(key)
+            self._replay.followers.add_follower(key)
         self._calls.add_each(each, names)
-        self._replay.late.note_each(names[: int(min(at_once, len(names)))])
+        self._replay.late.exempt_items(names[: int(min(at_once, len(names)))])
         causes: dict[str, Exception] = {}
         let_overtake(self._replay, keys.EACH + key, names)
         work = self._gather(window.run, names, causes, return_failures)
         try:
             return await (self._replay.in_order(keys.EACH + key, work, names) if names else work)
         except Exception as error:
-            self._replay.note_raised(error, causes)
+            self._replay.track_error(error, causes)
             raise
         finally:
             causes.clear()  # avoids a reference cycle through their tracebacks
@@ -508,7 +508,7 @@ class Steps[E = Never](StepTables[E]):
         replay = self._replay
         await replay.names.before_reserve(key, (effect, within))
         route = replay.names.reserve(key, (effect, within), is_protectable=True)
-        replay.note_effect(key)
+        replay.track_effect(key)
         let_overtake(replay, key, (key,))
         result = replay.resolve(
             key, key, route, parse, self._run_transaction, effect, within, parse
@@ -517,8 +517,8 @@ class Steps[E = Never](StepTables[E]):
             return await replay.in_order(key, result)
         except Exception as error:
             if self._calls.state.has_returned:
-                self.late.note_failure(key)
-            replay.note_raised(error, {key: error})
+                self.late.add_failure(key)
+            replay.track_error(error, {key: error})
             raise
 
     async def _run_transaction(
@@ -566,7 +566,7 @@ class Steps[E = Never](StepTables[E]):
         return recorded
 
 
-def _leave_line(call: Call, entrance: Entrance | None) -> None:
+def _leave_wait_list(call: Call, entrance: Entrance | None) -> None:
     """Tells a step's limit that the step is stopped before it asks for a slot.
 
         await asyncio.gather(run.each("mail", send, users, limit=MAIL), export_and_report())

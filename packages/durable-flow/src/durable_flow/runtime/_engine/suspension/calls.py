@@ -237,7 +237,7 @@ class Calls:
         if not isinstance(error, GeneratorExit):
             scope.set(call.made_in)
         if error is not None:
-            self._note_failure(call, error)
+            self._handle_error(call, error)
         if not self.state.is_closed:
             has_calls = self.awake or self.dormant.calls
             may_end = self.state.has_returned or self.state.is_over or self.cancellation
@@ -246,7 +246,7 @@ class Calls:
         elif not self.awake and self._over is not None:
             self._over.set_result(None)
 
-    def _note_failure(self, call: Call, error: BaseException) -> None:
+    def _handle_error(self, call: Call, error: BaseException) -> None:
         is_of_pass = isinstance(error, (Interruption, Cancelled))
         if isinstance(error, Cancelled) and not self.state.is_closed:
             self.retrieve_at_close.append(call.task)
@@ -282,7 +282,7 @@ class Calls:
             call.timer = self._loop.call_later(min(seconds, call.poll or seconds), call.go_on)
         self.at_work -= 1
         if self.order is not None:
-            self.order.waits(call.key)
+            self.order.begin_wait(call.key)
         self._check_soon()
         try:
             await call.answer
@@ -336,13 +336,13 @@ class Calls:
         if outside.at_shared:  # no wakeup comes when it is free [RUN-SUSPEND-SHARED]
             retry_at = self.now() + timedelta(seconds=self.patience)
             final += (Wait("time", _SHARED, retry_at),)
-        self.state.note_suspended(final)
+        self.state.mark_suspended(final)
         for look in self._before_suspension:
             look(waits)
         outside.log_suspension(self._workflow, self.patience)
         silence_suspension((*self.lane.branches(), *(call.task for call in self.awake)))
         if self.order is not None:
-            self.order.suspending()
+            self.order.require_open_calls()
         for call, wait in waits.items():
             call.go_on(suspension(self._workflow, wait))
         self._check_soon()
@@ -373,7 +373,7 @@ class Calls:
 
     def continue_kept(self) -> None:
         """Takes back the suspension of a kept pass, which has a claim again."""
-        self.state.note_resumed()
+        self.state.mark_resumed()
         self.activity += 1
 
     def unwind(self) -> None:
@@ -385,7 +385,7 @@ class Calls:
 
     def restore_dormant(self) -> None:
         """Brings back the calls and the branches that a kept pass has set aside."""
-        self.state.note_not_kept()
+        self.state.mark_not_kept()
         self.dormant.restore_all()
         self.lane.end_rest()
 
@@ -396,7 +396,7 @@ class Calls:
 
         The pass fails with the error, which the workflow cannot catch.
         """
-        self.state.note_aborted(error)
+        self.state.mark_aborted(error)
         self.cancel_tasks()
 
     def spares(self, call: Call) -> bool:
@@ -423,7 +423,7 @@ class Calls:
         If "release" ran, the step would undo work that the next pass continues. [RUN-CLOSED]
         Test: `test_closed_a_cancelled_pass_begins_nothing_more`.
         """
-        self.state.note_cancelled()
+        self.state.mark_cancelled()
         self.cancel_tasks()
         if not self.state.is_closed:
             self.activity += 1
@@ -432,7 +432,7 @@ class Calls:
     def lose(self, lost: Fenced) -> None:
         """Cancels the main task, because another pass may have the workflow."""
         if self.state.lost is None:
-            self.state.note_lost(lost)
+            self.state.mark_lost(lost)
             # otherwise `Fenced` is already being raised in the workflow
             if self.main_task is not asyncio.current_task():
                 self.cancel_tasks()
@@ -493,7 +493,7 @@ class Calls:
 
     def close(self) -> asyncio.Future[None]:
         """Cancels what is left, and gives a future that is done when the last call has ended."""
-        self.state.note_closed()
+        self.state.mark_closed()
         self._over = self._loop.create_future()
         if self.listener is not None:
             self.listener.stop()

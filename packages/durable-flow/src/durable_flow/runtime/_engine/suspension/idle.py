@@ -294,9 +294,9 @@ class IdleCheck:
             return False
         self._lane.rest(self._waiters.able_to_rest(branches, self._with_callers(branches)))
         calls.dormant.stop_timer()
-        self._state.note_kept(calls.dormant.summary())
+        self._state.mark_kept(calls.dormant.summary())
         if calls.order is not None:
-            calls.order.suspending()
+            calls.order.require_open_calls()
         return True
 
     def _suspend_replay(self, outside: Outside) -> None:

@@ -346,7 +346,7 @@ class Waiters:
             doubted = self._shared & primitives
             self._doubted_since = None
             self._shared = self.find_shared(primitives, known, thorough=True)
-            HEAP.note_collection(doubted, self._shared)
+            HEAP.confirm_after_collection(doubted, self._shared)
 
     def _add_shared(self, primitives: set[int], known: Collection[Task]) -> None:
         if unknown := primitives - self._shared:

@@ -65,12 +65,12 @@ class PassState:
         if self.aborted is not None:
             raise Ended(str(self.aborted))
 
-    def note_return(self) -> None:
+    def mark_returned(self) -> None:
         """Notes that the workflow function has returned. A later failing call fails the pass."""
         self.has_returned = True
         self.is_return_ignored = bool(self.suspended)
 
-    def note_suspended(self, waits: tuple[Wait, ...]) -> None:
+    def mark_suspended(self, waits: tuple[Wait, ...]) -> None:
         """Notes that the waits of the pass are final."""
         self.suspended = waits
         self.is_over = True
@@ -83,39 +83,39 @@ class PassState:
         """Makes a pass whose calls are closed wait for more."""
         self.suspended += waits
 
-    def note_kept(self, waits: tuple[Wait, ...]) -> None:
+    def mark_kept(self, waits: tuple[Wait, ...]) -> None:
         """Notes that the pass is suspended, and may resume in a later turn."""
-        self.note_suspended(waits)
+        self.mark_suspended(waits)
         self.is_kept = True
 
-    def note_resumed(self) -> None:
+    def mark_resumed(self) -> None:
         """Takes back the suspension of a kept pass."""
         self.suspended = ()
         self.is_kept = self.is_over = False
 
-    def note_not_kept(self) -> None:
+    def mark_not_kept(self) -> None:
         """Notes that the pass cannot resume. A kept pass stays suspended."""
         self.is_kept = False
 
-    def note_lost(self, lost: Fenced) -> None:
+    def mark_lost(self, lost: Fenced) -> None:
         """Notes that another pass may have the workflow."""
         self.lost = Fenced(*lost.args)  # without a traceback, which holds the frames of the pass
         self.is_over = True
 
-    def note_aborted(self, error: Exception) -> None:
+    def mark_aborted(self, error: Exception) -> None:
         """Notes that the workflow has left the recorded path."""
         self.aborted = error
         self.is_over = True
 
-    def note_draining(self) -> None:
+    def mark_draining(self) -> None:
         """Notes that the next cancellation spares running `at_most_once` steps."""
         self.is_draining = True
 
-    def note_cancelled(self) -> None:
+    def mark_cancelled(self) -> None:
         """Notes a cancellation of the pass. A second one spares no step."""
         self.is_draining = self.is_draining and not self.is_cancelled
         self.is_cancelled = self.is_over = True
 
-    def note_closed(self) -> None:
+    def mark_closed(self) -> None:
         """Notes that the run accepts no more calls."""
         self.is_closed = self.is_over = True

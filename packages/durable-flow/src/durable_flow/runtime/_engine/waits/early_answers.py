@@ -45,13 +45,13 @@ class EarlyAnswers:
         self.read: set[str] = set()  # the keys whose answers the workflow has got
         self._lines: dict[str, str] = {}  # by name: where the workflow has made each wait
 
-    def note_question(self, key: str) -> None:
+    def add_question(self, key: str) -> None:
         """Notes that the workflow asks for an answer."""
         if type(key) is str:  # another one is refused later
             self.asked[key] = key in self._records
             self._has_positions = self._has_positions and not self.asked[key]
 
-    def note_answer(self, key: str) -> None:
+    def mark_answered(self, key: str) -> None:
         """Notes that an answer came while the workflow waited. [RUN-CACHE]"""
         if key in self.asked:
             self.asked[key] = True

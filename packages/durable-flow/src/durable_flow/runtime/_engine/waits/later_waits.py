@@ -79,7 +79,7 @@ class LaterWaits:
         self._latest[key] = _Latest(latest.number + 1)
         return later
 
-    def note_return(self, name: str, default: Callable[[], object]) -> None:
+    def remember_default(self, name: str, default: Callable[[], object]) -> None:
         """Notes that a wait with a timeout has returned. Few need their default converted."""
         self._latest.setdefault(signal_of(name), _Latest(1)).default = default
 

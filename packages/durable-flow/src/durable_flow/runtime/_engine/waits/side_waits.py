@@ -73,7 +73,7 @@ class SideWaits:
             return task.looks.line
         return self._replay.cleanups.line_of_call(self._replay.calls.main_task)
 
-    def note_return(self, key: str) -> None:
+    def track_return(self, key: str) -> None:
         """Notes that a wait returns to the calling task."""
         task = asyncio.current_task()
         calls = self._replay.calls
@@ -88,7 +88,7 @@ class SideWaits:
             news = _LastNews(key, self.line_of_wait(), step, len(self._replay.called), looks)
             self._beside_steps.append(news)
 
-    def note_messages(self, key: str, after: str, last: str) -> None:
+    def track_messages(self, key: str, after: str, last: str) -> None:
         """Notes that a read returns the messages between two positions to the calling task."""
         self._stopped = [batch for batch in self._stopped if not after < batch.last <= last]
         calls = self._replay.calls
@@ -96,16 +96,16 @@ class SideWaits:
         if isinstance(task, WaitTask):
             return
         if task not in self._handling and task is not calls.main_task:
-            task.add_done_callback(Onlooker(self._note_end))
+            task.add_done_callback(Onlooker(self._track_end))
         owners = [getattr(one.function, "__self__", None) for one in calls.lane.timers.set_by(task)]
         timeouts = [owner for owner in owners if isinstance(owner, asyncio.Timeout)]
         self._handling[task] = _Batch(key, last, timeouts)
 
-    def note_handled(self) -> None:
+    def mark_handled(self) -> None:
         """Notes that the calling task is done with the messages of its last read."""
-        self._note_end(self._replay.calls.current_task())
+        self._track_end(self._replay.calls.current_task())
 
-    def _note_end(self, task: asyncio.Future[object]) -> None:
+    def _track_end(self, task: asyncio.Future[object]) -> None:
         if (batch := self._handling.get(task)) is None:
             return
         self._handling[task] = None
@@ -122,7 +122,7 @@ class SideWaits:
         Test: `test_a_listener_that_is_stopped_between_reads_is_logged`. [RUN-RECEIVE-STOPPED]
         """
         for task in list(self._handling):
-            self._note_end(task)
+            self._track_end(task)
         if self._stopped:
             sizes.warn_once(
                 self._replay.workflow,

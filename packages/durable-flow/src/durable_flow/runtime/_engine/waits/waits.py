@@ -83,9 +83,9 @@ class Waits:
         self._seen = max(ends)
         return self.seen
 
-    def note_handled(self) -> None:
+    def mark_handled(self) -> None:
         """Notes that no `await` comes before the calling task has handled what it has just read."""
-        self._side.note_handled()
+        self._side.mark_handled()
 
     def leave_unread(self, key: str) -> None:
         """Counts the messages of one read as unread, unless another read has returned them."""
@@ -221,7 +221,7 @@ class Waits:
         read_as: Parser[T],
     ) -> T:
         """Makes that wait. A signal has to fit `returns`, and the record has to fit `read_as`."""
-        self.early.note_question(key)
+        self.early.add_question(key)
         parse = check_parser(read_as)
         given_default = default
         if timeout is not None and key not in self._records:
@@ -235,12 +235,12 @@ class Waits:
             # without a record it is about the default
             refused.advice = self._advice_for(key) if key in self._records else ""
             if not refused.fresh:  # a corrected signal may follow, as a step may work next time
-                self._replay.note_raised(refused, {key: refused})
+                self._replay.track_error(refused, {key: refused})
             raise
         self.early.mark_read(key, self._side.line_of_wait())
-        self._side.note_return(key)
+        self._side.track_return(key)
         if timeout is not None:
-            self._later.note_return(key, partial(as_declared, read_as, given_default))
+            self._later.remember_default(key, partial(as_declared, read_as, given_default))
         self._read_answers.add(key, len(self._replay.called))
         return value
 
@@ -317,7 +317,7 @@ class Waits:
             is_mistyped = partial(self.early.is_mistyped, key, returns)
             await self._listening.wait(call, wait, key, is_mistyped=is_mistyped)
             if key in self._records:
-                self.early.note_answer(key)
+                self.early.mark_answered(key)
                 return Recorded(self._replay.look_up(key, key), False)
             # a signal that came before the default wins, as an answer does
             await self._records.refresh()
@@ -325,7 +325,7 @@ class Waits:
             if not call.is_woken_early:
                 break
         if signal is not None:
-            self._replay.order.note_found(key, signal.origin)
+            self._replay.order.rank_by_entry(key, signal.origin)
         await self._replay.admission.before_write(call)
         if signal is None:
             return await self._records.record(key, default)
@@ -368,7 +368,7 @@ class Waits:
         self._records.adopt(keys.READ, key)
         record = keys.READ + key
         self._replay.order.ranking.set_cursor(key, after)
-        self._side.note_handled()
+        self._side.mark_handled()
         work = partial(self._wait_for_messages, returns)
         last = await self._replay.call(
             key, record, optional(str), work, after, limit, timeout, wait, is_wait=True
@@ -378,9 +378,9 @@ class Waits:
         self._reads[key] = (after or "", last or after or "")
         if last is None:
             return ()
-        self._side.note_messages(key, after or "", last)
+        self._side.track_messages(key, after or "", last)
         if wait:
-            self._side.note_return(key)
+            self._side.track_return(key)
         entries = self._refusals.without_refused(self._records.entries(after, upto=last), record)
         try:
             return tuple(
@@ -429,7 +429,7 @@ class Waits:
                 typos = _by_hand.markers_for_messages(self._workflow, self._records, found, returns)
                 for marker, names in typos.items():
                     await self._records.note(marker, names)
-                self._replay.order.note_found(key, found[0])
+                self._replay.order.rank_by_entry(key, found[0])
                 return await self._records.record(keys.READ + key, found[-1])
             if not wait:
                 self._replay.admission.postpone_empty_read(keys.READ + key)

@@ -125,7 +125,7 @@ class Finalizer:
             if not isinstance(decision, Finish):
                 await self._pass.record_read_answers()
             if isinstance(decision, Fail) and decision.is_permanent:  # before anybody hears of it
-                await self._pass.records.note_details(decision.reason, decision.error)
+                await self._pass.records.record_details(decision.reason, decision.error)
         for feature in self.features:
             decision = await feature.prepare(decision)
         if isinstance(decision, Finish) and self._records is not None:

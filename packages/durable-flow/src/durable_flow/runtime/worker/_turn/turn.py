@@ -565,7 +565,7 @@ class ActiveTurn[E]:
             finish, self._discarded = await decide_finish(active, result, result.outcome.value)
             return finish
         log_hidden(self.workflow, result.hidden)
-        active.note_pause(result.outcome)
+        active.report_stray_signal(result.outcome)
         pause = decide_pause(active, result.outcome, self._settings.sealer, self._traces)
         return await background.schedule(pause)
 
