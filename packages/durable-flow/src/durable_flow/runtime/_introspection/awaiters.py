@@ -1,4 +1,10 @@
-"""Finds the tasks that may await a task, without looking at all tasks."""
+"""Finds the tasks that may await a task, without looking at all tasks.
+
+`asyncio.capture_call_graph` cannot do this. For a task in `gather` or `shield`, it names the task
+that has called that function, and misses another task that awaits the resulting future. It also
+recurses without end if the inner task awaits that caller.
+Test: `test_a_task_that_awaits_the_gather_of_another_is_found`.
+"""
 
 import asyncio
 from functools import partial
