@@ -11,7 +11,7 @@ package imports only the packages listed earlier:
 | `lane/` | the callbacks and timers of a pass, on the application's event loop |
 | `records/` | reads and writes the records of a pass, under its claim |
 | `interception` | what a test tool may observe or replace |
-| `suspension/` | finds out when no branch can make progress |
+| `suspension/` | keeps the open calls, and finds out when no branch can make progress |
 | `order/` | the order in which parallel calls return |
 | `cancellation/` | delivers `Cancelled` to a workflow |
 | `failures/` | what follows from a step's exception that has no record |

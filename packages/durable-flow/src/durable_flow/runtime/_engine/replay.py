@@ -171,7 +171,7 @@ class Replay[E = Never]:
     # What the workflow calls, and which errors it gets
 
     def track_error(self, error: Exception, causes: Mapping[str, Exception]) -> None:
-        """Notes that a call raises an error in the workflow, caused by these steps' exceptions."""
+        """Tells the parts that a call raises an error, caused by these steps' exceptions."""
         for key in self.failures.track_error(error, causes):
             self.names.free(key)
         for key, cause in causes.items():
@@ -181,12 +181,12 @@ class Replay[E = Never]:
                 self.followers.add_failure(key)
 
     def track_step_failed(self, key: str) -> None:
-        """Notes that a step or a child raises `StepFailed` in the workflow."""
+        """Tells the parts that a step or a child raises `StepFailed` in the workflow."""
         self.followers.add_failure(key)
         self.collected.add_failure(key)
 
     def track_effect(self, key: str, function: object = None) -> None:
-        """Notes that a reserved name is that of a step or a child. [RUN-RETRY-FOLLOWED]"""
+        """Tells the parts that a reserved name is a step's or a child's. [RUN-RETRY-FOLLOWED]"""
         if self.abandoned.calls and key != self.names.last_repeated:
             self.abandoned.add_effect(key, function)
         if self.calls.state.has_returned:

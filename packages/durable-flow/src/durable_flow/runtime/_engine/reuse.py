@@ -69,7 +69,7 @@ class Reuse:
         return (then, bisect(self._freed_at, then.lineage[depth])) if is_descendant else None
 
     def count_freed(self, key: str, *, has_failed: bool) -> None:
-        """Notes that a call has failed, or else was interrupted."""
+        """Counts a name that is free again, because its call has failed or was interrupted."""
         self.freed += 1
         self._freed_at.append(next(ticks))
         self._last = key
@@ -79,7 +79,7 @@ class Reuse:
             self._after_work = self.freed
 
     def classify_call(self, key: str, handled: BaseException | None, *, is_new: bool) -> None:
-        """Notes a call that is made after a name was freed, and the exception around it."""
+        """Decides whether a call after a freed name is a repetition, or reacts to the exception."""
         if not is_new:
             self._repeated.add(key)
         is_timeout = isinstance(handled, TimeoutError) and self._after_work == self.freed

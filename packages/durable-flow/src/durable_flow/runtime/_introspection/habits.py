@@ -18,7 +18,7 @@ class SkippedHandlers:
         self._interruptible: set[CodeType] = set()
 
     def collect_interruptible(self, main_task: Task | None, tasks: Collection[Task]) -> None:
-        """Notes the functions that the workflow itself may interrupt, while all tasks still wait.
+        """Collects the functions that the workflow may interrupt, while all tasks still wait.
 
             async with asyncio.timeout(60):
                 await asyncio.gather(rent(run, "a"), rent(run, "b"))  # each has such a handler

@@ -94,7 +94,7 @@ class Heap:
         return holders
 
     def add_verdict(self, one: object, *, is_shared: bool) -> None:
-        """Notes the verdict of a search."""
+        """Adds the verdict of a search."""
         if not is_shared:
             self._search_cost = 0
             return
@@ -112,7 +112,7 @@ class Heap:
         return self._collected_at >= since
 
     def confirm_after_collection(self, doubted: set[int], shared: set[int]) -> None:
-        """Notes which of the objects that seemed shared before a collection still do."""
+        """Confirms the objects that seemed shared before a collection, and still do."""
         for one in doubted & shared:
             if (confirmed := self._confirmed.pop(one, None)) is not None:
                 self.settle(confirmed)

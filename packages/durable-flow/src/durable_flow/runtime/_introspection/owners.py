@@ -128,12 +128,12 @@ def is_of_user(frame: FrameType) -> bool:
 
 
 def register_wrapper(code: CodeType) -> None:
-    """Notes a function that has been found around the coroutine of a task."""
+    """Registers a function that has been found around the coroutine of a task."""
     _wrappers[id(code)] = code
 
 
 def register_wrapping_coroutine(coroutine: object) -> None:
-    """Notes the function of a coroutine that has been found around that of a task."""
+    """Registers the function of a coroutine that has been found around that of a task."""
     if type(coroutine) is CoroutineType:
         register_wrapper(coroutine.cr_code)
 
@@ -145,7 +145,7 @@ def is_of_tool(coroutine: object) -> bool:
 
 
 def register_callers_as_wrappers(runner: Callable[..., object]) -> None:
-    """Notes all that lies between the caller and `runner`, the function that runs its task."""
+    """Registers all that lies between the caller and `runner`, the function that runs its task."""
     callers: list[CodeType] = []
     frame = inspect.currentframe()
     while frame is not None and frame.f_code is not runner.__code__:

@@ -103,7 +103,7 @@ class SagaPass:
         raise error
 
     def mark_children_stopped(self, calls: Collection[str]) -> None:
-        """Notes that the children of these calls do not go on. [RUN-CHILD-ABANDONED]"""
+        """Marks the children of these calls as stopped. [RUN-CHILD-ABANDONED]"""
         self._replay.abandoned.mark_stopped(calls)
 
     def is_in_step(self, call: Call | None = None) -> bool:
@@ -281,7 +281,7 @@ class SagaPass:
             failures.unrecorded.make_due(failed, is_for_cleanup=True)
 
     def mark_replacement(self, failure: BaseException, by: BaseException) -> None:
-        """Notes that a saga raises `by` in place of a failure. [RUN-STEP-GROUP-LOG]"""
+        """Passes the step behind a failure on to what a saga raises for it. [RUN-STEP-GROUP-LOG]"""
         if (step := take_step_of_group(failure)) is not None:
             mark_out_of_group(by, step)
 

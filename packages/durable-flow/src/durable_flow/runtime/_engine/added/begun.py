@@ -50,7 +50,7 @@ class BegunCalls:
         return asyncio.Lock()
 
     def check_for_inner_calls(self, key: str, function: object, args: Collection[object]) -> None:
-        """Notes whether a step may have made the calls that seem to lie ahead of it.
+        """Finds out whether a step may have made the calls that seem to lie ahead of it.
 
             await run.step("checkout", checkout, run)  # has crashed after its own step "charge"
 

@@ -123,7 +123,7 @@ class MissedCalls:
     # A deploy after the choice
 
     def watch_new_call(self, key: str) -> None:
-        """Notes whether a call may get `Cancelled` in place of the chosen one, or beside it."""
+        """Remembers a call that may get `Cancelled` in place of the chosen one, or beside it."""
         if self._new_call is not None or self._cancellation.is_delivered:
             return
         point = history.cancellation_point(self._records)
@@ -131,7 +131,7 @@ class MissedCalls:
             self._new_call = key if self._cancellation.gate.must_wait(key) else None
 
     def begin_cleanup(self) -> None:
-        """Notes that a call raises `Cancelled`."""
+        """Marks where the cleanup begins, because a call raises `Cancelled`."""
         is_first, self._is_cleanup_begun = not self._is_cleanup_begun, True
         may_be_early = is_first and self._new_call is not None
         if may_be_early and self._before_choice(self._ahead.unreached(self._called)):

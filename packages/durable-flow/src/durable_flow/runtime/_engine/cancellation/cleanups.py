@@ -104,7 +104,7 @@ class Cleanups:
         return WeakKeyDictionary()
 
     def begin(self, *, protects: bool) -> None:
-        """Notes that the pass has found the cancellation."""
+        """Begins to protect steps, because the pass has found the cancellation."""
         records = self._records
         self._before_request = set(takewhile(keys.CANCEL.__ne__, records))
         self.read_given_up()
@@ -379,7 +379,7 @@ def _steps_behind(error: BaseException) -> Iterator[str]:
 
 
 async def record_failed_cleanup(records: Records, error: BaseException) -> None:
-    """Notes a cleanup step at which a workflow fails permanently, if the step has no record.
+    """Records a cleanup step at which a workflow fails permanently, if it has no record.
 
         finally:
             await run.step("refund", refund)  # fails the workflow, which an operator then cancels

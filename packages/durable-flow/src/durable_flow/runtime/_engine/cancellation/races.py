@@ -73,7 +73,7 @@ class HandlersOfRaces:
         return [holder for race in self._races for holder in (race, race.tasks)]
 
     def drop_running_handlers(self) -> None:
-        """Notes the handlers that are running as the workflow makes a call."""
+        """Stops watching the handlers that are running as the workflow makes a call."""
         for race in self._races:
             race.handlers = {handler for handler in race.handlers if not handler.is_running}
 

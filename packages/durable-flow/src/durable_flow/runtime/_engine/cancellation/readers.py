@@ -44,7 +44,7 @@ class _Reads:
     is_read_by_callback: bool = False
 
     def add_receiver(self, receiver: Receiver, *, raises: bool) -> None:
-        """Notes who gets the exception, and whether it is raised there."""
+        """Remembers who gets the exception, and whether it is raised there."""
         is_for_branch = receiver is Receiver.BRANCH
         self.is_read |= is_for_branch
         self.is_raised |= receiver is Receiver.GROUP or (is_for_branch and raises)

@@ -41,12 +41,12 @@ class ShieldTimeouts:
         self.below.clear()
 
     def collect_pending(self) -> None:
-        """Notes the timers of an idle workflow."""
+        """Collects the timers of an idle workflow."""
         for timer in self._timers.pending.values():
             self._collect(timer)
 
     def collect_above(self, task: Task) -> None:
-        """Notes the timers above a task now, as a replay may end them before it is idle."""
+        """Collects the timers above a task now, as a replay may end them before it is idle."""
         for above in self._strays.lineage(task):
             for timer in self._timers.set_by(above):
                 if task not in self.below.get(timer, ()):

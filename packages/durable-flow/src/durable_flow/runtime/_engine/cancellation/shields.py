@@ -129,7 +129,7 @@ class Shields:
         self.waits.add(key)
 
     def protect_if_shielded(self, key: str) -> None:
-        """Notes a call that the running task makes."""
+        """Decides whether a shield protects a call that the running task makes."""
         self._cleanups.withdraw_admission(key)
         task = self._calls.current_task()
         if self._has_begun(key):
@@ -367,7 +367,7 @@ class Shields:
     # From the delivery on
 
     def remember_awaited(self) -> None:
-        """Notes the shields that the workflow function waits for as `Cancelled` is raised."""
+        """Remembers the shields that the workflow function waits for as `Cancelled` is raised."""
         self._awaited_at_delivery = set(filter(has_shield, tasks_awaited_by(self._calls.main_task)))
         self.timeouts.collect_pending()
         for timer, below in self.timeouts.below.items():

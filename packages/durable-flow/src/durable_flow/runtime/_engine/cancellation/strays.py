@@ -213,11 +213,11 @@ class Strays:
                 node.awaits_peer = _awaits_peer(task)
 
     def set_at_gate(self, task: Task, is_at_gate: bool) -> None:
-        """Notes that a task waits at the gate as `Cancelled` is first raised, or has left it."""
+        """Marks a task that waits at the gate as `Cancelled` is first raised, or has left it."""
         self._node_of(task).is_at_gate = is_at_gate
 
     def mark_reached(self, task: Task) -> None:
-        """Notes that `Cancelled` is raised in a task."""
+        """Marks a task in which `Cancelled` is raised, so that it is no stray any more."""
         node = self._node_of(task)
         node.is_stray = False
         node.is_told = True

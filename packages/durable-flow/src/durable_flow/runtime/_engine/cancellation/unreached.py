@@ -31,7 +31,7 @@ class UnreachedHandlers:
         self._around_gate: str | None = None
 
     def collect_from(self, frames: Iterable[FrameType]) -> None:
-        """Notes the frames of a call that waits for `Cancelled`, which another branch may prevent.
+        """Keeps the frames of a call that waits for `Cancelled`, which a failure may prevent.
 
             await asyncio.gather(rent(run), check_stock(run))  # `check_stock` raises `GiveUp`
 

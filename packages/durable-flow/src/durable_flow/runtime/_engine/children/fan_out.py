@@ -225,7 +225,7 @@ class FanOut:
             self._ends[positions] = ends
 
     def _add_failure(self, positions: slice, failed: StepFailed) -> None:
-        """Notes a failed call, which a revival leaves alone while other calls may have its slots.
+        """Adds a failed call, which a revival leaves alone while other calls may have its slots.
 
             await asyncio.gather(run.children(...), audit(run))  # `audit` fails the workflow
 

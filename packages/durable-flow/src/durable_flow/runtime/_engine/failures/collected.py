@@ -63,7 +63,7 @@ class CollectedFailures:
     # Whether the workflow has acted on a failure
 
     def add_failure(self, key: str) -> None:
-        """Notes that a call raises `StepFailed` in the running task."""
+        """Adds a call that raises `StepFailed` in the running task."""
         place = branch.get(None)
         if place is None or self._calls.state.is_closed:
             return
@@ -76,7 +76,7 @@ class CollectedFailures:
             self._before_delivery.add(key)
 
     def drop_handled(self) -> None:
-        """Notes that the running task makes a call after a failure."""
+        """Drops the failures that the running task has handled, as it makes another call."""
         if isinstance(handled := sys.exception(), StepFailed):  # it may have awaited the branch
             self.failed.pop(handled.key, None)
         for key in self._of_branch.pop(branch.get(None), ()):
@@ -85,7 +85,7 @@ class CollectedFailures:
     # Whether the failure waits
 
     def _remember_waits(self, waits: Mapping[Call, Wait]) -> None:
-        """Notes what the function waits for, while its tasks still show that.
+        """Remembers what the function waits for, while its tasks still show that.
 
             asyncio.create_task(remind_daily(run))
             await asyncio.gather(send(run), run.awaiting("received", bool), return_exceptions=True)
@@ -99,7 +99,7 @@ class CollectedFailures:
         self._is_cancelling_tasks = any(task.cancelling() for task in tasks)
 
     def judge_error(self, error: BaseException) -> None:
-        """Notes the error with which the function ends.
+        """Decides whether the function has raised its error only because the pass suspends.
 
         A `TaskGroup` that has cancelled its tasks raises the failure together with the suspension
         of their cleanup. Test: `test_twin_a_failure_that_is_not_collected_does_not_wait`.

@@ -127,7 +127,7 @@ class Failures:
         return caught is not None and caught.is_repeated and key not in self._calls.each_of
 
     def track_error(self, error: Exception, causes: Mapping[str, Exception]) -> list[str]:
-        """Notes that a call raises an error in the workflow. Returns the steps that replayed one.
+        """Keeps the error that a call raises, and returns the steps that have replayed theirs.
 
         `causes` are the exceptions of the call's steps: an `each` may have several.
         """

@@ -74,12 +74,12 @@ class Followers:
     # While the pass runs
 
     def add_failure(self, key: str) -> None:
-        """Notes that a step or a child raises its failure in the workflow."""
+        """Adds a step or a child that raises its failure in the workflow."""
         self._followed.pop(key, None)
         self._unfollowed[key] = None
 
     def add_effect(self, key: str, function: object, in_thread: BaseException | None) -> None:
-        """Notes a step or a child. `in_thread` is the exception that a `def` workflow handles."""
+        """Adds a step or a child. `in_thread` is the exception that a `def` workflow handles."""
         handled = self._calls.lane.handled_exception() or in_thread
         place = branch.get(None)
         follows_bug = place is not None and place.follows_bug
@@ -119,7 +119,7 @@ class Followers:
         return key in self.aside or key in self._reports
 
     def add_follower(self, key: str) -> None:
-        """Notes a call that follows all failures so far. An `each` is one call, with all items."""
+        """Adds a call that follows all failures so far. An `each` is one call, with all items."""
         self._unfollowed.pop(key, None)  # a repetition compensates for nothing
         self._followed.update(dict.fromkeys(self._unfollowed, key))
         self._unfollowed.clear()

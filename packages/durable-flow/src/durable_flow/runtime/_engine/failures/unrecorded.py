@@ -124,7 +124,7 @@ class Unrecorded:
         self.repeating.discard(step)
 
     def add_recorded(self, step: str, error: Exception, is_for_cleanup: bool) -> None:
-        """Notes an exception that has a record, from this pass or an earlier pass."""
+        """Adds an exception that has a record, from this pass or an earlier pass."""
         self.recorded[step] = error
         self.for_cleanup.discard(step)
         if is_for_cleanup:

@@ -66,19 +66,19 @@ class AbandonedChildren:
             self._held.wake()
 
     def mark_stopped(self, names: Iterable[str]) -> None:
-        """Notes that a saga has stopped the children of these calls."""
+        """Marks the calls whose children a saga has stopped."""
         for key in names:
             self.forget(str(self._records.get(keys.CHILD + key)))
 
     def mark_function_failed(self) -> None:
-        """Notes that the function has failed, and the engine cancels its branches to clean up.
+        """Marks that the function has failed, and the engine cancels its branches to clean up.
 
         That abandons no child. Test: `test_twin_a_child_beside_the_failure_keeps_running`.
         """
         self.calls.clear()
 
     def add_effect(self, key: str, function: object) -> None:
-        """Notes a step or a child whose name the workflow uses for the first time."""
+        """Adds a step or a child whose name the workflow uses for the first time."""
         self._called_in[key] = self._lane.causes
         if self._held.was_let_through(key, function):
             self._let_through_in = self._lane.causes

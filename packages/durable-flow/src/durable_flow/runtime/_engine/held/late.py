@@ -43,7 +43,7 @@ class LateCalls:
         self._in_time: set[str] = set()
 
     def exempt_items(self, first_items: Iterable[str]) -> None:
-        """Notes the items that begin with their `each`. A replay may call them after the return.
+        """Exempts the items that begin with their `each`. A replay may call them after the return.
 
         Test: `test_twin_a_branch_that_begins_no_new_work_lets_the_workflow_finish`.
         """
@@ -51,7 +51,7 @@ class LateCalls:
             self._in_time.update(first_items)
 
     def add_effect(self, key: str, function: object, line: str) -> None:
-        """Notes that the running task calls a step or a child after the return."""
+        """Adds a step or a child that the running task calls after the return."""
         is_exempt = self._is_past_one or key in self._in_time
         if is_exempt or self._calls.state.is_over or self._is_in_cleanup():
             return

@@ -59,7 +59,7 @@ class Completions:
             self._refuse(completion)
 
     def stamp_task(self, task: Task, created_at: int) -> None:
-        """Notes when a branch has created a task."""
+        """Marks a task with the moment at which a branch has created it."""
         setattr(task, _CREATED_AT, created_at)
 
     def add_report(self, callback: Callback, ready: deque[Callback]) -> bool:

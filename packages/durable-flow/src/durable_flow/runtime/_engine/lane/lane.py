@@ -282,7 +282,7 @@ class Lane:
         return None if handled is self._around_loop else handled
 
     def _check_for_bug(self, task: Task) -> None:
-        """Notes if the workflow learns that a branch has ended with an exception of its own.
+        """Checks whether the workflow learns that a branch has ended with an exception of its own.
 
             outcomes = await asyncio.gather(ship(run), return_exceptions=True)
             if isinstance(outcomes[0], Exception):

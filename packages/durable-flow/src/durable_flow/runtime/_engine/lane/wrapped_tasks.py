@@ -55,7 +55,7 @@ def place_of(layers: list[AnyCoroutine], handled: BaseException | None) -> Branc
 
 
 def register_wrappers(task: Task, layers: list[AnyCoroutine]) -> None:
-    """Notes the wrappers that a new task has around the original coroutine."""
+    """Registers the wrappers that a new task has around the original coroutine."""
     outermost = outermost_coroutine(task)
     if outermost is None or outermost is layers[-1]:
         return

@@ -151,7 +151,7 @@ class Order:
         return ticket
 
     def _check_overlap(self, ticket: Ticket, task: Task) -> None:
-        """Notes what else goes on while a call opens, which decides if it needs a position."""
+        """Finds out what else happens while a call opens, which decides if it needs a position."""
         parking = self.parking
         has_work = ticket.rank is LIVE
         if parking.open:
@@ -235,7 +235,7 @@ class Order:
         await admitted
 
     def begin_wait(self, key: str) -> None:
-        """Notes that a call waits for a time or for an external event."""
+        """Stops holding other waits back for a call that has to wait for a time or an event."""
         parking = self.parking
         if self._old.running_alone is not None:
             # Before the first inline return nothing can get ahead, and the step may be a loser.
@@ -249,17 +249,17 @@ class Order:
                 self.move()
 
     def rank_by_deadline(self, key: str, due: datetime) -> None:
-        """Notes that its deadline ends a call, which ranks it behind all that waits have found."""
+        """Ranks a call that its deadline ends behind all that waits have found."""
         if (ticket := self.parking.by_key.get(key)) is not None:
             self.parking.promise_rank(ticket, Rank(Source.DUE, due.timestamp()))
 
     def rank_by_entry(self, key: str, entry: str) -> None:
-        """Notes which entry of the inbox a wait has found before it began to wait."""
+        """Ranks a wait by the entry of the inbox that it has found before it began to wait."""
         if (ticket := self.parking.by_key.get(key)) in self.parking.looking:
             self.parking.promise_rank(ticket, Rank(Source.FOUND, keys.inbox_number(entry)))
 
     def rank_by_arrival(self, key: str, record: str) -> None:
-        """Notes that a record from outside ends a wait, which ranks it among signals and messages.
+        """Ranks a wait that a record from outside ends among the signals and messages.
 
             await asyncio.wait([result_of(a), result_of(b)], ...)  # both ended between two passes
 
@@ -269,7 +269,7 @@ class Order:
             self.parking.promise_rank(ticket, self.ranking.of_arrival(record))
 
     def begin_write(self, key: str) -> None:
-        """Notes that a step is about to record its result.
+        """Prepares the position of a step that is about to record its result.
 
         If the step needs a position in the order, result and position can share one commit.
         """
@@ -555,7 +555,7 @@ class Order:
         return True
 
     def require_open_calls(self) -> None:
-        """Notes the open waits, so that the next pass takes their results as they arrived."""
+        """Has the order name the open waits, so the next pass takes results as they arrived."""
         self.log.require_open_calls()
 
     @property
@@ -612,7 +612,7 @@ class Order:
         self._recovery.drop_unrecorded(key)
 
     def mark_replayed_failure(self) -> None:
-        """Notes that a step raises a recorded exception immediately, without a position."""
+        """Marks that a step raises a recorded exception immediately, without a position."""
         self.outside.mark_replayed_failure()
 
     def position_passed_over(self, key: str) -> None:
@@ -634,7 +634,7 @@ class Order:
         self.log.insert(Entry(event))
 
     def resume_with(self, news: Collection[str]) -> None:
-        """Notes the new records of a kept pass. The calls that they wake end before any release."""
+        """Ranks the new records of a kept pass. The calls that they wake end before any release."""
         self.ranking.extend(news)
         self.move()
 

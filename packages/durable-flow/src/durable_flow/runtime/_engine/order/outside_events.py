@@ -299,7 +299,7 @@ class OutsideEvents:
         return timers[0] if len(timers) == 1 else None
 
     def mark_maybe_moved(self, timer: Timer) -> None:
-        """Notes a timer that the order may have under its name from before a deploy.
+        """Marks a timer that the order may have under its name from before a deploy.
 
             await asyncio.create_task(pause(1))  # was `await pause(1)`, and fires with no call open
             late = asyncio.create_task(pause(3600))  # must not take the position of the first

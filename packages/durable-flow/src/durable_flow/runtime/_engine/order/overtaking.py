@@ -56,7 +56,7 @@ class Overtaking:
         self.unreached: Collection[str] = ()
 
     def add_failed(self, key: str, find_unreached: Callable[[], Collection[str]]) -> None:
-        """Notes a step that has a position, but no record. The function finds recorded calls."""
+        """Adds a step that has a position, but no record. The function finds recorded calls."""
         self._failed.add(key)
         self._find_unreached = find_unreached
 

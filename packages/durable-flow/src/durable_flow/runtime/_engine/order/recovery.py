@@ -47,12 +47,12 @@ class Recovery:
         self.is_skipping = False
 
     def skip_if_recovered(self, *, has_recovered: bool) -> None:
-        """Notes that a call returns at its position, and whether an earlier pass failed there."""
+        """Begins to skip if a call returns where an earlier pass failed, and otherwise stops."""
         self.is_skipping = has_recovered
         self._has_recovered |= has_recovered
 
     def resume_skipping(self) -> None:
-        """Notes a timer that the order does not have: the workflow may poll for a later call.
+        """Skips again at a timer that the order lacks: the workflow may poll for a later call.
 
             while not export.done():  # its return is behind a cancellation that does not come
                 await asyncio.sleep(1)

@@ -495,7 +495,7 @@ class Records[E = Never]:
         return await self.record(history.next_attempt_key(self, key), record, took)
 
     async def record_details(self, reason: str, error: object) -> None:
-        """Notes the details of a permanent failure, or that earlier ones no longer hold."""
+        """Records the details of a permanent failure, or that earlier ones no longer hold."""
         details = store_details(self.checkpointer, self.workflow, error)
         if details != details_of(as_noted(self, Failed(reason))):
             key = details_key(count_numbered(self, DETAILS) + 1)

@@ -115,7 +115,7 @@ def _having_waited(records: Records, failed: Set[str]) -> set[str]:
 
 
 async def record_revivable(records: Records, steps: Sequence[str]) -> None:
-    """Notes the steps that `revive` runs again, as the workflow fails permanently."""
+    """Records the steps that `revive` runs again, as the workflow fails permanently."""
     if steps and noted_steps(records) != list(steps):
         await records.note(next_note_key(records), list(steps))
 

@@ -465,7 +465,7 @@ class StepAttempt:
             raise OutcomeUnknown(self._workflow, self._key)
 
     async def _record_attempt_start(self) -> None:
-        """Notes that an attempt with `count_lost` is about to run.
+        """Records that an attempt with `count_lost` is about to run.
 
         The step counts as running from now on, or a shutdown would lose an attempt that never ran.
         Test: `test_a_shutdown_during_the_write_of_the_marker_loses_nothing`.

@@ -22,7 +22,7 @@ class LateSteps:
         self._failed: dict[str, str] = {}  # their lines, by their names
 
     def add_failure(self, key: str) -> None:
-        """Notes that a step raises in the running task."""
+        """Remembers the line at which a step raises in the running task."""
         self._failed[key] = self._replay.cleanups.line_to_report()
 
     def warn_of_failure(self, error: BaseException) -> None:

@@ -136,7 +136,7 @@ class Limits:
             self._calls.state.raise_if_over()
 
     def end_step(self, key: str, limit: Limiting) -> None:
-        """Notes that a step has returned or raised. A suspended step still waits."""
+        """Ends the wait of a step that has returned or raised. A suspended step still waits."""
         if self._calls.state.suspended:
             return
         entrance = self._asking.pop(key, None)

@@ -33,13 +33,12 @@ class Neighbours:
         self._interrupted: list[str] = []
 
     def add_failure(self, key: str) -> None:
-        """Notes that such a step raises in the running task."""
-        self._failures[key] = _Failure(
-            self._replay.cleanups.line_to_report(), len(self._interrupted)
-        )
+        """Remembers the line at which such a step raises in the running task."""
+        line = self._replay.cleanups.line_to_report()
+        self._failures[key] = _Failure(line, len(self._interrupted))
 
     def add_interrupted(self, key: str) -> None:
-        """Notes that a step was cancelled while running. The function may have returned anyway."""
+        """Adds a step that was cancelled while running. The function may have returned anyway."""
         if self._failures and self._replay.records.result_of(key) is None:
             self._interrupted.append(key)
 

@@ -167,7 +167,7 @@ class Steps[E = Never](StepTables[E]):
     def _track_error(
         self, key: str, error: Exception | asyncio.CancelledError, options: Options
     ) -> None:
-        """Notes that a step raises an error in the workflow."""
+        """Tells the parts that a step raises an error in the workflow."""
         if isinstance(error, asyncio.CancelledError):
             if counts_lost(options):
                 self._replay.revivable.mark_interrupted(key)

@@ -228,7 +228,7 @@ class SagaHooks(Protocol):
         """Records which sagas are open, because a step or a child is about to begin."""
 
     def enter_call(self, key: str, /, *, is_protectable: bool) -> None:
-        """Notes that the running task has reserved a name."""
+        """Adds a call, whose name the running task has reserved, to the sagas around it."""
 
     def is_fallback(self, cleanups: Collection[object], /) -> bool:
         """Returns whether all of these blocks are an `except` around the running task's saga."""
@@ -252,11 +252,11 @@ class SagaHooks(Protocol):
         """
 
     def handle_error(self, key: str, error: BaseException, /) -> bool:
-        """Notes that a call raises an error, and returns whether its name is free again."""
+        """Reacts to the error of a call, and returns whether its name is free again."""
         ...
 
     def leave_call(self) -> None:
-        """Notes that the running task's call has ended, in whichever way."""
+        """Reacts to the end of the running task's call, in whichever way it has ended."""
 
     async def before_end(self, error: BaseException | None, /) -> None:
         """Lets the sagas end before the workflow function does. May raise in place of `error`."""

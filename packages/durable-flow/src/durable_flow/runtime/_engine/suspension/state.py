@@ -66,12 +66,12 @@ class PassState:
             raise Ended(str(self.aborted))
 
     def mark_returned(self) -> None:
-        """Notes that the workflow function has returned. A later failing call fails the pass."""
+        """Marks the workflow function as returned. A later failing call fails the pass."""
         self.has_returned = True
         self.is_return_ignored = bool(self.suspended)
 
     def mark_suspended(self, waits: tuple[Wait, ...]) -> None:
-        """Notes that the waits of the pass are final."""
+        """Makes the waits of the pass final."""
         self.suspended = waits
         self.is_over = True
 
@@ -84,7 +84,7 @@ class PassState:
         self.suspended += waits
 
     def mark_kept(self, waits: tuple[Wait, ...]) -> None:
-        """Notes that the pass is suspended, and may resume in a later turn."""
+        """Suspends the pass so that it may resume in a later turn."""
         self.mark_suspended(waits)
         self.is_kept = True
 
@@ -94,28 +94,28 @@ class PassState:
         self.is_kept = self.is_over = False
 
     def mark_not_kept(self) -> None:
-        """Notes that the pass cannot resume. A kept pass stays suspended."""
+        """Keeps the pass from resuming. A kept pass stays suspended."""
         self.is_kept = False
 
     def mark_lost(self, lost: Fenced) -> None:
-        """Notes that another pass may have the workflow."""
+        """Ends the pass, because another pass may have the workflow."""
         self.lost = Fenced(*lost.args)  # without a traceback, which holds the frames of the pass
         self.is_over = True
 
     def mark_aborted(self, error: Exception) -> None:
-        """Notes that the workflow has left the recorded path."""
+        """Ends the pass, because the workflow has left the recorded path."""
         self.aborted = error
         self.is_over = True
 
     def mark_draining(self) -> None:
-        """Notes that the next cancellation spares running `at_most_once` steps."""
+        """Makes the next cancellation spare running `at_most_once` steps."""
         self.is_draining = True
 
     def mark_cancelled(self) -> None:
-        """Notes a cancellation of the pass. A second one spares no step."""
+        """Marks the pass as cancelled. A second cancellation spares no step."""
         self.is_draining = self.is_draining and not self.is_cancelled
         self.is_cancelled = self.is_over = True
 
     def mark_closed(self) -> None:
-        """Notes that the run accepts no more calls."""
+        """Makes the run refuse all further calls."""
         self.is_closed = self.is_over = True

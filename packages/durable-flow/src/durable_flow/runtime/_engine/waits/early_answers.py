@@ -46,13 +46,13 @@ class EarlyAnswers:
         self._lines: dict[str, str] = {}  # by name: where the workflow has made each wait
 
     def add_question(self, key: str) -> None:
-        """Notes that the workflow asks for an answer."""
+        """Adds a wait for an answer, and remembers whether the answer is already there."""
         if type(key) is str:  # another one is refused later
             self.asked[key] = key in self._records
             self._has_positions = self._has_positions and not self.asked[key]
 
     def mark_answered(self, key: str) -> None:
-        """Notes that an answer came while the workflow waited. [RUN-CACHE]"""
+        """Marks a wait whose answer came while the workflow waited. [RUN-CACHE]"""
         if key in self.asked:
             self.asked[key] = True
 

@@ -80,7 +80,7 @@ class LaterWaits:
         return later
 
     def remember_default(self, name: str, default: Callable[[], object]) -> None:
-        """Notes that a wait with a timeout has returned. Few need their default converted."""
+        """Remembers the default of a wait that has returned. Few need it converted."""
         self._latest.setdefault(signal_of(name), _Latest(1)).default = default
 
     def timed_out(self) -> set[str]:

@@ -74,7 +74,7 @@ class SideWaits:
         return self._replay.cleanups.line_of_call(self._replay.calls.main_task)
 
     def track_return(self, key: str) -> None:
-        """Notes that a wait returns to the calling task."""
+        """Remembers that a wait returns to the calling task."""
         task = asyncio.current_task()
         calls = self._replay.calls
         self._looks.pop(key, None)
@@ -89,7 +89,7 @@ class SideWaits:
             self._beside_steps.append(news)
 
     def track_messages(self, key: str, after: str, last: str) -> None:
-        """Notes that a read returns the messages between two positions to the calling task."""
+        """Remembers that a read returns the messages between two positions to the calling task."""
         self._stopped = [batch for batch in self._stopped if not after < batch.last <= last]
         calls = self._replay.calls
         task = calls.current_task()
@@ -102,7 +102,7 @@ class SideWaits:
         self._handling[task] = _Batch(key, last, timeouts)
 
     def mark_handled(self) -> None:
-        """Notes that the calling task is done with the messages of its last read."""
+        """Marks that the calling task is done with the messages of its last read."""
         self._track_end(self._replay.calls.current_task())
 
     def _track_end(self, task: asyncio.Future[object]) -> None:

@@ -84,7 +84,7 @@ class Waits:
         return self.seen
 
     def mark_handled(self) -> None:
-        """Notes that no `await` comes before the calling task has handled what it has just read."""
+        """Marks that no `await` comes before the calling task has handled what it has just read."""
         self._side.mark_handled()
 
     def leave_unread(self, key: str) -> None:
