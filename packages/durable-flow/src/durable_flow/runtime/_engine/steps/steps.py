@@ -363,7 +363,9 @@ class Steps[E = Never](StepTables[E]):
         """Checks a step, and returns the runner of one attempt, and the lock needed."""
         self._check_step(key, options, parse)
         bound, write_lock = self._bind(key, function, args, options, parse)
-        return self._replay.intercept(key, bound), write_lock
+        if self._replay.interceptor is not None:  # most steps save the call
+            bound = self._replay.intercept(key, bound)
+        return bound, write_lock
 
     def _adopt(self, call: Call) -> EarlyAttempt | None:
         """Takes over the attempt of a head start, if there is one. [RUN-HEAD-START]"""

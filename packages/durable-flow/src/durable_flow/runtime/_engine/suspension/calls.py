@@ -386,8 +386,10 @@ class Calls:
     def restore_dormant(self) -> None:
         """Brings back the calls and the branches that a kept pass has set aside."""
         self.state.mark_not_kept()
-        self.dormant.restore_all()
-        self.lane.end_rest()
+        if self.dormant.calls:
+            self.dormant.restore_all()
+        if self.lane.resting is not None:
+            self.lane.end_rest()
 
     # How a pass is interrupted
 
