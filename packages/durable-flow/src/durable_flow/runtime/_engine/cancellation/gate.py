@@ -20,7 +20,7 @@ from durable_flow.runtime._engine.cancellation.targets import Targets
 from durable_flow.runtime._engine.cancellation.unreached import UnreachedHandlers
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
-from durable_flow.runtime._engine.suspension.call import gate_wait
+from durable_flow.runtime._engine.suspension.call import gate_wait, is_at_gate
 from durable_flow.runtime._introspection.cleanup_blocks import line_after_yield
 
 _LEFT_BEHIND = Wait("time", keys.CANCEL, None)  # for a call that the end of the pass will cancel
@@ -162,7 +162,7 @@ class Gate:
             return None
         if self._calls.state.has_returned:
             return None if self._shields.may_outlast_function(call) else _LEFT_BEHIND
-        is_anyone_waiting = any(one.is_at_gate for one in self._calls.all_waits())
+        is_anyone_waiting = any(map(is_at_gate, self._calls.all_waits()))
         if not is_anyone_waiting or self._shields.admit_beside_step(call):
             return None
         return gate_wait(call.key)

@@ -57,11 +57,6 @@ class Call:
         else:
             self.answer.set_exception(error)
 
-    @property
-    def is_at_gate(self) -> bool:
-        """Whether the call belongs to a cancelled workflow, and waits for its `Cancelled`."""
-        return self.wait == gate_wait(self.key)
-
     # For gates
 
     @property
@@ -273,3 +268,8 @@ def gate_wait(key: str) -> Wait:
 def is_gate(wait: Wait | None) -> bool:
     """Returns whether a call of a cancelled workflow waits for its `Cancelled`."""
     return wait is not None and wait == gate_wait(wait.key)
+
+
+def is_at_gate(call: Call) -> bool:
+    """Returns whether a call waits at the gate under its own name."""
+    return call.wait == gate_wait(call.key)

@@ -17,6 +17,7 @@ from durable_flow.runtime._engine.suspension.call import (
     Listener,
     Ordering,
     SagaHooks,
+    is_at_gate,
 )
 from durable_flow.runtime._engine.suspension.dormant import Dormant
 from durable_flow.runtime._engine.suspension.outside import Outside
@@ -167,7 +168,7 @@ class Calls:
 
     def at_gate(self) -> list[Call]:
         """Returns the calls of a cancelled workflow that wait for `Cancelled`."""
-        return [call for call in self.awake if call.is_at_gate]
+        return list(filter(is_at_gate, self.awake))
 
     def ordered_as(self, key: str) -> str:
         """Returns the name under which a call is ordered: the call's own, or the `each`'s."""
