@@ -4,15 +4,16 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import datetime, timedelta
 from typing import (
-    TYPE_CHECKING,
     Concatenate,
     Literal,
     Never,
     Protocol,
+    TypeForm,
     Unpack,
     cast,
     overload,
 )
+lazy from uuid import UUID
 
 from durable_core.codec import as_name
 from durable_core.contract import E_contra, Entry
@@ -40,15 +41,11 @@ from durable_flow.runtime.hooks.gate import Limiting
 lazy from durable_flow.runtime._engine.children.dropped import check_cancellable
 lazy from durable_flow.runtime._engine.children.options import checked_options
 lazy from durable_flow.runtime._engine.hooks import HooksOfPass
+lazy from durable_flow.runtime._engine.passes import ActivePass
 lazy from durable_flow.runtime._engine.records.rejections import Rejections
 
-if TYPE_CHECKING:
-    # At run time each type form is a `Parser`. It gets overloads of its own, because mypy does not
-    # see it in a union. Type checkers then find the implementations too narrow.
-    from typing import TypeForm
-    from uuid import UUID
-
-    from durable_flow.runtime._engine.passes import ActivePass
+# At run time each `TypeForm` is a `Parser`. It gets overloads of its own, because mypy does not see
+# it in a union. Type checkers then find the implementations too narrow.
 
 
 class Askable[**Arguments, T](Protocol):
