@@ -14,7 +14,7 @@ from durable_flow.schedule._declaring import DUE_TIME
 from durable_flow.schedule._keeping import Wanted
 from durable_flow.schedule._oversleeping import warn_of_oversleeping
 from durable_flow.schedule._plan import Plan
-from durable_flow.worker._schedule_watch import survey
+from durable_flow.schedule._watch import survey
 
 DAY = timedelta(days=1)
 MIDNIGHT = datetime(2030, 3, 1, tzinfo=UTC)
@@ -57,7 +57,7 @@ async def test_a_schedule_that_sleeps_past_its_plan_is_named_once(look, caplog):
 
 
 WITH_SCHEDULES = """
-from durable_flow.worker import _schedule_watch
+from durable_flow.schedule import _watch as _schedule_watch
 
 _schedule_watch._INTERVAL = 0.05
 

@@ -9,9 +9,6 @@ from typing import Never
 
 from durable_core import Durable
 from durable_core.contract import Catalog, offers
-
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import schedule as schedule
 from durable_flow.runtime.events import log
 from durable_flow.schedule._keeping import Declaration
 from durable_flow.schedule._listing import describe_schedule, listed_schedules
