@@ -28,7 +28,6 @@ from durable_flow.runtime import Run
 from durable_flow.runtime._interface.passes import retrieve_error, trusted_hooks, unnoticed
 from durable_flow.runtime._interface.steps import FlowPolicy, attempting
 from durable_flow.runtime._interface.values import deferring_refusals
-from durable_flow.runtime._turns_of import turns_of
 from durable_flow.runtime.events import log
 from durable_flow.runtime.history import History
 from durable_flow.runtime.hooks.attempt import internal_step
@@ -64,7 +63,7 @@ class EntityCall(ABC):
         if name not in records and question_of(records, name) is None:
             # The step is exempt from the limit for a value, since it may copy a reply.
             stored_message(records.checkpointer, letter.line, keys.INBOX, letter.message)
-            self.context = turns_of(run).chosen_context(letter.line)
+            self.context = trusted_hooks(run).turns.chosen_context(letter.line)
 
     def __str__(self) -> str:
         return f"run.{self.method}({self.name!r}, ...)"
@@ -85,7 +84,7 @@ class EntityCall(ABC):
     async def make(self) -> None:
         """Returns once the step has its record. A cancellation waits for a call that has begun."""
         begins = f"{self.name} (begins)"
-        turns_of(self._run).name_in_log(begins, self.name)
+        trusted_hooks(self._run).turns.name_in_log(begins, self.name)
         try:
             await self._run.now(begins)
         except DuplicateStep:

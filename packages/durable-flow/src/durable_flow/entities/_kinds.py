@@ -6,8 +6,8 @@ from durable_core import keys
 from durable_core.contract import Durable
 from durable_flow.entities._records.roles import WHOLE_REQUEST, ignores_cancel, is_skipped
 from durable_flow.entities._request.endings import end_request
+from durable_flow.runtime._interface.records import Kind
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._kinds import Kind
 
 
 class _OfEntity(Kind):

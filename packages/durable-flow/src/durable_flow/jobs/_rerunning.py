@@ -17,8 +17,7 @@ from durable_flow.jobs._records.notes import CANCELLED_JOB
 from durable_flow.jobs._records.reruns import rerun_message
 from durable_flow.jobs._records.withdrawals import why_not_rerun
 from durable_flow.runtime._interface.clients import refuse_real_store, starter_of
-from durable_flow.runtime._interface.records import start_without_options
-from durable_flow.runtime.history._cancellation import has_ended_as_cancelled
+from durable_flow.runtime._interface.records import has_ended_as_cancelled, start_without_options
 from durable_flow.runtime.history.starts import StartNote, start_note
 
 

@@ -24,8 +24,8 @@ from durable_flow.jobs._records.notes import AT_CLOSED_LIMIT
 from durable_flow.jobs._records.withdrawals import WITHDRAWN, is_withdrawn, may_have_begun
 from durable_flow.runtime import cancel, status
 from durable_flow.runtime._interface.clients import refuse_real_store
+from durable_flow.runtime._interface.later_runs import calls_in, has_waiting_key, last_cancelled
 from durable_flow.runtime._interface.records import POSTPONED
-from durable_flow.runtime.history._calls import calls_in, has_waiting_key, last_cancelled
 lazy from durable_flow.entities._records.roles import role_of
 
 # A worker also takes a job for a moment, only to find that it must wait for a limit or a delay.

@@ -66,8 +66,8 @@ from durable_flow.entities._records.forms import (
 )
 from durable_flow.entities._records.roles import ENDING, REPORT
 from durable_flow.entities._request.calls import make_call
+from durable_flow.runtime._interface.records import IGNORED_CANCEL
 from durable_flow.runtime.events import log
-from durable_flow.runtime.history._kinds import IGNORED_CANCEL
 lazy from durable_flow.runtime._interface.turns import DirectTurn
 
 _MANY_MESSAGES = 32  # after a restart, the worker keeps so many in memory [RUN-BACKLOG]

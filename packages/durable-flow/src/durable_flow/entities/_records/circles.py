@@ -16,9 +16,9 @@ from durable_core.errors import NotParsed
 from durable_flow.entities._records.answers import ASKED, IN_CIRCLE, notice_key, question_of
 from durable_flow.entities._records.forms import line_of
 from durable_flow.entities._records.roles import role_of
+from durable_flow.runtime._interface.records import started_by
 from durable_flow.runtime.events import log
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._children import started_by
 from durable_flow.runtime.history.waiters import awaited_by
 from durable_flow.runtime.hooks.note import Notes
 

@@ -10,7 +10,7 @@ from durable_core.contract import Durable
 from durable_core.engines.stores import load_at_least
 from durable_core.errors import NotAsked
 from durable_flow.entities._records.roles import ENDING, report_address, skipped_ending
-from durable_flow.runtime._operations.store_calls import send_to_engine
+from durable_flow.runtime._interface.clients import send_to_engine
 from durable_flow.runtime.history import History
 
 

@@ -20,8 +20,8 @@ from durable_flow.entities._records.forms import HAS_STEPS, WHOLE_REQUEST, has_c
 from durable_flow.entities._records.roles import CALLED
 from durable_flow.runtime._interface.histories import Inspection
 from durable_flow.runtime._interface.passes import list_names
+from durable_flow.runtime._interface.records import noted_losses, unnoted_losses
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._records import noted_losses, unnoted_losses
 from durable_flow.runtime.hooks.note import Notes
 
 _OF_LIBRARY = "durable:"  # begins the names of a saga's own calls

@@ -40,11 +40,8 @@ from durable_flow.entities._request.thread import RequestThread
 from durable_flow.jobs._running.deadlocks import running_requests
 from durable_flow.runtime import Run
 from durable_flow.runtime._interface.passes import trusted_hooks
-from durable_flow.runtime._interface.records import given_up
-from durable_flow.runtime._turns_of import turns_of
+from durable_flow.runtime._interface.records import IGNORED_CANCEL, given_up, noted_losses
 from durable_flow.runtime.events import log
-from durable_flow.runtime.history._kinds import IGNORED_CANCEL
-from durable_flow.runtime.history._records import noted_losses
 
 
 class Request(Handling):
@@ -53,7 +50,7 @@ class Request(Handling):
     def __init__(self, run: Run[Never], declaration: Declaration) -> None:
         self._run = run
         self._notes = trusted_hooks(run).notes
-        self._turn = turns_of(run)
+        self._turn = trusted_hooks(run).turns
         given = self._turn.handover
         self._handover = given if isinstance(given, Handover) else Handover()  # as in `replay`
         super().__init__(self._notes, declaration, may_log_messages=self._handover.may_log_messages)

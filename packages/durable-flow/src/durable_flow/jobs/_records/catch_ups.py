@@ -13,8 +13,8 @@ from typing import NotRequired, TypedDict, cast
 from durable_core import keys
 from durable_core.engines.records import count_numbered
 from durable_flow.jobs._records.forms import ENQUEUED_BY
+from durable_flow.runtime._interface.later_runs import calls_in, has_waiting_key
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._calls import calls_in, has_waiting_key
 from durable_flow.runtime.history.messages import message_in
 
 _AWAITED = "life:awaited:"  # followed by a number

@@ -6,8 +6,8 @@ from typing import Final, NotRequired, TypedDict, cast
 
 from durable_core import keys
 from durable_flow.jobs._records.handlers import HandlerInput, read_handler_input
+from durable_flow.runtime._interface.later_runs import calls_in
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._calls import calls_in
 from durable_flow.runtime.history.messages import message_in
 
 POSITIONAL = "positional"

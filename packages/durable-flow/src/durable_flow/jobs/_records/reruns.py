@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping
 from typing import cast
 
 from durable_core import Failed, keys
+from durable_flow.runtime._interface.later_runs import LAST_END
 from durable_flow.runtime._interface.records import cancel_reason
 from durable_flow.runtime.history import checkpoint_count, checkpoint_key
-from durable_flow.runtime.history._records import LAST_END
 from durable_flow.runtime.history.reasons import JOB_STEP
 from durable_flow.runtime.history.signals import Signal, signals_in
 from durable_flow.runtime.history.waiters import end_record

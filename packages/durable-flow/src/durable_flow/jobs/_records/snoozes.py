@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 
 from durable_core.contract import Listed, Wait
 from durable_core.engines.records import count_numbered
+from durable_flow.runtime._interface.records import END_SNOOZE, SNOOZE
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._snoozes import END_SNOOZE, SNOOZE
 from durable_flow.runtime.history.reasons import JOB_STEP
 lazy from durable_flow.runtime._interface.histories import Inspection
 

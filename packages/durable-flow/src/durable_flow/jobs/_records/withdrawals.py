@@ -6,13 +6,13 @@ from durable_flow.jobs._records.catch_ups import has_waited_in_function
 from durable_flow.jobs._records.forms import DELAY, WOKEN
 from durable_flow.jobs._records.notes import CANCELLED_JOB, TRIED
 from durable_flow.jobs._records.snoozes import has_snoozed
+from durable_flow.runtime._interface.later_runs import has_waiting_key
 from durable_flow.runtime._interface.records import cancel_reason
 from durable_flow.runtime.history import History, parent_of
-from durable_flow.runtime.history._calls import has_waiting_key
 from durable_flow.runtime.history._schedules import ADMITTED
 from durable_flow.runtime.history.bad_ends import count_bad_ends
 from durable_flow.runtime.history.reasons import JOB_STEP
-lazy from durable_flow.runtime.history.reader._inspection import is_of_cancellation
+lazy from durable_flow.runtime._interface.histories import is_of_cancellation
 
 WITHDRAWN = "withdrawn before it began"
 """The reason of the cancellation that withdraws a job."""

@@ -18,7 +18,7 @@ from typing import NamedTuple, Never, cast
 from durable_core import keys
 from durable_core.contract import Catalog, Durable, Listed, offers
 from durable_flow.runtime import client
-from durable_flow.runtime.history._children import child_of
+from durable_flow.runtime._interface.records import child_of
 from durable_flow.runtime.history.waiters import awaited_by
 lazy from durable_flow.entities._records.forms import has_code_with_steps
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from durable_flow.runtime.history._calls import JOINED_READ, calls_in, last_cancelled
+from durable_flow.runtime._interface.later_runs import JOINED_READ, calls_in, last_cancelled
 from durable_flow.runtime.hooks.note import Notes
 
 

@@ -22,6 +22,7 @@ from durable_flow.jobs._failure import giving_up_for, must_give_up_for
 from durable_flow.jobs._running.catching_up import KeyIsBehind
 from durable_flow.jobs._running.long_step import path_of, raise_if_interrupted
 from durable_flow.jobs._snooze import Snooze
+from durable_flow.runtime._interface.records import RESULT_NOT_STORED, why_not_stored
 from durable_flow.runtime._interface.steps import (
     Recorder,
     TransactionalStep,
@@ -29,7 +30,6 @@ from durable_flow.runtime._interface.steps import (
     starts_event_loop,
 )
 from durable_flow.runtime.events import log
-from durable_flow.runtime.history._children import RESULT_NOT_STORED, why_not_stored
 from durable_flow.runtime.history.reasons import JOB_STEP
 from durable_flow.workflows._inspection import layers_of
 

@@ -6,27 +6,24 @@
 from itertools import takewhile
 
 from durable_core import keys
-from durable_core.backend.crossings import Sender
 from durable_core.codec import is_same_value
 from durable_core.contract import Failed, Finished
-from durable_flow.runtime._interface.turns import (
-    Finish,
-    TurnNotes,
-    TurnView,
-)
-from durable_flow.runtime._operations.waiters import notify, waiters_in
-from durable_flow.runtime.history._calls import (
+from durable_flow.runtime._interface.later_runs import (
     JOINED_READ,
+    LAST_END,
     calls_in,
     cancel_marks,
     last_cancelled,
     last_joined,
     start_of,
 )
-from durable_flow.runtime.history._records import LAST_END
+from durable_flow.runtime._interface.turns import (
+    Finish,
+    TurnNotes,
+    TurnView,
+)
 from durable_flow.runtime.history.signals import Signal
 from durable_flow.runtime.history.waiters import end_record
-from durable_flow.runtime.run import Again
 
 
 async def join_equal_calls(records: TurnNotes) -> None:
@@ -61,24 +58,14 @@ async def follow_run(
         return None
     following = await turn.next_run(joined)
     dropped = [call for call in later if following is None or call <= following.after]
-    marks = cancel_marks(records)
     if dropped:
+        marks = cancel_marks(records)
         reason = str(marks[-1].value if marks else records[keys.CANCEL])
         if following is None:
             return Finish.cancelled(reason)
         ended = Failed(reason, cancelled=True)
     assert following is not None  # or every later call is dropped
-    next_call = later[len(dropped)]
-    served = [pair for pair in waiters_in(records, records.workflow) if pair[0].origin < next_call]
-    await turn.end_cancellation()
-    after = await turn.carry_over(
-        following.after,
-        used=[*marks, *(signal for signal, _ in served)],
-        added=[_keep_end(ended, max([joined, *dropped]))],
-    )
-    sender = Sender(records.claim.holder, has_ended=False)
-    await notify(turn.store, (waiter for _, waiter in served), ended, sender)
-    return Finish(Again(following.input), after, "began again")
+    return await turn.restart(following, ended, _keep_end(ended, max([joined, *dropped])))
 
 
 def _keep_end(ended: Finished[object] | Failed, last_call: str) -> Signal:

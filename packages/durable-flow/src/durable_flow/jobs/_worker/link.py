@@ -45,6 +45,7 @@ from durable_flow.jobs._records.handlers import (
 )
 from durable_flow.jobs._worker.later_calls import follow_run, join_equal_calls
 from durable_flow.runtime._interface.context import with_context
+from durable_flow.runtime._interface.later_runs import has_waiting_key, waiting_calls
 from durable_flow.runtime._interface.turns import (
     Decision,
     Fail,
@@ -58,9 +59,6 @@ from durable_flow.runtime._interface.turns import (
 )
 from durable_flow.runtime.client import status
 from durable_flow.runtime.history import History, read_outcome
-from durable_flow.runtime.history._calls import has_waiting_key, waiting_calls
-from durable_flow.runtime.history._lost_attempts import counted_steps
-from durable_flow.runtime.history._revivals import is_failure_revived, tried_since_revival
 from durable_flow.runtime.history.bad_ends import (
     BadEnd,
     bad_end_key,
@@ -110,12 +108,12 @@ class JobLink(Feature):
         if keys.CANCEL in records:  # it does not run again, so its failure stays the last bad end
             self._is_handled = not delivery.lapses
             return None
-        may_be_unstored = bool(delivery.lapses) and not is_failure_revived(records)
+        may_be_unstored = bool(delivery.lapses) and not self._turn.is_revived
         # A call revives a job for its own run, and not for the one that has failed.
         if may_be_unstored or (self._has_waiting_key and waiting_calls(records)):
             self._is_handled = not may_be_unstored
             return Fail(end.reason, None, error=GiveUp(end.reason))
-        if self._has_waiting_key and tried_since_revival(records):
+        if self._has_waiting_key and self._turn.has_tried_since_revival:
             log.warning(
                 "%s: repeats a failed run with count_lost, for store.revive() or for a delay() "
                 "that has stalled. If the job must never repeat, use key= and not waiting_key=",
@@ -131,14 +129,16 @@ class JobLink(Feature):
         revivals.
         Test: `test_one_revival_suffices_after_a_crash_at_any_write`.
         """
-        if isinstance(decision, Fail) and decision.is_permanent and self._has_counted_steps:
-            await self._turn.reset_attempts(decision.error)
+        turn = self._turn
+        if (
+            isinstance(decision, Fail)
+            and decision.is_permanent
+            and turn.has_run
+            and turn.has_counted_steps
+        ):
+            await turn.reset_attempts(decision.error)
         await self.report(decision)
         return decision
-
-    @property
-    def _has_counted_steps(self) -> bool:
-        return self._turn.has_run and bool(counted_steps(self._records))
 
     async def report(self, decision: Decision) -> None:
         """Starts the handler if the decision is a bad end. Safe to repeat."""

@@ -9,6 +9,7 @@ from datetime import timedelta
 from durable_core.errors import Fenced
 from durable_core.keys import CANCEL
 from durable_flow.jobs._records.notes import AT_CLOSED_LIMIT, CANCELLED_JOB, TRIED
+from durable_flow.runtime._interface.steps import is_of_closed_limit
 from durable_flow.runtime._interface.turns import (
     Decision,
     Fail,
@@ -18,7 +19,6 @@ from durable_flow.runtime._interface.turns import (
     TurnNotes,
     TurnView,
 )
-from durable_flow.runtime._marks import is_of_closed_limit
 
 
 class JobNotes(Feature):

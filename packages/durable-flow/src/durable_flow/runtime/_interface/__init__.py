@@ -12,6 +12,7 @@ flow's version, so these names may change in any release.
 | `context` | the context that a start takes along |
 | `values` | compares a value with its declared type |
 | `records` | the runtime's records that features read |
+| `later_runs` | which run a message with `start=` belongs to |
 | `histories` | `Inspection`, and what else the readers of whole histories need |
 | `operators` | the console's retries and repairs |
 

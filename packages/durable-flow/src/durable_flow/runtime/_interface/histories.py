@@ -28,7 +28,7 @@ lazy from durable_flow.runtime.history.reader._inspected_call import (
     Try,
     first_attempt_key,
 )
-lazy from durable_flow.runtime.history.reader._inspection import Inspection
+lazy from durable_flow.runtime.history.reader._inspection import Inspection, is_of_cancellation
 lazy from durable_flow.runtime.history.reader._streaks import (
     Streak,
     open_streaks,
@@ -48,6 +48,7 @@ __all__ = [  # noqa: RUF022 - by subject
     "answer_keys",  # returns the keys that clients have written
     "end_key",  # returns the key under which a child reports its end
     "read_child_result",  # reads the result in that record
+    "is_of_cancellation",  # returns whether a record is a `cancel`, or says where it has landed
     "is_empty_read",  # returns whether a read has found no message
     "is_of_other_codec",  # returns whether a client with another codec has written a history
     "first_attempt_key",  # returns a key by which a store finds the calls that have failed

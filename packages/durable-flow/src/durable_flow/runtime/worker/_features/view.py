@@ -4,7 +4,8 @@ from collections.abc import Collection, Mapping
 from datetime import datetime
 from typing import Protocol
 
-from durable_core.contract import Durable
+from durable_core.backend.crossings import Sender
+from durable_core.contract import Durable, Failed, Finished
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import execution as execution
@@ -12,10 +13,15 @@ from durable_flow.runtime._engine.children.idle_slots import hand_on_idle_slots
 from durable_flow.runtime._engine.passes import WorkerPass
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
+from durable_flow.runtime._operations.waiters import notify, waiters_in
 from durable_flow.runtime.execution._holds import HoldersNotes, free_ended
+from durable_flow.runtime.history._calls import cancel_marks
 from durable_flow.runtime.history._holds import Held
+from durable_flow.runtime.history._lost_attempts import counted_steps
+from durable_flow.runtime.history._revivals import is_failure_revived, tried_since_revival
 from durable_flow.runtime.history.signals import Signal
-from durable_flow.runtime.worker._endings.decisions import Fail
+from durable_flow.runtime.run import Again
+from durable_flow.runtime.worker._endings.decisions import Fail, Finish
 from durable_flow.runtime.worker._endings.next_run import NextRun, end_cancellation, next_run
 from durable_flow.runtime.worker._settings import WorkerSettings, may_log_messages, queue_of_pass
 from durable_flow.runtime.worker._turn.lease import Lease
@@ -96,6 +102,21 @@ class TurnView:
         assert self._records is not None
         return self._records
 
+    @property
+    def is_revived(self) -> bool:
+        """Whether somebody has asked to retry the workflow's last permanent failure."""
+        return is_failure_revived(self.engines_records)
+
+    @property
+    def has_counted_steps(self) -> bool:
+        """Whether an attempt of a step with `count_lost` has begun."""
+        return bool(counted_steps(self.engines_records))
+
+    @property
+    def has_tried_since_revival(self) -> bool:
+        """Whether such a step, or a child, has run since the last request to retry."""
+        return bool(tried_since_revival(self.engines_records))
+
     def hand_to_pass(self, handover: object) -> None:
         """Leaves an object that the workflow function finds as `handover` of its turn hook."""
         self.engines_records.handover = handover
@@ -109,15 +130,24 @@ class TurnView:
         """Returns the run that a message with `start=` after this entry begins, if there is one."""
         return await next_run(self.engines_records, after)
 
-    async def end_cancellation(self) -> None:
-        """Keeps a cancellation of this run from applying to the next one."""
-        await end_cancellation(self.engines_records)
+    async def restart(
+        self, following: NextRun, ended: Finished[object] | Failed, kept: Signal
+    ) -> Finish:
+        """Returns the decision to begin the next run, in place of the end of this one.
 
-    async def carry_over(
-        self, after: str, *, used: Collection[Signal], added: Collection[Signal]
-    ) -> str | None:
-        """Gives the next run the signals but the `used` ones, and returns the restart's `after`."""
-        return await EarlyAnswers(self.engines_records).carry_over(after, used=used, added=added)
+        The store never gets that end, so this gives it to the waiters from before the next run's
+        message. The next run keeps the unread signals, and gets `kept` as one more.
+        """
+        records = self.engines_records
+        marks = cancel_marks(records)
+        waiters = waiters_in(records, records.workflow)
+        served = [(signal, waiter) for signal, waiter in waiters if signal.origin < following.call]
+        await end_cancellation(records)
+        used = [*marks, *(signal for signal, _ in served)]
+        after = await EarlyAnswers(records).carry_over(following.after, used=used, added=[kept])
+        sender = Sender(records.claim.holder, has_ended=False)
+        await notify(self.store, (waiter for _, waiter in served), ended, sender)
+        return Finish(Again(following.input), after, "began again")
 
     async def hand_on_idle_slots(self) -> None:
         """For a group of children: gives the slots that it no longer needs to another group."""
