@@ -1,7 +1,7 @@
 """The time and memory of `durable copy`, on Linux.
 
-Run `python -m conformance.benchmarks.copying sqlite redis postgres`. The source is filled as in
-`night_shift`.
+Run `python -m conformance.benchmarks.copying sqlite redis postgres`. The source is filled by
+`large_store`.
 """
 
 import argparse
@@ -13,7 +13,7 @@ from datetime import timedelta
 
 import durable_core
 from conformance.benchmarks.datastores import KINDS
-from conformance.benchmarks.night_shift import cpu_of, filled
+from conformance.benchmarks.large_store import cpu_of, filled
 from conformance.benchmarks.tables import format_table
 from durable_conformance import servers
 from durable_core.contract import Roster, offers

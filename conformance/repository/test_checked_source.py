@@ -4,8 +4,6 @@ Such a block has a line like `<!-- wrong: DUR301 -->` above it, with the codes t
 """
 
 import re
-import subprocess
-import sys
 from pathlib import Path
 from textwrap import dedent
 
@@ -62,16 +60,3 @@ def test_the_examples_have_no_finding():
     report = check(set(examples.rglob("*.py")) - set(examples.glob("tests/**/*.py")))
     assert (report.findings, report.errors) == ([], {})
     assert report.workflows > 5
-
-
-@pytest.mark.slow
-def test_the_benchmark_prints_a_row_for_each_shape():
-    command = [
-        sys.executable,
-        "-m",
-        "conformance.benchmarks.checking",
-        "--workflows=20",
-        "--rounds=1",
-    ]
-    _header, _rule, *rows = subprocess.check_output(command, text=True).splitlines()
-    assert len(rows) == 3

@@ -3,8 +3,7 @@
     uv run --with 'celery,dramatiq,huey,procrastinate,oban,pgqueuer[asyncpg]' \\
         python -m conformance.benchmarks.jobs
 
-`cost` measures CPU, throughput and latency. `snapshot` counts the pages that Postgres touches for
-a job while another session keeps a snapshot open. A system that is not installed is left out.
+It measures CPU, throughput and latency. A system that is not installed is left out.
 Rounds are interleaved, and each round of a system has a client, a worker and a server of its own.
 
 A row names the system, its server, and whether the job is a plain or an async function. A worker
@@ -23,7 +22,7 @@ from typing import NamedTuple
 
 from conformance.benchmarks.jobs.client import Client
 from conformance.benchmarks.jobs.job import STARTS_VARIABLE, URL_VARIABLE
-from conformance.benchmarks.jobs.workloads import WORKLOADS
+from conformance.benchmarks.jobs.workloads import measure_cost
 from conformance.benchmarks.tables import format_rounds, format_table
 from durable_conformance import servers
 
@@ -55,20 +54,15 @@ CONTENDERS = {
 }
 
 
-def start_server(
-    kind: str, workload: str
-) -> AbstractContextManager[servers.RedisServer | servers.PostgresServer]:
+def start_server(kind: str) -> AbstractContextManager[servers.RedisServer | servers.PostgresServer]:
     if kind == "redis":
         return servers.redis(appendfsync="everysec")
-    if workload == "cost":
-        return servers.postgres()
-    counting = {"shared_preload_libraries": "pg_stat_statements", "autovacuum": "off"}
-    return servers.postgres(settings=counting)
+    return servers.postgres()
 
 
-def run_round(contender: Contender, workload: str, jobs: int) -> dict[str, float]:
-    with start_server(contender.server, workload) as server, tempfile.NamedTemporaryFile() as file:
-        command = [sys.executable, "-m", _PACKAGE, workload, f"--jobs={jobs}"]
+def run_round(contender: Contender, jobs: int) -> dict[str, float]:
+    with start_server(contender.server) as server, tempfile.NamedTemporaryFile() as file:
+        command = [sys.executable, "-m", _PACKAGE, f"--jobs={jobs}"]
         command += ["--here", contender.module, str(server.pids[0])]
         environment = os.environ | {URL_VARIABLE: server.url, STARTS_VARIABLE: file.name}
         output = subprocess.check_output(command, env=environment, text=True)
@@ -76,11 +70,10 @@ def run_round(contender: Contender, workload: str, jobs: int) -> dict[str, float
     return figures
 
 
-def choose_contenders(workload: str, only: str) -> list[str]:
+def choose_contenders(only: str) -> list[str]:
     names = list[str]()
     for name, contender in CONTENDERS.items():
-        has_workload = workload == "cost" or contender.server == "postgres"
-        if not has_workload or only.lower() not in name.lower():
+        if only.lower() not in name.lower():
             continue
         if importlib.util.find_spec(contender.package):
             names.append(name)
@@ -89,13 +82,13 @@ def choose_contenders(workload: str, only: str) -> list[str]:
     return names
 
 
-def compare(names: list[str], workload: str, rounds: int, jobs: int) -> str:
+def compare(names: list[str], rounds: int, jobs: int) -> str:
     """Returns a table with a row for each system."""
     results = {name: list[dict[str, float]]() for name in names}
     for number in range(1, rounds + 1):
         for name in names:
             print(f"round {number}: {name}", file=sys.stderr)
-            results[name].append(run_round(CONTENDERS[name], workload, jobs))
+            results[name].append(run_round(CONTENDERS[name], jobs))
     titles = list(results[names[0]][0])
     rows = [
         [name, *(format_rounds([figures[title] for figures in results[name]]) for title in titles)]
@@ -108,7 +101,6 @@ def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
-    parser.add_argument("workload", nargs="?", choices=WORKLOADS, default="cost")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--jobs", type=int, default=1_500, help="in a backlog")
     parser.add_argument("--only", default="", help="only the systems with this in their name")
@@ -119,13 +111,13 @@ def main() -> None:
     if options.here:
         module, server = options.here
         with closing(Client(module)) as client:
-            figures = WORKLOADS[options.workload](client, int(server), options.jobs)
+            figures = measure_cost(client, int(server), options.jobs)
         print(json.dumps(figures))
         return
-    names = choose_contenders(options.workload, options.only)
+    names = choose_contenders(options.only)
     if not names:
         parser.error(f"no installed system has {options.only!r} in its name")
-    print(compare(names, options.workload, options.rounds, options.jobs))
+    print(compare(names, options.rounds, options.jobs))
 
 
 if __name__ == "__main__":

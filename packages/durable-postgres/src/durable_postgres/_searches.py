@@ -1,7 +1,7 @@
 """Searches several queues for work in one statement. [QUE-VIEW-WAIT]
 
 Busy queues each get a few of a worker's slots. With a statement for each queue, a job on 14 queues
-took 1.75 times the CPU of one on a single queue, in `conformance.benchmarks.queues`.
+took 1.75 times the CPU of one on a single queue.
 """
 
 import asyncio

@@ -1,24 +1,10 @@
-"""What an operator waits for among 300 000 workflows.
+"""Fills a store: a worker brings a workflow into each state, and the database copies those."""
 
-Run `python -m conformance.benchmarks.night_shift sqlite` (or postgres, redis).
-
-It lets a worker bring one workflow into each state, has the store copy those, and asks each
-question of `docs/how-to/cli.md` with the `durable` command. Beside the time stand the CPU
-seconds of the command and of the server, which a busy machine does not change much. The search by
-tag is also timed without the start of a process. With `--keep`, it then waits, so that more can be
-asked.
-"""
-
-import argparse
 import asyncio
 import os
 import re
-import resource
 import sqlite3
-import subprocess
-import sys
 import tempfile
-import time
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from datetime import timedelta
@@ -28,13 +14,10 @@ from typing import cast
 import psycopg
 
 import durable_core
-import durable_flow.runtime
 from durable_conformance import servers
 from durable_conformance.servers import Resp
 from durable_core import GiveUp, Retry
-from durable_flow.limit import Limit
 from durable_flow.runtime import Run, Worker, start
-from durable_flow.schedule import schedule
 
 PER_MILLE: Mapping[str, int] = {
     "order": 902,
@@ -44,35 +27,7 @@ PER_MILLE: Mapping[str, int] = {
     "sync": 3,
     "ship": 1,
 }
-QUESTIONS: Mapping[str, Sequence[str]] = {
-    "What is stuck, and what is each waiting for?": ["list", "--stuck"],
-    "Why did this one fail?": ["show", "import/1"],
-    "How many run now, and how many a minute?": ["stats"],
-    "What did the last quarter of an hour break?": ["list", "--group", "--since", "15m"],
-    "Which failed with ConnectionError since then?": [
-        "list",
-        "--reason",
-        "ConnectionError",
-        "--since",
-        "15m",
-    ],
-    "Does the store keep what it acknowledged?": ["doctor"],
-    "What changed last?": ["list"],
-    "Which failed?": ["list", "--failed"],
-    "Which have a rare tag?": ["list", "--tag", "customer=42"],
-    "Which have a tag that most have?": ["list", "--tag", "region=eu"],
-    "Which have both?": ["list", "--tag", "region=eu", "--tag", "customer=42"],
-    "Which have this in their id?": ["list", "--contains", "arcel/7"],
-    "Which wait in one queue?": ["list", "--queue", "gpu"],
-    "Does each queue have a worker?": ["queues"],
-    "When do the schedules run?": ["schedules"],
-    "Who holds a slot, and who waits?": ["limits"],
-    "How far are the children of this one?": ["tree", "batch/1"],
-    "Run them again": ["revive", "--reason", "ConnectionError", "--since", "15m", "--yes"],
-    "Remove what finished some hours ago": ["sweep", "--older", "{oldest}s", "--yes"],
-}
 TABLES = ("workflow_checkpoint", "workflow_claim", "workflow_queue", "workflow_tag")
-FEW = 20  # children, schedules, tagged workflows, and steps under a limit
 NEW = ":body || '/' || (n * 2654435761 % 4294967296)"  # ids in no order, and none twice
 TIMES = {"at", "due", "look", "began", "ended", "failed", "moved", "seen"}
 COPY_REDIS = """
@@ -140,36 +95,6 @@ async def sync(run: Run) -> str:
 async def give_up(run: Run) -> str:
     await run.step("read", done)
     raise GiveUp("ConnectionError: smtp.shop.example:587 refused the connection")
-
-
-async def batch(run: Run) -> None:
-    async with asyncio.TaskGroup() as group:
-        for number in range(FEW):
-            group.create_task(run.child(f"parcel {number}", f"parcel/{number}", returns=object))
-
-
-async def parcel(run: Run) -> str:
-    return await run.step("label", done, limit=Limit("printer", per_minute=FEW // 2))
-
-
-async def add_the_rare(url: str) -> None:
-    """Adds a tree whose children share a limit, schedules, and tagged workflows in a queue."""
-    async with durable_core.open(url, queue="rare") as store:
-        await start(store, "batch/1")
-        for number in range(FEW):
-            await schedule(store, f"batch/{number}x", "0 8 1 1 *")
-            tags = {"region": "eu", "customer": "42"}
-            await start(store, f"train/{number}", queue="gpu", tags=tags)
-        await Worker(store).settle({"batch": batch, "parcel": parcel})
-
-
-async def time_tag_search(url: str) -> None:
-    """Prints how long the store alone needs for each search by tag."""
-    async with durable_core.open(url) as store:
-        for tags in {"customer": "42"}, {"region": "eu"}, {"region": "eu", "customer": "42"}:
-            began = time.perf_counter()
-            found = await durable_flow.runtime.workflows(store, tags=tags, limit=50)
-            print(f"    {time.perf_counter() - began:.3f} s for {len(found)} with {tags}")
 
 
 async def one_of_each(url: str) -> None:
@@ -284,54 +209,3 @@ def cpu_of(pids: Sequence[int]) -> float:
         except FileNotFoundError:  # it has ended since
             pass
     return ticks / os.sysconf("SC_CLK_TCK")
-
-
-def ask(url: str, arguments: Sequence[str], server: Callable[[], float]) -> str:
-    """Asks one question, prints its cost, and gives the answer."""
-    began, before, served = (
-        time.perf_counter(),
-        resource.getrusage(resource.RUSAGE_CHILDREN),
-        server(),
-    )
-    command = [sys.executable, "-m", "durable_console", *arguments]
-    answer = subprocess.run(
-        command, env={**os.environ, "DURABLE_URL": url}, capture_output=True, text=True
-    )
-    took, after = time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN)
-    used = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-    print(
-        f"    {took:.2f} s; CPU {used:.2f} s in the command, {server() - served:.2f} s in the "
-        "server"
-    )
-    return answer.stdout + answer.stderr
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(
-        description="The questions of a night shift, among many workflows."
-    )
-    parser.add_argument("store", choices=["sqlite", "postgres", "redis"])
-    parser.add_argument("--workflows", type=int, default=300_000)
-    parser.add_argument(
-        "--keep", action="store_true", help="wait at the end, and leave the store there"
-    )
-    options = parser.parse_args()
-    with filled(options.store, options.workflows) as (url, server):
-        asyncio.run(add_the_rare(url))
-        print("Search by tag, in the store")
-        asyncio.run(time_tag_search(url))
-        for question, arguments in QUESTIONS.items():
-            command = [part.format(oldest=options.workflows // 20) for part in arguments]
-            print(f"\n{question}\n  $ durable {' '.join(command)}", flush=True)
-            lines = ask(url, command, server).splitlines()
-            print(
-                "\n".join(f"    {line[:150]}" for line in lines[:8])
-                + ("\n    …" if len(lines) > 8 else ""),
-                flush=True,
-            )
-        if options.keep:
-            input(f"\n{url}: Enter ends it. ")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,1 +1,0 @@
-"""What blocking code and ORM steps cost on Postgres."""

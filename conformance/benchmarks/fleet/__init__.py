@@ -1,1 +1,0 @@
-"""What several workers and a distant server cost."""

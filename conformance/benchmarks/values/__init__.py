@@ -1,1 +1,0 @@
-"""What a realistic value costs on each path, beside the converters of Temporal and DBOS."""
