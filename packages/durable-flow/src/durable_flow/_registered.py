@@ -4,12 +4,14 @@ The runtime imports no feature, and knows only this table. So a worker handles t
 feature whatever the application has imported, and a process that only sends loads none of this.
 """
 
+from durable_core.keys import SCHEDULE
+
 WITH_WORKER = (
     "durable_flow.runtime.worker._features.holds:REGISTRATION",
     "durable_flow.runtime.worker._features.closed_limits:REGISTRATION",
     "durable_flow.jobs._worker.registration:REGISTRATION",
     "durable_flow.entities._worker:REGISTRATION",
-    "durable_flow.runtime.worker._features.scheduled_runs:REGISTRATION",
+    "durable_flow.schedule._worker:REGISTRATION",
 )
 """The `Registration` of each feature, which a worker imports when it starts.
 
@@ -18,3 +20,12 @@ Features that are picked at the same point of a turn act in this order at each o
 
 KINDS = {"entity": "durable_flow.entities._kinds:KINDS"}
 """For a key in the note of a start: the `Kind` that each value of that key stands for."""
+
+DELAYS_RETRY = ("durable_flow.schedule._client:has_schedule",)
+"""Functions that return whether a feature decides when the retry of a failed workflow begins.
+
+`revive` then leaves a record in the workflow, by which the feature tells a retry from a crash.
+"""
+
+AFTER_DELETE = {SCHEDULE: "durable_flow.schedule._client:delete_memo"}
+"""For the ids with a prefix: the function that deletes what a feature keeps under another id."""

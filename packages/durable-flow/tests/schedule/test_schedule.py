@@ -13,7 +13,7 @@ from durable_conformance.testing import ManualClock, crash_everywhere
 from durable_flow.runtime import Again, Run, cancel, start
 from durable_flow.runtime.worker import Worker
 from durable_flow.schedule import Missed, Plan, State, pause, schedule
-from durable_flow.schedule._operations import turns_of
+from durable_flow.schedule._worker import Turns
 
 BERLIN = ZoneInfo("Europe/Berlin")
 HOUR = timedelta(hours=1)
@@ -155,6 +155,6 @@ async def test_schedule_survives_every_crash() -> None:
     """RUN-SCHEDULE: a turn starts the same run again, which does no harm."""
     begun = State(Plan("0 3 * * *", "Europe/Berlin", "each"), datetime(2024, 1, 3, 2, tzinfo=UTC))
     survived = await crash_everywhere(
-        turns_of(MemoryDurable(), str), value=begun, workflow="schedule:nightly"
+        Turns(MemoryDurable(), str), value=begun, workflow="schedule:nightly"
     )
     assert isinstance(survived.value, Again)

@@ -9,8 +9,8 @@ from durable_conformance.testing import Messages, crash_everywhere
 from durable_core import Cancelled, NotAsked
 from durable_flow.runtime import Run, delete, start, workflows
 from durable_flow.schedule import Plan, State, backfill, pause, resume, schedule, schedules, trigger
-from durable_flow.schedule._operations import turns_of
 from durable_flow.schedule._state import Change
+from durable_flow.schedule._worker import Turns
 
 MINUTE = timedelta(minutes=1)
 
@@ -141,7 +141,7 @@ async def test_bad_arguments_are_refused_by_name():
 @pytest.mark.parametrize("overlap", ["skip", "queue", "cancel"])
 async def test_a_round_with_a_policy_survives_every_crash(overlap):
     shop = Hourly()
-    turn = turns_of(shop.store, lambda _: shop.job)
+    turn = Turns(shop.store, lambda _: shop.job)
     state = State(Plan("0 * * * *", "UTC", "last", overlap), shop.zero, paused=True)
     answers = {"change": Messages(Change(trigger=shop.zero))}
     await crash_everywhere(turn, answers, value=state, workflow="schedule:job", ignore=[shop])

@@ -1,6 +1,6 @@
 """The keys that flow chooses for runs.
 
-Those of jobs and schedules sort by time, by which the console finds the latest. A *cursor* is a
+Those of jobs sort by time, by which the console finds the latest. A *cursor* is a
 text that sorts after the keys of earlier times, and before all others.
 """
 
@@ -38,33 +38,6 @@ def _time_bits(nanoseconds: int) -> int:
     milliseconds, rest = divmod(nanoseconds, 1_000_000)
     fraction = rest * 4096 // 1_000_000  # RFC 9562, section 6.2, method 3
     return (milliseconds << 16 | _VERSION | fraction) << 64
-
-
-# Schedules
-
-
-def run_id(name: str, due: datetime) -> str:
-    """Returns the id of a schedule's run."""
-    return f"{name}/{due.isoformat()}"
-
-
-def due_time(name: str, workflow: str) -> datetime | None:
-    """Returns the time in a `run_id`, or `None` for another id."""
-    try:
-        due = datetime.fromisoformat(workflow.removeprefix(f"{name}/"))
-    except ValueError:
-        return None
-    return due if due.tzinfo is not None else None
-
-
-def scheduled_cursor(moment: datetime) -> str:
-    """Returns the cursor of a moment among the keys of a schedule in the moment's time zone."""
-    return f"{moment:%Y-%m-%dT%H:%M:%S}"
-
-
-def offset_in_id(due: datetime) -> str:
-    """Returns the offset from UTC with which the `run_id` of a moment ends."""
-    return due.isoformat(timespec="seconds")[len("2000-01-01T00:00:00") :]
 
 
 # `start_next`

@@ -12,9 +12,9 @@ from itertools import islice
 
 from durable_core import Catalog, Durable
 from durable_core.contract import offers
-from durable_flow._history.ids import run_id
 from durable_flow.schedule._overlap import Span, exists, listed_runs
 from durable_flow.schedule._plan import MOST_COUNTED, Backlog
+from durable_flow.schedule._records import run_id
 
 STOPPED_NOTHING = "stopped nothing: no backfill had a run left to start"
 

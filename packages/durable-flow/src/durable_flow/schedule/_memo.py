@@ -13,8 +13,8 @@ from datetime import timedelta
 from durable_core import Durable, NotParsed
 from durable_core.contract import Streams, offers
 from durable_flow.runtime import client
-from durable_flow.runtime.history._schedules import memo_id
 from durable_flow.schedule._reading import latest_state
+from durable_flow.schedule._records import memo_id
 from durable_flow.schedule._state import State
 
 _LOCKED_FOR = timedelta(seconds=30)  # at most, if the writer dies

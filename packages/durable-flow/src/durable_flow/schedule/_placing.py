@@ -13,7 +13,6 @@ from durable_core.engines.stores import prefers
 from durable_core.keys import INPUT, SCHEDULE
 from durable_flow.runtime import status
 from durable_flow.runtime.events import log
-from durable_flow.runtime.history._schedules import memo_id
 from durable_flow.runtime.history._start_checks import describe_start, starter_of
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.schedule._memo import read_memo
@@ -22,6 +21,7 @@ from durable_flow.schedule._overlap import exists, find_open_run
 from durable_flow.schedule._plan import Plan, times
 from durable_flow.schedule._priority import set_priority
 from durable_flow.schedule._reading import latest_state, state_to_resume
+from durable_flow.schedule._records import memo_id
 from durable_flow.schedule._state import State
 
 

@@ -10,9 +10,9 @@ from durable_core import Durable, NotParsed
 from durable_core.contract import Written
 from durable_core.keys import INBOX, INPUT, SCHEDULE
 from durable_core.parsing import parsed
-from durable_flow._history.ids import due_time
 from durable_flow.schedule._overlap import Span, find_open_run, joined
 from durable_flow.schedule._plan import Backlog, problem_with, runs_to_start
+from durable_flow.schedule._records import due_time
 from durable_flow.schedule._state import Change, State, unsealed
 
 type Request = Literal["pause", "resume", "trigger", "backfill", "stop"]

@@ -6,10 +6,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import sys
 from collections.abc import Sequence
 from datetime import datetime, timedelta
-from pathlib import Path
 
 import pytest
 from polling import until
@@ -33,7 +31,6 @@ from durable_flow.runtime.events import (
 )
 from durable_flow.runtime.worker import Retry, Worker
 from durable_flow.runtime.worker._controls import end_for_restart
-from durable_flow.runtime.worker._features.scheduled_runs import function_of_schedules
 from durable_flow.runtime.worker._loop.outage import Outage
 
 ZERO = timedelta(0)
@@ -495,62 +492,6 @@ async def test_work_unknown_leaves_the_reason_of_a_failure() -> None:
     failure = await durable.failure("order/1")
     assert failure is not None
     assert failure.reason == "ConnectionError: the bank is down"
-
-
-@pytest.mark.parametrize(
-    ("point", "says"),
-    [
-        ("nights:made", ""),
-        (
-            "",
-            "schedules need the package durable-flow: install it here from the repository, "
-            "not from PyPI",
-        ),
-        (
-            "lost:made",
-            "schedules are left to other workers, because lost:made cannot be imported: "
-            "ModuleNotFoundError: No module named 'lost'",
-        ),
-    ],
-)
-async def test_work_unknown_schedules_have_the_body_that_a_distribution_brings(
-    point: str,
-    says: str,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    """RUN-WORK-UNKNOWN: without it, or when it is broken, they are left to others, and the log says
-    why.
-    """
-    info = tmp_path / "durable_flow-9.0.dist-info"  # found before the one that is really here
-    info.mkdir()
-    (info / "METADATA").write_text("Metadata-Version: 2.1\nName: durable-flow\nVersion: 9.0\n")
-    (info / "entry_points.txt").write_text(
-        f"[durable.bodies]\nschedule = {point}\n" if point else ""
-    )
-    (tmp_path / "nights.py").write_text(
-        "def made(store, body_of):\n"
-        "    async def turn(run):\n"
-        "        return [body_of(workflow) is not None for workflow in ('job/1', 'new/1')]\n"
-        "    return turn\n"
-    )
-    monkeypatch.setattr(sys, "path", [str(tmp_path), *sys.path])
-    function_of_schedules.cache_clear()
-    durable = MemoryDurable(clock=ManualClock())
-    for name in "ab":
-        await start(durable, f"schedule:{name}")
-    await start(durable, "job/1")
-    await Worker(durable).settle({"job": quick})
-    function_of_schedules.cache_clear()
-    assert isinstance(await result(durable, "job/1"), Finished)
-    assert await result(durable, "schedule:b") == (None if says else Finished([True, False]))
-    said = [
-        record.getMessage()
-        for record in caplog.records
-        if record.getMessage().startswith("schedules ")
-    ]
-    assert said == ([says] if says else [])
 
 
 async def test_work_unknown_a_worker_that_begins_has_at_once_what_others_put_off() -> None:

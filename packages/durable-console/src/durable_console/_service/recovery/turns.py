@@ -7,7 +7,7 @@ from durable_core.contract import Catalog, Listed, offers
 from durable_core.engines.records import command_line
 from durable_flow._recovery.families import Families
 from durable_flow.runtime import status
-from durable_flow.runtime.history._schedules import schedule_name_of
+lazy from durable_flow.schedule._records import schedule_name_of
 
 
 async def add_advice(families: Families, one: Listed, recovery: Recovery) -> None:

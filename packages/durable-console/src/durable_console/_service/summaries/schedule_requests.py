@@ -10,10 +10,10 @@ from durable_console._service.status.obstacles import Conditions, Obstacle
 from durable_console._service.text.formatting import count, grouped, relative
 from durable_core import Store
 from durable_core.contract import Listed
-from durable_flow._history.ids import due_time
 from durable_flow._timeline.status import ended_at
 from durable_flow.runtime import status
 lazy from durable_flow.schedule import BackfillCount, Scheduled
+lazy from durable_flow.schedule._records import due_time
 
 
 class Statement(NamedTuple):

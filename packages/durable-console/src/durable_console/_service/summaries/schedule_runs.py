@@ -13,9 +13,9 @@ from durable_console._service.reading.search import WorkflowFilter
 from durable_console._service.text.prefixes import common_prefix
 from durable_core import Store
 from durable_core.contract import Listed
-from durable_flow._history.ids import due_time, offset_in_id, run_id, scheduled_cursor
 from durable_flow.runtime import status
 lazy from durable_flow.schedule import Scheduled
+lazy from durable_flow.schedule._records import due_time, offset_in_id, run_id, scheduled_cursor
 
 _PAGE = 40
 _MOST_READS = 24

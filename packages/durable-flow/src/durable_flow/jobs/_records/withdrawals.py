@@ -9,17 +9,17 @@ from durable_flow.jobs._records.snoozes import has_snoozed
 from durable_flow.runtime._interface.later_runs import has_waiting_key
 from durable_flow.runtime._interface.records import cancel_reason
 from durable_flow.runtime.history import History, parent_of
-from durable_flow.runtime.history._schedules import ADMITTED
 from durable_flow.runtime.history.bad_ends import count_bad_ends
 from durable_flow.runtime.history.reasons import JOB_STEP
 lazy from durable_flow.runtime._interface.histories import is_of_cancellation
+lazy from durable_flow.schedule._records import ADMITTED
 
 WITHDRAWN = "withdrawn before it began"
 """The reason of the cancellation that withdraws a job."""
 WAITING_KEY_IS_FREE = "its waiting key is free, so enqueue it again"
 
 _OF_DELAY = (keys.CLOCK + WOKEN, keys.SLEEP + DELAY)
-_OF_WAITING = (ADMITTED, DECLARED, keys.LIFE, keys.INBOX, keys.PARENT)
+_OF_WAITING = (DECLARED, keys.LIFE, keys.INBOX, keys.PARENT)
 _OF_ATTEMPTS = (keys.ATTEMPT, keys.CHECKPOINT, TRIED)  # among the markers under `life:`
 
 
@@ -36,7 +36,7 @@ def may_have_begun(records: History) -> bool:
 
 
 def _is_of_waiting(key: str) -> bool:
-    if key == keys.INPUT or key in _OF_DELAY or is_of_cancellation(key):
+    if key == keys.INPUT or key in _OF_DELAY or key.startswith(ADMITTED) or is_of_cancellation(key):
         return True
     return key.startswith(_OF_WAITING) and not key.startswith(_OF_ATTEMPTS)
 

@@ -10,13 +10,15 @@ Clauses: [RUN-STEP-LOST-REVIVE]
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
+from pkgutil import resolve_name
 from typing import Literal
 
 from durable_core import keys
 from durable_core.contract import Checkpointer, Durable, Failed
 from durable_core.engines.stores import can_read, load_at_least
-from durable_core.engines.values import is_dict, is_list
+from durable_core.engines.values import is_list
 from durable_core.errors import NotParsed
+from durable_flow._registered import DELAYS_RETRY
 from durable_flow.runtime import history
 from durable_flow.runtime._operations.store_calls import send_to_engine
 from durable_flow.runtime.history._lost_attempts import unfinished_counted_steps
@@ -26,7 +28,6 @@ from durable_flow.runtime.history._revivals import (
     revivable_children,
     revival_request,
 )
-from durable_flow.runtime.history._schedules import schedule_name_of
 from durable_flow.runtime.history.bad_ends import open_bad_end
 
 
@@ -64,13 +65,10 @@ def _has_failed_child(records: Mapping[str, object]) -> bool:
     )
 
 
-async def _has_schedule(checkpointer: Checkpointer, workflow: str) -> bool:
-    """Returns whether a workflow is a run of a schedule, which decides when a retry begins."""
-    if (name := schedule_name_of(workflow)) is None:
-        return False
-    with suppress(NotParsed):  # as in `needs_revive`
-        records = await load_at_least(checkpointer, keys.SCHEDULE + name, [keys.INPUT])
-        return is_dict(records.get(keys.INPUT))
+async def _does_feature_delay_retry(checkpointer: Checkpointer, workflow: str) -> bool:
+    for path in DELAYS_RETRY:
+        if await resolve_name(path)(checkpointer, workflow):
+            return True
     return False
 
 
@@ -97,6 +95,6 @@ async def note_revival(durable: Durable, workflow: str, at: datetime | None = No
         records = await checkpointer.load(workflow)
         is_needed = _is_failure_kept_after_crash(records) or _has_failed_child(records)
     is_needed = is_needed or await needs_revive(checkpointer, workflow)
-    is_needed = is_needed or await _has_schedule(checkpointer, workflow)
+    is_needed = is_needed or await _does_feature_delay_retry(checkpointer, workflow)
     if is_needed and isinstance(await durable.result(workflow), Failed):
         await send_to_engine(durable, workflow, *revival_request(records, at))

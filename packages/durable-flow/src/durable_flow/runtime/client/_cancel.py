@@ -7,6 +7,7 @@
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import timedelta
+from pkgutil import resolve_name
 from typing import cast
 
 from durable_core import keys
@@ -27,6 +28,7 @@ from durable_core.contract import (
 )
 from durable_core.engines.stores import can_schedule, excerpts_of, prefers
 from durable_core.errors import NotAsked, NotParsed
+from durable_flow._registered import AFTER_DELETE
 from durable_flow.runtime._operations.ended_holders import free_above, free_if_ended
 from durable_flow.runtime._operations.family import (
     PARENT_DELETED,
@@ -46,7 +48,6 @@ from durable_flow.runtime.history._deadlines import OVERDUE, is_cancelled_only_b
 from durable_flow.runtime.history._holds import open_holds
 from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._records import CANCEL_MARK
-from durable_flow.runtime.history._schedules import memo_id
 from durable_flow.runtime.history.messages import replies_of
 from durable_flow.runtime.history.reasons import JOB_STEP
 from durable_flow.runtime.history.signals import Signal
@@ -254,8 +255,9 @@ async def delete[E](durable: Durable[E], workflow: str, /) -> int:
         if parent and had_failed:  # [RUN-REVIVED-GONE]
             await wake_parent(durable, parent)
     await _delete_replies(durable, workflow)
-    if workflow.startswith(keys.SCHEDULE):  # so that it begins anew
-        await durable.delete(memo_id(workflow))
+    for prefix, path in AFTER_DELETE.items():
+        if workflow.startswith(prefix):
+            await resolve_name(path)(durable, workflow)
     return count
 
 

@@ -23,7 +23,6 @@ from durable_flow.runtime.history._reads import noted_before_wait
 from durable_flow.runtime.history._records import format_1_keys
 from durable_flow.runtime.history._results import RESULT_PREFIXES, progress_keys, result_keys
 from durable_flow.runtime.history._revivals import REVIVED
-from durable_flow.runtime.history._schedules import ADMITTED
 from durable_flow.runtime.history._snoozes import END_SNOOZE
 from durable_flow.runtime.history.bad_ends import _BAD_END  # pyright: ignore[reportPrivateUsage]
 from durable_flow.runtime.history.signals import signals_in
@@ -45,7 +44,6 @@ _NEVER_COPIED = (
     GIVE_UP,
     DISMISSED,
     REVIVED,
-    ADMITTED,
     END_SNOOZE,
 )
 # plain names in data format 1

@@ -6,7 +6,7 @@ from django.db.models.signals import post_migrate
 from durable_core import Store, keys
 from durable_flow.django._client import client
 from durable_flow.django._settings import configuration, is_in_memory
-from durable_flow.runtime.history._schedules import memo_id
+from durable_flow.schedule._records import memo_id
 from durable_flow.workflows._numbered import counter_of_run
 
 

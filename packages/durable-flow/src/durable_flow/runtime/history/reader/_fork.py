@@ -22,17 +22,19 @@ from durable_flow.runtime.history.reader._fork_signals import keep_pending_signa
 
 
 class LayerMarkers(NamedTuple):
-    """The prefixes of the markers that a layer above the runtime has for its blocks of calls.
+    """The prefixes of the records that features add to a history, such as those of a saga's blocks.
 
     Attributes:
         block_end: Copied if it precedes the fork point.
         step_begun: Followed by the name of a step, and copied only with that step's result.
         uncopied: Never copied, although they look like steps of data format 1.
+        requests: Sent to the workflow from outside, and never copied.
     """
 
     block_end: str
     step_begun: str
     uncopied: tuple[str, ...]
+    requests: tuple[str, ...]
 
 
 def records_of_fork(
@@ -144,8 +146,8 @@ def _candidate_keys(
 
 def _is_copied(key: str, taken: Mapping[str, object], layer: LayerMarkers) -> bool:
     """Returns whether a key before the cut is copied. [CKP-KEY-RESERVED]"""
-    if key.startswith(
-        layer.step_begun
-    ):  # or no cancellation would keep the fork from running that step
+    if key.startswith(layer.requests):
+        return False
+    if key.startswith(layer.step_begun):  # or the fork would run that step even if it is cancelled
         return has_result(taken, key.removeprefix(layer.step_begun))
     return key.startswith(layer.block_end) or is_copied_by_fork(key, taken)

@@ -11,7 +11,6 @@ features that it uses. The other functions here serve where no feature has been 
 | `direct_turn` | lets a feature do a workflow's work without a pass |
 | `parent` | reports the end of a child |
 | `groups` | hands on the idle slots of `run.children` |
-| `scheduled_runs` | finds the function of a schedule, and holds back its retried runs |
 | `holds` | frees the slots of `run.hold` |
 | `closed_limits` | retries without end at a `Limit` of 0 |
 """

@@ -3,30 +3,63 @@
 from collections.abc import Callable
 from datetime import timedelta
 from functools import cache, partial
-from typing import Protocol, cast
+from typing import cast
 
-from durable_core import Retry, keys
+from durable_core import Cancelled, Retry, keys
 from durable_core.contract import Durable, Wait
-from durable_core.engines.failures import log, reason_of
 from durable_core.errors import DurableError
-from durable_flow.runtime.history._schedules import SCHEDULES_TURN, admission_key, schedule_name_of
+from durable_flow.context._step_contexts import without_step_contexts
+from durable_flow.runtime import Again, Run
+from durable_flow.runtime.events import log
 from durable_flow.runtime.hooks.note import Notes
 from durable_flow.runtime.worker._endings.decisions import Pause
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.registration import Registration
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
-from durable_flow.runtime.worker._settings import WorkerSettings, WorkflowFunction
+from durable_flow.runtime.worker._settings import WorkerSettings
+from durable_flow.schedule._memo import note_cancellation
+from durable_flow.schedule._overlap import Retry as RetriedRun
+from durable_flow.schedule._records import SCHEDULES_TURN, admission_key, schedule_name_of
+from durable_flow.schedule._retries import ask_for_turn
+from durable_flow.schedule._round import Round
 
 _ASK_AGAIN = timedelta(minutes=1)
 _LONGEST_IN_OUTAGE = timedelta(seconds=15)
 
 
-class _Schedules(Protocol):
-    """The workflow function of all schedules."""
+class Turns[E]:
+    """The workflow function of all schedules.
 
-    async def holds_back(self, schedule: str, workflow: str, key: str, /) -> bool:
-        """Returns whether a run has to wait until its schedule sends a record with that key."""
-        ...
+    `find(id)` returns the worker's function for an id, or `None`.
+    """
+
+    def __init__(self, durable: Durable[E], find: Callable[[str], object]) -> None:
+        self._durable = durable
+        self._find = find
+
+    async def __call__(self, run: Run[E]) -> Again[object]:
+        """Runs one round."""
+        name = run.workflow.removeprefix(keys.SCHEDULE)
+        function = self._find(f"{name}/")
+        if function is None:
+            _say_unknown(run.workflow, name.partition("/")[0])
+        with without_step_contexts():
+            try:
+                state = await Round(self._durable, run, function).next_state()
+            except Cancelled:
+                await run.step("memo", note_cancellation, self._durable, run.workflow, retry=None)
+                raise
+        return Again(state.to_store())
+
+
+@cache  # once is enough
+def _say_unknown(schedule: str, name: str) -> None:
+    """Logs now, and not at the first run, that this worker cannot run a schedule's target."""
+    log.warning(
+        "%s: this worker has no function called %r, and leaves what the schedule starts to others",
+        schedule,
+        name,
+    )
 
 
 class ScheduledRun(Feature):
@@ -43,11 +76,9 @@ class ScheduledRun(Feature):
         if keys.CANCEL in records:  # a cleanup does not wait
             return None
         key = admission_key(records)
-        if key is None or key in records or (make := function_of_schedules()) is None:
+        if key is None or key in records:
             return None
-        # as the entry point promises
-        schedules = cast("_Schedules", make(self._store, _find_nothing))
-        ask = partial(schedules.holds_back, self._schedule, records.workflow, key)
+        ask = partial(ask_for_turn, self._store, self._schedule, RetriedRun(records.workflow, key))
         if not await records.claim.insist(None, ask):
             await records.note(key, None)  # or a later policy could stop the run halfway
             return None
@@ -55,7 +86,7 @@ class ScheduledRun(Feature):
         return Pause(due, (Wait("time", SCHEDULES_TURN, due),), "sleeping")
 
 
-def backoff_in_outage(
+def _backoff_in_outage(
     settings: WorkerSettings, failures: int, error: BaseException | None, workflow: str
 ) -> timedelta | None:
     """Returns the delay of a schedule whose store may be unavailable, and otherwise `None`.
@@ -75,38 +106,8 @@ def _may_be_outage(error: BaseException | None) -> bool:
     return not isinstance(error, (DurableError, ValueError, TypeError))
 
 
-def function_for[E](
-    store: Durable[E], _workflow: str, find: Callable[[str], object]
-) -> WorkflowFunction[E] | None:
-    """Returns the workflow function of all schedules, if it is installed."""
-    make = function_of_schedules()
-    if make is None:
-        return None
-    return cast("WorkflowFunction[E]", make(store, find))  # as the entry point promises
-
-
-def _find_nothing(_workflow: str) -> None:
-    return None
-
-
-@cache
-def function_of_schedules() -> Callable[..., object] | None:
-    """Returns the factory of the function that runs schedules, or logs once the missing part."""
-    from importlib.metadata import entry_points  # most workers never meet a schedule
-
-    why = "need the package durable-flow: install it here from the repository, not from PyPI"
-    for point in entry_points(group="durable.bodies", name="schedule"):
-        try:
-            factory: Callable[..., object] = point.load()
-        except Exception as error:  # the worker's other workflows are not affected
-            why = (
-                f"are left to other workers, because {point.value} cannot be imported: "
-                f"{reason_of(error)}"
-            )
-        else:
-            return factory
-    log.warning("schedules %s", why)
-    return None
+def _function_for[E](store: Durable[E], _workflow: str, find: Callable[[str], object]) -> Turns[E]:
+    return Turns(store, find)
 
 
 def _pick(turn: TurnView, notes: TurnNotes) -> ScheduledRun | None:
@@ -115,5 +116,5 @@ def _pick(turn: TurnView, notes: TurnNotes) -> ScheduledRun | None:
 
 
 REGISTRATION = Registration(
-    route_by_prefix=(keys.SCHEDULE, function_for), pick_by_name=_pick, backoff=backoff_in_outage
+    route_by_prefix=(keys.SCHEDULE, _function_for), pick_by_name=_pick, backoff=_backoff_in_outage
 )

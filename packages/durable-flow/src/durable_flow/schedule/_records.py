@@ -1,6 +1,10 @@
-"""What the runtime has to know of schedules, which `durable_flow.schedule` implements."""
+"""What a schedule stores outside its own history: the ids of its runs, and the like.
+
+Jobs, forks and the console read these too. `_state` has the input and the messages of a schedule.
+"""
 
 import re
+from datetime import datetime
 
 from durable_core import keys
 from durable_core.engines.records import History
@@ -18,10 +22,40 @@ SCHEDULES_TURN = "its turn in the schedule"
 _MEMO = "durable:memo/"
 
 
+# The ids of runs, which sort by time
+
+
+def run_id(name: str, due: datetime) -> str:
+    """Returns the id of a schedule's run."""
+    return f"{name}/{due.isoformat()}"
+
+
 def schedule_name_of(workflow: str) -> str | None:
     """Returns the name of the schedule whose run would have an id, or `None` for another id."""
     name, _, key = workflow.rpartition("/")
     return name if name and SCHEDULED_KEY.fullmatch(key) else None
+
+
+def due_time(name: str, workflow: str) -> datetime | None:
+    """Returns the time in a `run_id`, or `None` for another id."""
+    try:
+        due = datetime.fromisoformat(workflow.removeprefix(f"{name}/"))
+    except ValueError:
+        return None
+    return due if due.tzinfo is not None else None
+
+
+def scheduled_cursor(moment: datetime) -> str:
+    """Returns a text that sorts between the keys before and from a moment, in its time zone."""
+    return f"{moment:%Y-%m-%dT%H:%M:%S}"
+
+
+def offset_in_id(due: datetime) -> str:
+    """Returns the offset from UTC with which the `run_id` of a moment ends."""
+    return due.isoformat(timespec="seconds")[len("2000-01-01T00:00:00") :]
+
+
+# Retried runs
 
 
 def admission_key(records: History) -> str | None:
@@ -36,6 +70,9 @@ def admission_key(records: History) -> str | None:
     return None
 
 
+# Cancelled schedules
+
+
 def memo_id(schedule: str) -> str:
-    """Returns the id under which a schedule keeps what has to outlast its records."""
+    """Returns the id under which a cancelled schedule keeps its state, to outlast its records."""
     return _MEMO + schedule.removeprefix(keys.SCHEDULE)
