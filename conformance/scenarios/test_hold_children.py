@@ -11,7 +11,7 @@ from durable_core import Cancelled, Finished, GiveUp
 from durable_flow import workflow
 from durable_flow.limit import Limit
 from durable_flow.runtime import Run, Worker, delete, result, signal, start
-from durable_flow.runtime._operations.held_children import kept_for
+from durable_flow.runtime._holds.children import kept_for
 
 pytestmark = pytest.mark.slow
 

@@ -90,7 +90,7 @@ async def test_the_last_waiter_is_woken_when_the_slot_is_free(durable, fate, cac
 async def test_a_free_slot_passes_over_waiters_that_no_worker_runs(durable, monkeypatch, waiter):
     """RUN-STEP-ABSENT: with the store's own timers alone, the last one would sleep for minutes."""
     monkeypatch.setattr("durable_flow.limit._slots._PATIENCE", timedelta(seconds=0.1))
-    monkeypatch.setattr("durable_flow.runtime._operations.holds._PATIENCE", timedelta(seconds=0.1))
+    monkeypatch.setattr("durable_flow.runtime._holds.slots._PATIENCE", timedelta(seconds=0.1))
 
     async def holder(run: Run) -> None:
         async with run.hold("gpu", GPU):

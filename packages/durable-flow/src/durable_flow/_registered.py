@@ -7,7 +7,7 @@ feature whatever the application has imported, and a process that only sends loa
 from durable_core.keys import SCHEDULE
 
 WITH_WORKER = (
-    "durable_flow.runtime.worker._features.holds:REGISTRATION",
+    "durable_flow.limit._worker:REGISTRATION",
     "durable_flow.runtime.worker._features.closed_limits:REGISTRATION",
     "durable_flow.jobs._worker.registration:REGISTRATION",
     "durable_flow.entities._worker:REGISTRATION",

@@ -9,8 +9,8 @@ from hold_bench import HOUR, LOCK, MINUTE, Shop
 from durable_core import Cancelled, Failed, Finished, GiveUp
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
+from durable_flow.limit._worker import Holds
 from durable_flow.runtime import Again, Run, cancel, delete, revive, signal
-from durable_flow.runtime.worker._features.holds import Holds
 
 
 def add_region(shop):

@@ -12,10 +12,10 @@ from durable_core import GiveUp
 from durable_core.contract import Pass, Slot
 from durable_core.errors import Fenced
 from durable_flow.limit import Limit
+from durable_flow.limit._worker import Holds
 from durable_flow.runtime import Run, start, status
-from durable_flow.runtime._operations import ended_holders
+from durable_flow.runtime._holds import ended
 from durable_flow.runtime.execution.limits import free_abandoned
-from durable_flow.runtime.worker._features.holds import Holds
 
 
 async def look_for_abandoned(shop):
@@ -71,7 +71,7 @@ async def test_a_slot_that_another_waiter_has_just_freed_is_logged_once(shop, mo
 
     await shop.start("other/1")
     await shop.store.delete("other/1")
-    monkeypatch.setattr(ended_holders, "close_bequest", after_another_waiter)
+    monkeypatch.setattr(ended, "close_bequest", after_another_waiter)
     await look_for_abandoned(shop)
     assert caplog.text.count("had ended, and still held") == 1
 
@@ -84,7 +84,7 @@ async def test_a_waiter_checks_a_limited_number_of_holders_at_a_time(shop, monke
         async with run.hold("lock", Limit("shelf", at_once=3)):
             await run.awaiting("go", bool)
 
-    monkeypatch.setattr(ended_holders, "_MOST_CHECKED", 2)
+    monkeypatch.setattr(ended, "_MOST_CHECKED", 2)
     for number in range(3):
         await shop.start(f"order/{number}")
         await shop.store.delete(f"order/{number}")

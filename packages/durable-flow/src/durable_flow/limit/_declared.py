@@ -6,8 +6,8 @@ from typing import Never, cast
 
 from durable_core.contract import KeptSlots, offers
 from durable_core.errors import Misconfigured, shortened
-from durable_flow._history.limits import DECLARED
 from durable_flow.limit._limit import Limit
+from durable_flow.limit._records import DECLARED
 from durable_flow.runtime import Run
 from durable_flow.runtime.events import log
 

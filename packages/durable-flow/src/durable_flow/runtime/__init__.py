@@ -13,6 +13,7 @@ The modules, each of which imports only those above it:
 | `_values/` | checks answers and arguments by their declared types |
 | `history/` | how starts, signals, children, cancellations and the rest are stored |
 | `_operations/` | operations on a store that the client, the engine and the worker share |
+| `_holds/` | the slots of limits that a workflow keeps from pass to pass |
 | `client/` | what applications call: `start`, `signal`, `cancel`, `result` |
 | `_engine/` | runs one pass of a workflow |
 | `run/` | what workflows and their steps call: `Run`, `checkpoint` |

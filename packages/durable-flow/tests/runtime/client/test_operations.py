@@ -10,12 +10,13 @@ from durable_core import Finished, SizeLimits, keys
 from durable_core.codec import set_limits
 from durable_core.errors import Misconfigured, NotParsed
 from durable_flow.runtime import history, start
-from durable_flow.runtime._operations import family, held_children, holds, waiters
-from durable_flow.runtime.execution.limits import free_abandoned
+from durable_flow.runtime._holds import children, slots
+from durable_flow.runtime._operations import family, waiters
+from durable_flow.runtime.execution.limits import Held, free_abandoned
 from durable_flow.runtime.history.signals import Signal
 
 UNREADABLE = NotParsed("child/1", "input", "", "it has another codec")
-HELD = holds.Held("lock", "stock", 1, 1)
+HELD = Held("lock", "stock", 1, 1)
 
 
 @pytest.fixture
@@ -57,7 +58,7 @@ async def test_a_child_whose_cleanup_has_failed_stays_failed_and_its_children_en
     await start_child(store, "middle/1")
     await family.cancel_child(store, "middle/1", "unwanted")
     assert await is_cancelled(store, "child/1")
-    assert await held_children.has_failed(store, "middle/1")
+    assert await children.has_failed(store, "middle/1")
 
 
 async def test_an_unreadable_child_does_not_keep_its_parent_from_ending(unreadable):
@@ -67,12 +68,12 @@ async def test_an_unreadable_child_does_not_keep_its_parent_from_ending(unreadab
 
 async def test_an_unreadable_workflow_keeps_no_slot_taken_for_children(unreadable):
     """RUN-HOLD-CHILDREN"""
-    assert not await held_children.is_still_held(unreadable, "stock", mock.Mock(), ["child/1"])
-    assert await held_children.children_in_store(unreadable, "child/1") == []
+    assert not await children.is_still_held(unreadable, "stock", mock.Mock(), ["child/1"])
+    assert await children.children_in_store(unreadable, "child/1") == []
 
 
 async def test_a_holder_with_an_unreadable_result_has_not_failed(unreadable):
-    assert await held_children.has_failed(unreadable, "child/1") is False
+    assert await children.has_failed(unreadable, "child/1") is False
 
 
 def test_a_child_whose_end_is_unreadable_may_have_left_children():
@@ -81,13 +82,13 @@ def test_a_child_whose_end_is_unreadable_may_have_left_children():
             raise UNREADABLE
 
     records = Undecodable.fromkeys([keys.STARTING + "child/1", keys.ENDED + "child/1"])
-    assert held_children.open_children(records) == ["child/1"]
+    assert children.open_children(records) == ["child/1"]
 
 
 async def test_a_store_that_keeps_no_slots_has_none_to_free():
     store = mock.AsyncMock(spec=["withdraw"])
-    assert await holds.slots_of(store, "order/1", HELD) == []
-    await holds.free(store, mock.Mock(), HELD, stays_in_line=False)
+    assert await slots.slots_of(store, "order/1", HELD) == []
+    await slots.free(store, mock.Mock(), HELD, stays_in_line=False)
     await free_abandoned(store, mock.Mock(), HELD.slot)
     assert store.mock_calls == []
 

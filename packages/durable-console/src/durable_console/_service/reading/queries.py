@@ -28,16 +28,16 @@ from durable_core.contract import (
 from durable_core.engines.records import shell_option, signal_of
 from durable_core.engines.values import without_metadata
 from durable_core.errors import Misconfigured
-from durable_flow._history.limits import period_of, split_size, without_suffix
 from durable_flow.entities._records.seen import is_idle_line
 from durable_flow.inputs import parse_time
 from durable_flow.inputs._answers import read_typed
 from durable_flow.inputs._stored_forms import to_store
+from durable_flow.limit._records import period_of, split_size, without_suffix
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import client as client
 from durable_flow.runtime import result, status
-from durable_flow.runtime._operations.held_children import kept_for
+from durable_flow.runtime._holds.children import kept_for
 from durable_flow.runtime.client._result import unparsed
 
 LATE = timedelta(minutes=1)

@@ -10,11 +10,11 @@ from durable_console._service.reading.concurrency import together
 from durable_console._service.text.formatting import grouped
 from durable_core import NotParsed, Store
 from durable_core.contract import KeptSlots, LimitSeen, Listed, WaitList, Written, offers
-from durable_flow._history.limits import without_suffix
 from durable_flow._timeline.status import read_history
 from durable_flow._timeline.waits import running_steps
+from durable_flow.limit._records import without_suffix
 from durable_flow.runtime import status
-from durable_flow.runtime.history._holds import Held, hold_key, open_holds
+from durable_flow.runtime._holds.records import Held, hold_key, open_holds
 
 _MOST_LIMITS = 1_000  # that are searched for the slot of a running step
 _MOST_HOLDERS = 500  # workflows that are read for a list of limits

@@ -18,7 +18,7 @@ from durable_console._service.text.formatting import count, grouped
 from durable_core import Store
 from durable_core.contract import LimitSeen, Listed, WaitList, offers
 from durable_core.engines.records import command_line, shell_option
-from durable_flow._history.limits import period_of
+from durable_flow.limit._records import period_of
 from durable_flow.runtime.history._traces import POSTPONED
 
 type Kind = Literal["paused", "no worker", "unknown name", "full", "limit"]

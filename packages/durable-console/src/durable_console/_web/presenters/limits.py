@@ -8,8 +8,8 @@ from durable_console._service.reading import queries
 from durable_console._service.status.holdings import Holdings, describe_resizing, sizes_of, slots_of
 from durable_console._web.presenters.shortlist import Shortlist
 from durable_core.contract import LimitSeen
-from durable_flow._history.limits import period_of, without_suffix
 from durable_flow._timeline.wording import is_named_step
+from durable_flow.limit._records import period_of, without_suffix
 
 _MOST_RUNS = 20  # of each list
 

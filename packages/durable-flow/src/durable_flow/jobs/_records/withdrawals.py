@@ -1,11 +1,11 @@
 """Whether the records of a job show that it has begun, was withdrawn, or can run again."""
 
 from durable_core import keys
-from durable_flow._history.limits import DECLARED
 from durable_flow.jobs._records.catch_ups import has_waited_in_function
 from durable_flow.jobs._records.forms import DELAY, WOKEN
 from durable_flow.jobs._records.notes import CANCELLED_JOB, TRIED
 from durable_flow.jobs._records.snoozes import has_snoozed
+from durable_flow.limit._records import DECLARED
 from durable_flow.runtime._interface.later_runs import has_waiting_key
 from durable_flow.runtime._interface.records import cancel_reason
 from durable_flow.runtime.history import History, parent_of

@@ -1,7 +1,7 @@
 """What an operator does to a workflow through the console, beyond the public client."""
 
+lazy from durable_flow.runtime._holds.children import kept_for
 lazy from durable_flow.runtime._operations.family import is_left_over, repeat_report
-lazy from durable_flow.runtime._operations.held_children import kept_for
 lazy from durable_flow.runtime._operations.retry_checks import (
     deciding_parent,
     force_held,

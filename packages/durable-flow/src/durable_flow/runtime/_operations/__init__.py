@@ -10,8 +10,5 @@
 | `carrying` | knows the running attempt, and the context that a start takes along |
 | `family` | cancels the children of a workflow |
 | `waiters` | finds and notifies the workflows that wait for the end of another |
-| `holds` | frees the slots of `run.hold` |
-| `held_children` | finds the children for which a failed or deleted holder keeps its slot |
-| `ended_holders` | frees the slots that holders have left behind |
 | `size_limits` | finds the limits of a store, and counts what an inbox holds |
 """

@@ -29,14 +29,15 @@ from durable_core.contract import (
 from durable_core.engines.stores import can_schedule, excerpts_of, prefers
 from durable_core.errors import NotAsked, NotParsed
 from durable_flow._registered import AFTER_DELETE
-from durable_flow.runtime._operations.ended_holders import free_above, free_if_ended
+from durable_flow.runtime._holds.children import bequeath
+from durable_flow.runtime._holds.ended import free_above, free_if_ended
+from durable_flow.runtime._holds.records import open_holds
 from durable_flow.runtime._operations.family import (
     PARENT_DELETED,
     cancel_children_of,
     report_end,
     wake_parent,
 )
-from durable_flow.runtime._operations.held_children import bequeath
 from durable_flow.runtime._operations.simulated import refuse_real_store
 from durable_flow.runtime._operations.waiters import notify_waiters, waiters_in, with_saga_of
 from durable_flow.runtime.client._inbox_limit import last_records
@@ -45,7 +46,6 @@ from durable_flow.runtime.history import RecordedFailure, parent_of
 from durable_flow.runtime.history._calls import JOINED_READ, calls_in, last_cancelled
 from durable_flow.runtime.history._cancellation import DISMISSED, give_up_key
 from durable_flow.runtime.history._deadlines import OVERDUE, is_cancelled_only_by_deadline
-from durable_flow.runtime.history._holds import open_holds
 from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._records import CANCEL_MARK
 from durable_flow.runtime.history.messages import replies_of

@@ -6,7 +6,7 @@ from typing import Never
 from durable_core.contract import Wait
 from durable_flow.runtime._claim import Claim
 from durable_flow.runtime._engine.suspension import Call
-from durable_flow.runtime._hold_slots import HoldSlots
+from durable_flow.runtime._holds.of_pass import HoldSlots
 from durable_flow.runtime.history import History
 from durable_flow.runtime.hooks.gate import Guard
 from durable_flow.runtime.run import Run

@@ -18,8 +18,8 @@ from durable_core.errors import Fenced
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.added.ahead import calls_in
 from durable_flow.runtime._engine.passes import ActivePass
-from durable_flow.runtime._operations import holds
-from durable_flow.runtime.history._holds import Held, open_holds
+from durable_flow.runtime._holds import slots
+from durable_flow.runtime._holds.records import Held, open_holds
 from durable_flow.runtime.hooks.note import Notes
 
 
@@ -48,9 +48,9 @@ async def free_all(store: object, records: HoldersNotes, kept: Collection[Held] 
     # Test: `test_a_worker_that_dies_between_two_slots_leaves_no_deadlock`.
     for held in reversed(unfreed):
         if held in kept:
-            await holds.leave_line(store, claim.holder.workflow, held)
+            await slots.leave_line(store, claim.holder.workflow, held)
         else:
-            await holds.free(store, claim.holder, held, stays_in_line=False)
+            await slots.free(store, claim.holder, held, stays_in_line=False)
 
 
 async def free_ended(active: ActivePass, *, has_failed: bool = False) -> None:
@@ -96,7 +96,7 @@ async def _free_unreached(active: ActivePass, *, has_failed: bool) -> None:
                     "Put the new block behind `run.patched`, and then wake the workflow",
                 )
             if not stays_in_line:
-                await holds.leave_line(claim.store, claim.holder.workflow, held)
+                await slots.leave_line(claim.store, claim.holder.workflow, held)
             continue
         if lies_ahead and held.key in records:
             log.warning(
@@ -106,5 +106,5 @@ async def _free_unreached(active: ActivePass, *, has_failed: bool) -> None:
                 held.key,
                 held.limit,
             )
-        await holds.free(claim.store, claim.holder, held, stays_in_line=stays_in_line)
+        await slots.free(claim.store, claim.holder, held, stays_in_line=stays_in_line)
         await records.note(keys.LEFT + held.name, None)

@@ -5,9 +5,9 @@
 
 from durable_flow.runtime._claim import Claim
 from durable_flow.runtime._engine.suspension import Call
-from durable_flow.runtime._operations.ended_holders import free_abandoned
+from durable_flow.runtime._holds.ended import free_abandoned
+from durable_flow.runtime._holds.records import Held
 from durable_flow.runtime.execution._guarded import GuardedPass
-from durable_flow.runtime.history._holds import Held
 from durable_flow.runtime.hooks.gate import Entrance, Guard, Limiting
 
 __all__ = [

@@ -42,7 +42,8 @@ from durable_flow.runtime._engine.names import Route
 from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.results import read_child_result
 from durable_flow.runtime._engine.suspension import Call
-from durable_flow.runtime._hold_slots import as_enclosing
+from durable_flow.runtime._holds.of_pass import as_enclosing
+from durable_flow.runtime._holds.records import note_for_child
 from durable_flow.runtime._introspection.uncancellable import until_done
 from durable_flow.runtime._operations.carrying import context_within
 from durable_flow.runtime._operations.details import with_noted_details
@@ -62,7 +63,6 @@ from durable_flow.runtime.history._children import (
     starting_link,
 )
 from durable_flow.runtime.history._context import with_context
-from durable_flow.runtime.history._holds import note_for_child
 from durable_flow.runtime.history.starts import StartNote, start_note
 
 _IN_CLEANUP = object()  # in place of an end: the id is not free yet

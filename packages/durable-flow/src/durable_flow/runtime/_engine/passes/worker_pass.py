@@ -20,8 +20,8 @@ from durable_flow.runtime._engine.cancellation.ways_on import WaysOn
 from durable_flow.runtime._engine.passes.active_pass import ActivePass
 from durable_flow.runtime._engine.passes.head_start import HeadStart
 from durable_flow.runtime._engine.steps.attempt import StepAttempt
-from durable_flow.runtime._hold_slots import as_enclosing
-from durable_flow.runtime.history._holds import Held
+from durable_flow.runtime._holds.of_pass import as_enclosing
+from durable_flow.runtime._holds.records import Held
 from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._refusals import Refusal
 from durable_flow.runtime.history.signals import Signal

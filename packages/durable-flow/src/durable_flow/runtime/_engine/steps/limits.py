@@ -21,7 +21,7 @@ from durable_core.contract import Recorded, Wait, Withdrawals, offers
 from durable_core.errors import Fenced
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.suspension import Call, Calls
-from durable_flow.runtime.history._holds import open_holds
+from durable_flow.runtime._holds.records import open_holds
 from durable_flow.runtime.hooks.gate import Entrance, Limiting
 
 

@@ -11,8 +11,6 @@ features that it uses. The other functions here serve where no feature has been 
 | `direct_turn` | lets a feature do a workflow's work without a pass |
 | `parent` | reports the end of a child |
 | `groups` | hands on the idle slots of `run.children` |
-| `holds` | frees the slots of `run.hold` |
-| `closed_limits` | retries without end at a `Limit` of 0 |
 """
 
 from collections.abc import Mapping

@@ -13,10 +13,10 @@ from durable_flow.runtime._engine.children.idle_slots import hand_on_idle_slots
 from durable_flow.runtime._engine.passes import WorkerPass
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._engine.waits.early_answers import EarlyAnswers
+from durable_flow.runtime._holds.records import Held
 from durable_flow.runtime._operations.waiters import notify, waiters_in
 from durable_flow.runtime.execution._holds import HoldersNotes, free_ended
 from durable_flow.runtime.history._calls import cancel_marks
-from durable_flow.runtime.history._holds import Held
 from durable_flow.runtime.history._lost_attempts import counted_steps
 from durable_flow.runtime.history._revivals import is_failure_revived, tried_since_revival
 from durable_flow.runtime.history.signals import Signal

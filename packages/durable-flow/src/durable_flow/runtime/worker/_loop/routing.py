@@ -312,7 +312,7 @@ def by_name[E](functions: WorkflowFunctions[E]) -> Mapping[str, WorkflowFunction
 async def _run_group[E](run: Run[E]) -> list[object]:
     """The function of the workflows among which `Run.children` divides the items."""
     active = run._pass  # pyright: ignore[reportPrivateUsage]
-    if INPUT not in active.records:  # a bequest that `cancel` has woken: see `held_children`
+    if INPUT not in active.records:  # a bequest that `cancel` has woken: see `_holds.children`
         return []
     return await active.patterns.group()
 

@@ -13,11 +13,11 @@ from durable_core.keys import PARENT, STARTED, WAIT_LISTS
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import execution as execution
-from durable_flow.runtime._operations.ended_holders import free_above, free_if_ended
-from durable_flow.runtime._operations.held_children import bequeath, is_still_held, open_children
-from durable_flow.runtime._operations.holds import slots_of
+from durable_flow.runtime._holds.children import bequeath, is_still_held, open_children
+from durable_flow.runtime._holds.ended import free_above, free_if_ended
+from durable_flow.runtime._holds.records import Held, open_holds
+from durable_flow.runtime._holds.slots import slots_of
 from durable_flow.runtime.execution._holds import free_all
-from durable_flow.runtime.history._holds import Held, open_holds
 from durable_flow.runtime.run import Again
 from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Finish, HandBack
 from durable_flow.runtime.worker._features.feature import Feature

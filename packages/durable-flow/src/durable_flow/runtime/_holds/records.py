@@ -1,7 +1,7 @@
 """How the slots that a workflow keeps are noted, and the wait lists of its steps. [RUN-HOLD-ENDS]
 
 A *hold* lasts from `life:hold:<name>`, which precedes the request for a slot, until
-`life:left:<name>`. A fork copies neither. `durable_flow.runtime._operations.holds` frees the slots.
+`life:left:<name>`. A fork copies neither. `durable_flow.runtime._holds.slots` frees the slots.
 """
 
 from collections.abc import Iterable, Sequence
@@ -48,6 +48,9 @@ class Held:
     def slot(self) -> Slot:
         """The slot to ask the store for."""
         return Slot(self.limit, self.name, self.most, _FOREVER)
+
+
+Held.__module__ = "durable_core._operations.holds"  # stored pickles name this path
 
 
 def hold_key(held: Held) -> str:

@@ -1,6 +1,6 @@
 """The slots of `run.hold` in one pass: their markers, and the requests to the store.
 
-It needs only the note hook. `durable_flow.runtime._operations.holds` says what a block and a hold
+It needs only the note hook. `durable_flow.runtime._holds.slots` says what a block and a hold
 are.
 """
 
@@ -9,8 +9,8 @@ from typing import Protocol
 
 from durable_core import keys
 from durable_core.contract import Slot, offers
-from durable_flow.runtime._operations import holds
-from durable_flow.runtime.history._holds import (
+from durable_flow.runtime._holds import slots
+from durable_flow.runtime._holds.records import (
     Held,
     held_in,
     hold_key,
@@ -45,19 +45,19 @@ class HoldSlots:
     async def has_slot(self, held: Held) -> bool:
         """Asks the store whether a hold has the slot."""
         claim = self._notes.claim
-        read = partial(holds.slots_of, claim.store, claim.holder.workflow, held)
+        read = partial(slots.slots_of, claim.store, claim.holder.workflow, held)
         return any(slot.token >= held.token for slot in await claim.insist(None, read))
 
     async def leave_line(self, held: Held) -> None:
         """Removes the workflow from the wait list of a hold."""
         claim = self._notes.claim
-        leave = partial(holds.leave_line, claim.store, claim.holder.workflow, held)
+        leave = partial(slots.leave_line, claim.store, claim.holder.workflow, held)
         await claim.insist(None, leave)
 
     async def free(self, held: Held, *, stays_in_line: bool) -> None:
         """Frees the slot of a hold, and records the release."""
         claim = self._notes.claim
-        free = partial(holds.free, claim.store, claim.holder, held, stays_in_line=stays_in_line)
+        free = partial(slots.free, claim.store, claim.holder, held, stays_in_line=stays_in_line)
         if claim.window_left <= 0 or claim.spent:  # another pass may be inside the block
             await claim.ready(self._notes.checkpointer, held.key, None)
         await claim.insist(None, free)

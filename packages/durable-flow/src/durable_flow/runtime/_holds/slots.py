@@ -17,7 +17,7 @@ limit.
 from datetime import timedelta
 
 from durable_core.contract import KeptSlot, KeptSlots, Pass, Slot, WaitList, Withdrawals, offers
-from durable_flow.runtime.history._holds import Held
+from durable_flow.runtime._holds.records import Held
 
 _PATIENCE = timedelta(seconds=10)  # for how long a free slot is kept for a waiter that was woken
 
@@ -55,6 +55,3 @@ async def wake_next(store: object, holder: Pass, slot: Slot) -> None:
     """Wakes the waiters for whom a slot is free."""
     if offers(store, WaitList):  # without one the waiters poll
         await store.vacate(holder, [slot], _PATIENCE)
-
-
-Held.__module__ = "durable_core._operations.holds"  # stored pickles name this path

@@ -14,15 +14,15 @@ from durable_core.contract import Durable, KeptSlot, KeptSlots, Pass, Slot, offe
 from durable_core.engines.failures import log
 from durable_core.engines.stores import load_at_least
 from durable_core.errors import NotParsed
-from durable_flow.runtime._operations.held_children import (
+from durable_flow.runtime._holds.children import (
     close_bequest,
     has_failed,
     is_still_held_after_failure,
     waits_for,
 )
-from durable_flow.runtime._operations.holds import slots_of, wake_next
+from durable_flow.runtime._holds.records import Held, held_in, holds_above
+from durable_flow.runtime._holds.slots import slots_of, wake_next
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history._holds import Held, held_in, holds_above
 
 _BRIEF_CLAIM = timedelta(seconds=10)
 _MOST_CHECKED = 100  # holders, by one waiter at a time

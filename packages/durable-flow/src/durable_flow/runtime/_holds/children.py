@@ -22,15 +22,15 @@ from durable_core import keys
 from durable_core.contract import Durable, Failed, KeptSlot
 from durable_core.errors import NotParsed
 from durable_flow.runtime import history
-from durable_flow.runtime._operations.holds import slots_of
-from durable_flow.runtime.history._children import noted_children
-from durable_flow.runtime.history._holds import (
+from durable_flow.runtime._holds.records import (
     BEQUEATHED,
     Held,
     holds_above,
     noted_lists,
     open_holds,
 )
+from durable_flow.runtime._holds.slots import slots_of
+from durable_flow.runtime.history._children import noted_children
 
 _BEQUEST = f"{keys.GROUP}/bequest/"  # how its id begins, which is among `OWN_WORKFLOWS`
 
