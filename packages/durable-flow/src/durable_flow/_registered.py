@@ -8,7 +8,6 @@ from durable_core.keys import SCHEDULE
 
 WITH_WORKER = (
     "durable_flow.limit._worker:REGISTRATION",
-    "durable_flow.runtime.worker._features.closed_limits:REGISTRATION",
     "durable_flow.jobs._worker.registration:REGISTRATION",
     "durable_flow.entities._worker:REGISTRATION",
     "durable_flow.schedule._worker:REGISTRATION",

@@ -1,28 +1,36 @@
-"""Frees the slots of `run.hold` when a turn ends. [RUN-HOLD-ENDS] [RUN-HOLD-LEAVE]
+"""The worker's side of limits: frees the slots of `run.hold`, and retries at a `Limit` of 0.
 
-The slots are freed before the store gets the decision. Afterwards a crash would leave the slots
-behind, and a revived workflow could be relying on the slots.
+The slots are freed before the store gets the turn's decision. Afterwards a crash would leave them
+behind, and a revived workflow could be relying on them. [RUN-HOLD-ENDS] [RUN-HOLD-LEAVE]
+
+[RUN-WORK-CLOSED-LIMIT] A workflow that raises the error of a `Limit` of 0 is tried again after
+    20 to 40 seconds, without end and without using up an attempt, because the number may change.
+    That does not hold for a `Limit` that a step function makes, or for a job that is cancelled.
 """
 
 import asyncio
 from contextlib import suppress
+from datetime import timedelta
 
+from durable_core import Retry
 from durable_core.contract import Durable
 from durable_core.errors import DurableError, Fenced, Unread
 from durable_core.keys import PARENT, STARTED, WAIT_LISTS
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow.runtime import execution as execution
-from durable_flow.runtime._holds.children import bequeath, is_still_held, open_children
+from durable_flow.runtime._holds.children import (
+    bequeath,
+    holds_kept_by_children,
+)
 from durable_flow.runtime._holds.ended import free_above, free_if_ended
 from durable_flow.runtime._holds.records import Held, open_holds
-from durable_flow.runtime._holds.slots import slots_of
+from durable_flow.runtime._marks import is_of_closed_limit
 from durable_flow.runtime.execution._holds import free_all
 from durable_flow.runtime.run import Again
 from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Finish, HandBack
 from durable_flow.runtime.worker._features.feature import Feature
 from durable_flow.runtime.worker._features.registration import Chore, Registration
 from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
+
+_AT_CLOSED_LIMIT = Retry(first=timedelta(seconds=40))
 
 
 class Holds(Feature):
@@ -61,7 +69,7 @@ class Holds(Feature):
             await _free_after(accepted, self._turn.store, records)
 
 
-async def free_while_running(turn: TurnView) -> None:
+async def _free_while_running(turn: TurnView) -> None:
     """Frees the slots of the blocks that a running pass has left."""
     if turn.has_ended_holds:
         with suppress(Exception, Fenced):  # the next call or the pause frees them otherwise
@@ -80,16 +88,11 @@ def _is_bad_end(decision: Decision | None) -> bool:
 
 async def _kept_for_children(turn: TurnView, records: TurnNotes) -> list[Held]:
     """Returns the holds that outlast a workflow's bad end. [RUN-HOLD-CHILDREN]"""
-    if not records.hold_markers or not (children := open_children(records)):
+    if not records.hold_markers:
         return []
-    store = turn.store
-    kept: list[Held] = []
-    for held in open_holds(records, records.hold_markers):
-        if turn.has_left(held):
-            continue
-        slots = await slots_of(store, records.workflow, held)
-        kept += [held for slot in slots if await is_still_held(store, held.limit, slot, children)]
-    return kept
+    holds = open_holds(records, records.hold_markers)
+    entered = (held for held in holds if not turn.has_left(held))
+    return await holds_kept_by_children(turn.store, records.workflow, records, entered)
 
 
 async def _refuse_if_unread(finish: Finish, records: TurnNotes) -> None:
@@ -140,7 +143,13 @@ def _pick(turn: TurnView, _ending: str) -> Holds | None:
 
 
 def _chore_of(turn: TurnView) -> Chore | None:
-    return free_while_running(turn) if turn.has_ended_holds else None
+    return _free_while_running(turn) if turn.has_ended_holds else None
 
 
-REGISTRATION = Registration(chore=_chore_of, pick_at_end=_pick)
+def _backoff_at_closed_limit(
+    _settings: object, _failures: int, error: BaseException | None, _workflow: str
+) -> timedelta | None:
+    return _AT_CLOSED_LIMIT.delay(1) if is_of_closed_limit(error) else None
+
+
+REGISTRATION = Registration(chore=_chore_of, backoff=_backoff_at_closed_limit, pick_at_end=_pick)

@@ -55,6 +55,20 @@ def _has_ended_with_family(records: history.History, end: str) -> bool:
     return False
 
 
+async def holds_kept_by_children(
+    store: Durable, workflow: str, records: history.History, holds: Iterable[Held]
+) -> list[Held]:
+    """Returns those of a workflow's holds whose slots its children keep taken."""
+    if not (children := open_children(records)):
+        return []
+    return [
+        held
+        for held in holds
+        for slot in await slots_of(store, workflow, held)
+        if await is_still_held(store, held.limit, slot, children)
+    ]
+
+
 async def is_still_held(
     store: Durable, limit: str, slot: KeptSlot, children: Iterable[str]
 ) -> bool:
