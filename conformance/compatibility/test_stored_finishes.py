@@ -5,8 +5,8 @@ from conformance.compatibility.cases import cases_of
 from conformance.compatibility.finishes import Shop
 from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_core import Finished
-from durable_flow._history.finishes import finishes_in
-from durable_flow._history.sagas import noted_open
+from durable_flow._saga.finish_records import finishes_in
+from durable_flow._saga.records import noted_open
 from durable_flow.runtime import Worker, cancel, signal
 
 APPROVED, WITHDRAWN = finishes.BEFORE

@@ -5,7 +5,7 @@ from conformance.compatibility.cases import cases_of
 from conformance.compatibility.keepers import Shop
 from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_core import Finished
-from durable_flow._history.sagas import left_out_in, open_undos
+from durable_flow._saga.records import left_out_in, open_undos
 from durable_flow.runtime import Worker, cancel, result, revive, send, signal
 
 

@@ -26,7 +26,7 @@ FUNCTIONS = {
 }
 SOURCES = ("durable_core", "durable_flow.runtime")  # of both kinds of names
 
-OF_SAGAS = ("durable_flow/_saga/", "durable_flow/saga.py", "durable_flow/_history/sagas.py")
+OF_SAGAS = ("durable_flow/_saga/", "durable_flow/saga.py")
 ALLOWED = {
     # `crash_everywhere` edits the order
     "testing/_order_records.py": {"ORDER"},

@@ -10,8 +10,8 @@ from polling import until
 import durable_core
 from conformance.scenarios.copying.support import MINUTE, NOW, copy
 from durable_core import Finished, GiveUp, Retry
-from durable_flow._history.finishes import finishes_in
-from durable_flow._history.sagas import decisions_in, left_out_in, open_undos
+from durable_flow._saga.finish_records import finishes_in
+from durable_flow._saga.records import decisions_in, left_out_in, open_undos
 from durable_flow.runtime import Worker, cancel, result, revive, signal, start, status
 from durable_flow.saga import Saga, Undone
 

@@ -13,7 +13,7 @@ from durable_conformance.memory import Memory, MemoryDurable
 from durable_conformance.testing import ManualClock
 from durable_core import keys
 from durable_core.contract import Listed
-from durable_flow._history.sagas import STOPPING, UNDONE
+from durable_flow._saga.records import STOPPING, UNDONE
 from durable_flow.runtime import history, workflows
 
 _VARYING = re.compile(r"[0-9a-f]{16,}|(?<=[:/])\d+|(?<=pass )\d+")

@@ -66,7 +66,7 @@ async def gauge(store):
 @pytest.fixture(params=["short history", "long history"])
 def any_history(request, monkeypatch):
     if request.param == "long history":
-        monkeypatch.setattr("durable_flow._history.streaks._MOST_RECORDS", 2)
+        monkeypatch.setattr("durable_flow._timeline.streaks._MOST_RECORDS", 2)
 
 
 @pytest.mark.usefixtures("any_history")

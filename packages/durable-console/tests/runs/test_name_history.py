@@ -16,8 +16,8 @@ from durable_console._service.reading.known_names import known_names
 from durable_console._service.run_history import runs
 from durable_console._service.run_history.runs import read_name_history
 from durable_core import GiveUp
-from durable_flow._history.ids import new_key
 from durable_flow.blocking import BlockingClient
+from durable_flow.jobs._records.ids import new_key
 from durable_flow.runtime import Run, Worker, cancel, start
 from durable_flow.schedule import schedule
 

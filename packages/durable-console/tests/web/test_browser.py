@@ -19,7 +19,7 @@ import durable_flow.runtime
 import little_shop
 from browser import MISSING, Browser
 from durable_console._service.run_history import run_search
-from durable_flow._history.ids import new_key
+from durable_flow.jobs._records.ids import new_key
 from durable_flow.runtime import Worker, start, start_many
 
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)

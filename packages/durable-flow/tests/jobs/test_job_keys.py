@@ -12,8 +12,8 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished, Retry
 from durable_core.errors import Misconfigured
-from durable_flow._history.ids import new_key
 from durable_flow.jobs import current_job
+from durable_flow.jobs._records.ids import new_key
 from durable_flow.limit import Limit
 from durable_flow.runtime import Worker
 

@@ -9,8 +9,8 @@ from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
 from durable_core import Cancelled, Finished, GiveUp, StepFailed
-from durable_flow._history.finishes import BEGUN, BLOCKED, Finish, finishes_in
-from durable_flow._history.sagas import BEFORE_FINISH, CANCEL_UNDOES
+from durable_flow._saga.finish_records import BEGUN, BLOCKED, Finish, finishes_in
+from durable_flow._saga.records import BEFORE_FINISH, CANCEL_UNDOES
 from durable_flow.fork import fork
 from durable_flow.limit import Limit
 from durable_flow.runtime import Worker, cancel, signal, start

@@ -10,7 +10,7 @@ from timed_world import in_virtual_time, seconds
 from durable_conformance.testing import simulate
 from durable_core import Finished, GiveUp, Retry, StepFailed
 from durable_flow import BlockingRun, Run, workflow
-from durable_flow._history.finishes import BEGUN, finishes_in
+from durable_flow._saga.finish_records import BEGUN, finishes_in
 from durable_flow._saga.finishing import Finishing
 from durable_flow.limit import Limit
 from durable_flow.runtime import cancel, start

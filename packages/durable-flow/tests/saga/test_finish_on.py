@@ -13,7 +13,7 @@ from timed_world import in_virtual_time, seconds
 from durable_conformance.testing import crash_everywhere, simulate
 from durable_core import Finished, GiveUp, Retry, StepFailed
 from durable_flow import BlockingRun, Run, workflow
-from durable_flow._history.finishes import finishes_in
+from durable_flow._saga.finish_records import finishes_in
 from durable_flow.runtime import cancel, revive, signal
 from durable_flow.saga import Saga, Undone
 

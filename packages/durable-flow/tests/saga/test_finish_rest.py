@@ -11,7 +11,7 @@ from timed_world import in_virtual_time, seconds
 
 from durable_core import Failed, Finished, GiveUp
 from durable_core.contract import Wait
-from durable_flow._history.sagas import open_undos
+from durable_flow._saga.records import open_undos
 from durable_flow.limit import Limit
 from durable_flow.runtime import status
 from durable_flow.runtime.hooks.wait import Pause

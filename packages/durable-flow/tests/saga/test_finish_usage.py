@@ -16,7 +16,7 @@ import durable_core
 import durable_flow.runtime
 from durable_core import Finished, GiveUp, Retry
 from durable_flow import BlockingRun, workflow
-from durable_flow._history.finishes import finishes_in
+from durable_flow._saga.finish_records import finishes_in
 from durable_flow.limit import Limit
 from durable_flow.runtime import Worker
 from durable_flow.saga import Saga

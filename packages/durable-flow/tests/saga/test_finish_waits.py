@@ -10,7 +10,7 @@ from timed_world import in_virtual_time, seconds
 
 from durable_core import Finished, Retry
 from durable_flow import BlockingRun, Inbox, workflow
-from durable_flow._history.sagas import describe_kept
+from durable_flow._saga.records import describe_kept
 from durable_flow.runtime import send, signal
 from durable_flow.saga import Saga
 

@@ -6,7 +6,7 @@ from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
 from durable_core import Finished, GiveUp
-from durable_flow._history.finishes import BLOCKED
+from durable_flow._saga.finish_records import BLOCKED
 from durable_flow.runtime import revive, signal, status
 from durable_flow.runtime.history._refusals import FIRST_REFUSAL, Refusal
 

@@ -8,7 +8,7 @@ from timed_world import in_virtual_time, seconds
 from durable_conformance.testing import crash_everywhere
 from durable_core import GiveUp, Retry
 from durable_flow import workflow
-from durable_flow._history.sagas import decisions_in, left_out_in
+from durable_flow._saga.records import decisions_in, left_out_in
 from durable_flow.saga import Saga, Undone
 
 THRICE = Retry(attempts=3)

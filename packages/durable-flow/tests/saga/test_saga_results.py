@@ -9,7 +9,7 @@ from timed_world import in_virtual_time, seconds
 
 from durable_core import GiveUp
 from durable_flow import Saga, workflow
-from durable_flow._history.sagas import ABANDONED, describe_kept
+from durable_flow._saga.records import ABANDONED, describe_kept
 
 
 async def refused(shop, run):

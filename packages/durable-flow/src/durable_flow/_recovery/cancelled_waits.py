@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from durable_core import keys
 from durable_core.contract import Listed, Written
-from durable_flow._history.sagas import pivot_in
+from durable_flow._saga.records import pivot_in
 from durable_flow.entities._records.seen import is_cancel_ignored
 from durable_flow.runtime.history.reader._inspection import Inspection
 

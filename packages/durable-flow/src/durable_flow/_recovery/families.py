@@ -7,10 +7,10 @@ from dataclasses import replace
 
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed, Torn, Written
-from durable_flow._history.finishes import BEGUN
-from durable_flow._history.sagas import UNDOING
 from durable_flow._recovery.members import Member
 from durable_flow._recovery.reasons import is_about_unparsed, is_give_up
+from durable_flow._saga.finish_records import BEGUN
+from durable_flow._saga.records import UNDOING
 from durable_flow._timeline.status import has_catalog, read_history, read_status
 from durable_flow._timeline.timeline import find_failed_step
 from durable_flow.entities._records.roles import role_of

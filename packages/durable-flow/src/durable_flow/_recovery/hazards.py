@@ -12,10 +12,10 @@ from weakref import WeakKeyDictionary
 
 from durable_core import EffectTorn, NotParsed, OutcomeUnknown
 from durable_core.contract import Listed, Torn
-from durable_flow._history.sagas import bookkeeping_in
 from durable_flow._recovery.families import Families, Unreadable
 from durable_flow._recovery.futility import final_failure
 from durable_flow._recovery.members import Member
+from durable_flow._saga.records import bookkeeping_in
 from durable_flow._timeline.attempts import Attempts
 from durable_flow._timeline.wording import is_named_step
 from durable_flow.jobs._records.forms import HANDLER_STEP

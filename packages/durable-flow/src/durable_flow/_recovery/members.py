@@ -7,8 +7,9 @@ from functools import cached_property
 
 from durable_core import keys
 from durable_core.contract import Listed, Written
-from durable_flow._history.finishes import BEGUN
-from durable_flow._history.sagas import (
+from durable_flow._recovery.reasons import mentions_error
+from durable_flow._saga.finish_records import BEGUN
+from durable_flow._saga.records import (
     Decision,
     Pivot,
     decision_key,
@@ -18,7 +19,6 @@ from durable_flow._history.sagas import (
     open_undos,
     pivot_in,
 )
-from durable_flow._recovery.reasons import mentions_error
 from durable_flow._timeline.wording import is_named_step
 from durable_flow.entities._records.seen import (
     LineSeen,

@@ -14,8 +14,8 @@ from typing import NoReturn
 
 from durable_core import keys
 from durable_core.errors import Nondeterministic
-from durable_flow._history.sagas import COMPLETED, Decision, decision_key, decisions_in
 from durable_flow._saga.block import Block
+from durable_flow._saga.records import COMPLETED, Decision, decision_key, decisions_in
 from durable_flow.runtime import history
 from durable_flow.runtime._failure_report import list_names
 from durable_flow.runtime.events import log

@@ -12,8 +12,8 @@ from collections.abc import Collection
 from typing import cast
 
 from durable_core.engines.records import count_numbered
-from durable_flow._history.sagas import COMPLETED, ENTERED, OpenBlock, noted_open
 from durable_flow._saga.block import Block
+from durable_flow._saga.records import COMPLETED, ENTERED, OpenBlock, noted_open
 lazy from durable_flow.runtime.execution._saga_pass import SagaPass
 
 

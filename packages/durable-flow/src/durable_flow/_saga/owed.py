@@ -6,7 +6,7 @@ from contextlib import suppress
 from durable_core import keys
 from durable_core.engines.records import command_line
 from durable_core.errors import DurableError
-from durable_flow._history.sagas import (
+from durable_flow._saga.records import (
     OpenBlock,
     describe_cancel,
     describe_open,

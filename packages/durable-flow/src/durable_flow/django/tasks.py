@@ -39,8 +39,8 @@ from durable_core import Failed, GiveUp, Store, keys
 from durable_core.contract import Listed
 from durable_core.errors import Cancelled, DurableError, Misconfigured
 from durable_core.parsing import parsed
-from durable_flow._history.ids import new_key
 from durable_flow.django._client import client
+from durable_flow.jobs._records.ids import new_key
 from durable_flow.jobs._running.long_step import WITHIN, parse_within, path_of, raise_if_interrupted
 from durable_flow.runtime import Run, status
 from durable_flow.runtime._steps.calling import calling_step

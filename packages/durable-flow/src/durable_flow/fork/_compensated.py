@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from itertools import dropwhile
 
 from durable_core import keys
-from durable_flow._history.sagas import ENTERED, decisions_in, noted_open
+from durable_flow._saga.records import ENTERED, decisions_in, noted_open
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history.reader._inspection import Inspection
 

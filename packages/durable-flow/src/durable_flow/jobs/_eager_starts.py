@@ -5,7 +5,6 @@ from typing import Self, Unpack, cast
 
 from durable_core.backend.settings import check_switch
 from durable_core.contract import Recorded
-from durable_flow._history.ids import with_number
 from durable_flow.jobs._eager_mode import eager_run
 from durable_flow.jobs._eager_runs import EagerRun, EagerRuns, Submission, current_runs
 from durable_flow.jobs._enqueuing import KeyKind, Request
@@ -15,6 +14,7 @@ from durable_flow.runtime._interface.clients import describe_start, pairs_in
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.workflows import Key, Started
 from durable_flow.workflows._numbered import REPLACED, check_fixed_key, key_of_run
+from durable_flow.workflows._numbered_ids import with_number
 
 
 class EagerStarts:

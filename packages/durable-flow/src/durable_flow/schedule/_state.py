@@ -10,7 +10,7 @@ from typing import cast
 
 from durable_core.codec import plain
 from durable_core.engines.values import without_metadata
-from durable_flow._history.pickles import reads_older_pickles
+from durable_flow._values.pickles import reads_older_pickles
 from durable_flow.schedule._overlap import LastRun, Retry, Span
 from durable_flow.schedule._plan import Plan, problem_with, times
 

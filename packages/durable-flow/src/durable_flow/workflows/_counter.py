@@ -14,8 +14,8 @@ from typing import cast
 from durable_core import Store
 from durable_core.contract import Published, Streams
 from durable_core.errors import Fenced
-from durable_flow._history.ids import counter_id
 from durable_flow.runtime import client
+from durable_flow.workflows._numbered_ids import counter_id
 
 # Stores list a claimed id as running. An expired claim is not listed, and may still write until
 # the next claim fences it. [CKP-RECORD-LAPSED]

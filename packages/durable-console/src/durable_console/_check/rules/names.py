@@ -19,7 +19,7 @@ from durable_console._check.syntax import (
     receiver,
     start,
 )
-from durable_flow._history.sagas import UNDO
+from durable_flow._saga.records import UNDO
 
 _EXITS = ast.Break, ast.Continue, ast.Return, ast.Raise
 _FOR_CALL = "give each call its own name, in a loop with the index"

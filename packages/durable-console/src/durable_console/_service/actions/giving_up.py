@@ -6,8 +6,8 @@ from difflib import get_close_matches
 from durable_core import NotParsed, Store
 from durable_core.contract import Listed
 from durable_core.engines.records import command_line
-from durable_flow._history.finishes import finishes_in
-from durable_flow._history.sagas import UNDO, decisions_in
+from durable_flow._saga.finish_records import finishes_in
+from durable_flow._saga.records import UNDO, decisions_in
 from durable_flow.entities._records.forms import WHOLE_REQUEST
 from durable_flow.entities._records.roles import ignores_cancel
 from durable_flow.runtime import history

@@ -20,8 +20,8 @@ from durable_console._service.recovery.surveys import Survey
 from durable_console._service.text.formatting import as_text, count, first_few, headline, shortened
 from durable_core import Store, keys
 from durable_core.contract import Listed
-from durable_flow._history.sagas import UNDO
 from durable_flow._recovery.families import Families, Unreadable
+from durable_flow._saga.records import UNDO
 from durable_flow.fork._fork import plan_fork
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history.reader._inspection import Inspection

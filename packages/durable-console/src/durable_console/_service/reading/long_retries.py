@@ -15,7 +15,7 @@ from durable_console._service.reading.catalogs import name_catalog
 from durable_console._service.reading.queries import name_of
 from durable_core import NotParsed, Store
 from durable_core.contract import Listed
-from durable_flow._history.streaks import estimate_pass_streak, read_step_streak
+from durable_flow._timeline.streaks import estimate_pass_streak, read_step_streak
 
 LONG = timedelta(hours=2)
 """`Retry()` gives up within 107 minutes. With that policy, such a run would have failed."""

@@ -6,7 +6,7 @@ The imports of flow's workflows are local, because the CLI starts faster without
 from durable_console._service.reading.queries import body_of
 from durable_core import NotParsed, Store
 from durable_core.contract import Streams, offers
-from durable_flow._history.ids import counted_by, counter_id
+from durable_flow.workflows._numbered_ids import counted_by, counter_id
 
 
 async def is_counter(store: Store, workflow: str) -> bool:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from durable_console._service.text.prefixes import common_prefix
 from durable_core import Store
 from durable_core.contract import Listed, State
-from durable_flow._history.ids import GENERATED_KEY, generated_cursor
+from durable_flow.jobs._records.ids import GENERATED_KEY, generated_cursor
 lazy from durable_flow.schedule._records import SCHEDULED_KEY, scheduled_cursor
 
 EARLIEST = datetime(2020, 1, 1, tzinfo=UTC)

@@ -9,7 +9,7 @@ from durable_console._service.reading.screening import may_have_record
 from durable_console._service.text.formatting import grouped
 from durable_core import NotParsed, Store
 from durable_core.contract import Listed, RecordSearch, offers
-from durable_flow._history.sagas import FIRST_DECISION, dropped_in, left_out_in
+from durable_flow._saga.records import FIRST_DECISION, dropped_in, left_out_in
 from durable_flow.runtime import history
 
 _LATEST = 1_000  # workflows that are searched

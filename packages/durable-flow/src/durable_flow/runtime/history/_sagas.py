@@ -1,6 +1,6 @@
 """What has become of a workflow's sagas, which every client reports as `Failed.saga`.
 
-Flow writes these records, except `AT_FINISH`, and its `_history/sagas.py` describes them.
+Sagas write these records, except `AT_FINISH`, and `durable_flow._saga.records` describes them.
 """
 
 from collections.abc import Collection, Iterator, Mapping

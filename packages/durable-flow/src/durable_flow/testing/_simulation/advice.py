@@ -9,7 +9,7 @@ from durable_core.contract import Listed
 from durable_core.engines.steps import time_limit_of
 from durable_core.errors import NoReply, NotAsked
 from durable_flow import entities
-from durable_flow._history.sagas import UNDO
+from durable_flow._saga.records import UNDO
 from durable_flow.testing import _django
 from durable_flow.testing._simulation.faults import (
     CANCEL_IN_OUTAGE,

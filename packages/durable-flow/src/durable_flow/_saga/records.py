@@ -38,7 +38,7 @@ from typing import Literal, NamedTuple, cast
 
 from durable_core import keys
 from durable_core.contract import Written
-from durable_flow._history.finishes import AWAITS, BEGUN, finishes_in
+from durable_flow._saga.finish_records import AWAITS, BEGUN, finishes_in
 from durable_flow.runtime.history import History, last_attempt, next_attempt_key
 from durable_flow.runtime.history._cancellation import STOPPING as STOPPING
 from durable_flow.runtime.history._cancellation import UNDOING as UNDOING
