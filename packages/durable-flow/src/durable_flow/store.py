@@ -14,7 +14,7 @@ from durable_flow.blocking import BlockingClient
 from durable_flow.context._carry import carry_in_attempt, steps_carry
 from durable_flow.jobs._current import eager_client
 from durable_flow.joining._joiner import Joiner
-from durable_flow.runtime._steps.calling import calling_step
+from durable_flow.runtime._interface.steps import calling_step
 
 __all__ = ["current_store"]
 

@@ -9,7 +9,7 @@ from durable_console._service.reading import queries
 from durable_console._web.typed_fields import Mistyped, about
 from durable_core import NotAsked
 from durable_flow.inputs._answers import read_field
-from durable_flow.runtime.client._signal import check_type
+from durable_flow.runtime._interface.operators import check_type
 from durable_flow.runtime.client.answer_types import AnswerField, answer_type
 
 # before the name of a field, which may be "key" or "workflow" like the form's own inputs

@@ -19,7 +19,7 @@ from durable_core import Store, keys
 from durable_core.contract import Listed, Written
 from durable_flow._timeline.status import read_history
 from durable_flow.runtime import status
-from durable_flow.runtime.history._records import has_begun_again
+from durable_flow.runtime._interface.records import has_begun_again
 lazy from durable_flow.schedule import Scheduled
 
 # These are for one call of a run, and their handlers refuse a call that is no longer open.

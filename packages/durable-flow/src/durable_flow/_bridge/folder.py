@@ -6,7 +6,7 @@ from operator import attrgetter
 from urllib.parse import quote, unquote
 
 from durable_core.errors import Misconfigured
-from durable_flow.runtime._steps.calling import calling_step
+from durable_flow.runtime._interface.steps import calling_step
 
 _SQLITE = "sqlite:///"
 

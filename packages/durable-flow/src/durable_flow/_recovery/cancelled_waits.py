@@ -10,7 +10,7 @@ from durable_core import keys
 from durable_core.contract import Listed, Written
 from durable_flow._saga.records import pivot_in
 from durable_flow.entities._records.seen import is_cancel_ignored
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import Inspection
 
 
 def is_ended_by_cancel(one: Listed, history: Mapping[str, Written], wait: str) -> bool:

@@ -5,7 +5,7 @@ from durable_flow._recovery.members import Member
 from durable_flow._timeline.waits import running_steps
 from durable_flow.entities._records.forms import WHOLE_REQUEST, has_failed_before_work
 from durable_flow.entities._records.roles import ENDING, can_give_up
-from durable_flow.runtime.history._children import end_key
+from durable_flow.runtime._interface.histories import end_key
 from durable_flow.runtime.history.reasons import JOB_STEP
 
 

@@ -14,7 +14,7 @@ from durable_flow._saga.records import UNDOING
 from durable_flow._timeline.status import has_catalog, read_history, read_status
 from durable_flow._timeline.timeline import find_failed_step
 from durable_flow.entities._records.roles import role_of
-from durable_flow.runtime.history._child_ids import is_group
+from durable_flow.runtime._interface.histories import is_group
 
 type Progress = Callable[[int], object]
 

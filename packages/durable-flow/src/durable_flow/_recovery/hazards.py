@@ -20,8 +20,8 @@ from durable_flow._timeline.attempts import Attempts
 from durable_flow._timeline.wording import is_named_step
 from durable_flow.jobs._records.forms import HANDLER_STEP
 from durable_flow.jobs._records.handlers import handlers_in
-from durable_flow.runtime._operations.cautions import is_lost_attempt
-from durable_flow.runtime.history._children import end_key
+from durable_flow.runtime._interface.histories import end_key
+from durable_flow.runtime._interface.records import is_lost_attempt
 
 type Cause = Literal[
     "lost attempt",

@@ -29,14 +29,18 @@ from durable_flow.entities._records.seen import (
 )
 from durable_flow.entities._records.seen_asks import open_asks
 from durable_flow.runtime import history
-from durable_flow.runtime._operations.retry_checks import deciding_parent
-from durable_flow.runtime.history._cancellation import HoldUp
-from durable_flow.runtime.history._child_ids import batch_of, is_group, is_item
-from durable_flow.runtime.history._children import end_key
-from durable_flow.runtime.history._forks import answer_keys
-from durable_flow.runtime.history._refusals import Refusal
-from durable_flow.runtime.history.reader._inspected_call import InspectedCall
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import (
+    HoldUp,
+    InspectedCall,
+    Inspection,
+    Refusal,
+    answer_keys,
+    batch_of,
+    end_key,
+    is_group,
+    is_item,
+)
+from durable_flow.runtime._interface.operators import deciding_parent
 from durable_flow.runtime.history.reasons import JOB_STEP, split_reason
 
 _COMPARED = 200  # characters of a reason, which the store may have shortened

@@ -9,7 +9,7 @@ from durable_flow._recovery.futility import final_failure
 from durable_flow._recovery.hazards import find_hazards
 from durable_flow._recovery.members import Member
 from durable_flow._timeline.wording import is_named_step
-from durable_flow.runtime.history._child_ids import is_group, is_item
+from durable_flow.runtime._interface.histories import is_group, is_item
 
 
 @dataclass(frozen=True, slots=True)

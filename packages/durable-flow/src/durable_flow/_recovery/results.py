@@ -6,7 +6,7 @@ from durable_core.contract import Torn
 from durable_flow._recovery.families import Families
 from durable_flow._recovery.hazards import find_hazards
 from durable_flow._recovery.members import Member
-from durable_flow.runtime.history._child_ids import is_group
+from durable_flow.runtime._interface.histories import is_group
 
 type NoResult = Literal[
     "has result",

@@ -12,9 +12,7 @@ from durable_flow._timeline import lost_workers
 from durable_flow._timeline.lost_workers import Loss
 from durable_flow._timeline.waits import running_steps
 from durable_flow._timeline.wording import error_line, in_words_of_jobs
-from durable_flow.runtime.history._interruptions import Interrupted
-from durable_flow.runtime.history.reader._inspected_call import Try
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import Inspection, Interrupted, Try
 
 _CLOCK_TOLERANCE = timedelta(milliseconds=1)
 _REASONS = {

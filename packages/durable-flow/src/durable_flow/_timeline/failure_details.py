@@ -6,7 +6,7 @@ from typing import cast
 from durable_core.contract import Failed, Listed, Written
 from durable_core.engines.failures import Details, details_of
 from durable_core.engines.records import as_noted, details_in
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import Inspection
 
 
 def of_workflow(one: Listed, records: Mapping[str, object]) -> object:

@@ -8,7 +8,7 @@ from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed, RecordSearch, State, Written
 from durable_core.engines.stores import agrees_with_load, load_at_least
 from durable_core.history.sealing import CODEC_NOTE, Sealer
-from durable_flow.runtime.history._codec_note import is_of_other_codec
+from durable_flow.runtime._interface.histories import is_of_other_codec
 
 
 def has_catalog(store: object) -> bool:

@@ -7,7 +7,7 @@ from durable_core import Retry
 from durable_core.contract import Checkpointer, Listed, Written
 from durable_core.engines.stores import load_at_least
 from durable_flow.jobs._records.snoozes import first_period_key, has_snoozed
-from durable_flow.runtime.history.reader._streaks import Streak, open_streaks, unreadable_streak
+from durable_flow.runtime._interface.histories import Streak, open_streaks, unreadable_streak
 
 _NONE = timedelta(0)
 _MOST_RECORDS = 300  # of a longer history, only so many at its end are read

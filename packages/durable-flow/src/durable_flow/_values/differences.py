@@ -7,7 +7,7 @@ from typing import cast
 
 from durable_core.engines.values import Path, fields_of
 from durable_flow._values.parts import SEQUENCES, is_instance, parts_of
-from durable_flow.runtime._values.known_keys import stored_keys
+from durable_flow.runtime._interface.values import stored_keys
 
 type Read = Callable[[], Mapping[str, object]]
 """Parses a stored input anew, and returns its values by name."""

@@ -40,8 +40,12 @@ from durable_core.engines.values import (
 )
 from durable_core.errors import NotEncodable
 from durable_flow._values.parts import parts_of
-from durable_flow.runtime._values.known_keys import dropped_keys, stored_keys
-from durable_flow.runtime._values.narrowing import describe_narrowing, refuse_or_defer
+from durable_flow.runtime._interface.values import (
+    describe_narrowing,
+    dropped_keys,
+    refuse_or_defer,
+    stored_keys,
+)
 
 _ROOT = Path(None, "the value")
 

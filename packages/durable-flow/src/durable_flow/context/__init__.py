@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import Any  # noqa: TID251 # see `current_job`
 
 from durable_core.engines.steps import refuse_in_small_engine
-from durable_flow.runtime._operations.carrying import attempting
+from durable_flow.runtime._interface.steps import attempting
 
 # Lazy, because other packages import `_carry` directly. If this package loaded it, two threads
 # could deadlock on the two import locks.

@@ -12,12 +12,8 @@ from typing import NoReturn, cast
 
 from durable_core.errors import Misconfigured, NotEncodable, TooLarge, shortened
 from durable_core.frozen import contextmanager
-from durable_flow.runtime._operations.carrying import (
-    Capture,
-    attempting,
-    carried_block,
-    current_capture,
-)
+from durable_flow.runtime._interface.context import Capture, carried_block, current_capture
+from durable_flow.runtime._interface.steps import attempting
 
 type Carry = Callable[[], Mapping[str, object] | None]
 type StepContext = Callable[[], AbstractContextManager[object]]

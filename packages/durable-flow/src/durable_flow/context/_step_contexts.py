@@ -4,7 +4,7 @@ from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager, suppress
 
 from durable_core.frozen import contextmanager
-from durable_flow.runtime._functions.step_contexts import step_factories
+from durable_flow.runtime._interface.steps import step_factories
 
 
 def add_step_context(factory: Callable[[], AbstractContextManager[object]]) -> None:

@@ -25,8 +25,8 @@ from durable_flow.context._carry import (
 )
 from durable_flow.context._client_hooks import has_applications_context, hooks_with_carry
 from durable_flow.context._step_contexts import add_step_context
-from durable_flow.runtime._functions.step_contexts import innermost_factories, step_factories
-from durable_flow.runtime._operations.carrying import attempting, carried_block
+from durable_flow.runtime._interface.context import carried_block
+from durable_flow.runtime._interface.steps import attempting, innermost_factories, step_factories
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from durable_flow import worker as worker
 from durable_flow.django._jobs import project
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._running.workflow import JobWorkflow
-from durable_flow.runtime._functions.versions import version_of
+from durable_flow.runtime._interface.passes import version_of
 from durable_flow.runtime.events import log
 from durable_flow.worker._targets import perform_lazy_imports, workflows_in
 from durable_flow.workflows import Workflow

@@ -15,7 +15,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
 from durable_flow.context._carry import Carry, StepContext, check_carry
-from durable_flow.runtime._functions.step_contexts import check_factory
+from durable_flow.runtime._interface.steps import check_factory
 
 _KEYS = (
     "CALL_TIMEOUT",

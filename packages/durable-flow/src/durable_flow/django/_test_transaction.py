@@ -12,7 +12,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from durable_core.backend.settings import check_switch
 from durable_core.contract import Client, JoinedReader
 from durable_flow._bridge.targets import AnyWorkflow
-from durable_flow.runtime.history._start_checks import describe_start
+from durable_flow.runtime._interface.clients import describe_start
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.workflows import Key, Started, Workflow
 from durable_flow.workflows._numbered import REPLACED, check_fixed_key, key_of_run

@@ -26,12 +26,12 @@ from durable_flow.django._test_databases import (
     keep_parallel_copy_on_disk,
 )
 from durable_flow.jobs._running.uncovered_steps import refuse_uncovered_steps
-from durable_flow.runtime._functions.step_contexts import start_checks
+from durable_flow.runtime._interface.steps import start_checks
 
 __all__ = ["DurableConfig"]
 
 if sys.argv[1:2] == ["durable_worker"]:  # Django imports the whole project before the command
-    from durable_flow.runtime.worker._shutdown.stop_signals import end_at_early_signal
+    from durable_flow.runtime._interface.turns import end_at_early_signal
 
     end_at_early_signal()
 

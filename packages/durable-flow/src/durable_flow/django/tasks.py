@@ -43,7 +43,7 @@ from durable_flow.django._client import client
 from durable_flow.jobs._records.ids import new_key
 from durable_flow.jobs._running.long_step import WITHIN, parse_within, path_of, raise_if_interrupted
 from durable_flow.runtime import Run, status
-from durable_flow.runtime._steps.calling import calling_step
+from durable_flow.runtime._interface.steps import calling_step
 from durable_flow.workflows import workflow
 lazy from durable_flow.runtime.execution import check_storable
 lazy from durable_flow.runtime.worker.supervision import is_interrupted_by_stop

@@ -15,8 +15,8 @@ from itertools import dropwhile
 
 from durable_core import keys
 from durable_flow._saga.records import ENTERED, decisions_in, noted_open
+from durable_flow.runtime._interface.histories import Inspection
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history.reader._inspection import Inspection
 
 
 def refuse_compensated(source: str, before: str, records: History, copied: History) -> None:

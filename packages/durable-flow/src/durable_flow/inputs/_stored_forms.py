@@ -18,9 +18,7 @@ from durable_core.engines.values import is_dict, is_list, metadata_of, with_meta
 from durable_core.errors import NotEncodable
 from durable_flow.inputs._durations import parse_duration
 from durable_flow.inputs._lengths import SHORT
-from durable_flow.runtime._values.shape_checks import problems
-from durable_flow.runtime._values.shapes import Shape
-from durable_flow.runtime._values.wait_types import split_type
+from durable_flow.runtime._interface.values import Shape, problems, split_type
 
 _NUMBER_WITH_SEPARATORS = re.compile(r"[+-]?\d[\d.]*[,'\s][\d.,'\s]*\d")
 _ANY = Shape(type="any")

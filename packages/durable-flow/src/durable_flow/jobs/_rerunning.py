@@ -17,8 +17,9 @@ from durable_flow.jobs._records.notes import CANCELLED_JOB
 from durable_flow.jobs._records.reruns import rerun_message
 from durable_flow.jobs._records.withdrawals import why_not_rerun
 from durable_flow.runtime._interface.clients import refuse_real_store, starter_of
-from durable_flow.runtime._interface.records import has_ended_as_cancelled, start_without_options
+from durable_flow.runtime._interface.records import start_without_options
 from durable_flow.runtime.history.starts import StartNote, start_note
+lazy from durable_flow.runtime._interface.histories import Inspection
 
 
 def refusal(workflow: str, why: str) -> Misconfigured:
@@ -31,7 +32,7 @@ async def rerun(store: Store, job: str) -> bool:
     refuse_real_store(store)
     history = await store.checkpointer.history(job)
     records = {key: written.value for key, written in history.items()}
-    if not has_ended_as_cancelled(records):
+    if not Inspection(records).cancellation.has_ended_workflow:
         return False
     if why := why_not_rerun(job, records):
         raise refusal(job, why)

@@ -16,19 +16,28 @@ from durable_core import Retry
 from durable_core.contract import Durable
 from durable_core.errors import DurableError, Fenced, Unread
 from durable_core.keys import PARENT, STARTED, WAIT_LISTS
-from durable_flow.runtime._holds.children import (
+from durable_flow.runtime._interface.holds import (
+    Held,
     bequeath,
+    free_above,
+    free_all,
+    free_if_ended,
     holds_kept_by_children,
+    is_of_closed_limit,
+    open_holds,
 )
-from durable_flow.runtime._holds.ended import free_above, free_if_ended
-from durable_flow.runtime._holds.records import Held, open_holds
-from durable_flow.runtime._marks import is_of_closed_limit
-from durable_flow.runtime.execution._holds import free_all
+from durable_flow.runtime._interface.turns import (
+    Chore,
+    Decision,
+    Fail,
+    Feature,
+    Finish,
+    HandBack,
+    Registration,
+    TurnNotes,
+    TurnView,
+)
 from durable_flow.runtime.run import Again
-from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Finish, HandBack
-from durable_flow.runtime.worker._features.feature import Feature
-from durable_flow.runtime.worker._features.registration import Chore, Registration
-from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
 
 _AT_CLOSED_LIMIT = Retry(first=timedelta(seconds=40))
 

@@ -21,8 +21,8 @@ from functools import partial
 
 from durable_core.engines.failures import LIBRARY_PACKAGES
 from durable_flow.logs._repeats import Repeats, inline_request
-from durable_flow.runtime._operations.carrying import attempting
-from durable_flow.runtime._turns_of import turns_of
+from durable_flow.runtime._interface.passes import turns_of
+from durable_flow.runtime._interface.steps import attempting
 from durable_flow.runtime.hooks.turn import Turns
 from durable_flow.runtime.run.current import current_run
 

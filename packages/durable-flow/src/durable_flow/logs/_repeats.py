@@ -14,9 +14,9 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import cast
 
-from durable_flow.runtime._failure_report import failed_steps_in
+from durable_flow.runtime._interface.passes import failed_steps_in
 from durable_flow.runtime.hooks.note import Notes
-lazy from durable_flow.runtime.history.reader._inspection import Inspection
+lazy from durable_flow.runtime._interface.histories import Inspection
 
 _LOGGED = "life:repeats:"  # and a number: how often each new text was logged, by its digest
 _MOST_NOTES = 1_000

@@ -17,11 +17,10 @@ from durable_flow.runs._info import AnyRun, RunInfo, RunStatus, Values
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import client as client
-from durable_flow.runtime.client._result import unparsed
+from durable_flow.runtime._interface.clients import unparsed
+from durable_flow.runtime._interface.histories import Inspection, is_group
+from durable_flow.runtime._interface.records import CANCELLED_MENTION
 from durable_flow.runtime.history import parent_of
-from durable_flow.runtime.history._cancellation import CANCELLED_MENTION
-from durable_flow.runtime.history._child_ids import is_group
-from durable_flow.runtime.history.reader._inspection import Inspection
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,8 +21,8 @@ from durable_flow.runs._status_filter import StatusFilter, check_status, matches
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import client as client
-from durable_flow.runtime.client._result import unparsed
-from durable_flow.runtime.history._cancellation import CANCELLED_MENTION
+from durable_flow.runtime._interface.clients import unparsed
+from durable_flow.runtime._interface.records import CANCELLED_MENTION
 from durable_flow.runtime.history.tags import TagValue, tags_as_text, tags_in
 
 type _Position = tuple[datetime, str]

@@ -17,8 +17,8 @@ from durable_core.engines.values import without_metadata
 from durable_core.keys import CANCEL, INPUT, OUTCOME
 from durable_core.parsing import parsed
 from durable_flow.runtime import send
+from durable_flow.runtime._interface.clients import describe_start, starter_of
 from durable_flow.runtime.events import log
-from durable_flow.runtime.history._start_checks import describe_start, starter_of
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.schedule._memo import stopped
 from durable_flow.schedule._options import pack_input, unpack_input

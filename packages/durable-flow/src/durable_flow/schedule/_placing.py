@@ -12,8 +12,8 @@ from durable_core.contract import Catalog, NamedQueue, Starter, offers
 from durable_core.engines.stores import prefers
 from durable_core.keys import INPUT, SCHEDULE
 from durable_flow.runtime import status
+from durable_flow.runtime._interface.clients import describe_start, starter_of
 from durable_flow.runtime.events import log
-from durable_flow.runtime.history._start_checks import describe_start, starter_of
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.schedule._memo import read_memo
 from durable_flow.schedule._moving import Move, complete_move, in_queue_of, make_move

@@ -8,8 +8,8 @@ from datetime import datetime
 
 from durable_core import keys
 from durable_core.engines.records import History
-from durable_flow.runtime.history._records import LAST_END
-from durable_flow.runtime.history._revivals import REVIVED
+from durable_flow.runtime._interface.later_runs import LAST_END
+from durable_flow.runtime._interface.operators import REVIVED
 from durable_flow.runtime.history.signals import signals_in
 
 SCHEDULED_KEY = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?[+-]\d\d:\d\d")

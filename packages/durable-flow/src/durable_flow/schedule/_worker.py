@@ -10,13 +10,16 @@ from durable_core.contract import Durable, Wait
 from durable_core.errors import DurableError
 from durable_flow.context._step_contexts import without_step_contexts
 from durable_flow.runtime import Again, Run
+from durable_flow.runtime._interface.turns import (
+    Feature,
+    Pause,
+    Registration,
+    TurnNotes,
+    TurnView,
+    WorkerSettings,
+)
 from durable_flow.runtime.events import log
 from durable_flow.runtime.hooks.note import Notes
-from durable_flow.runtime.worker._endings.decisions import Pause
-from durable_flow.runtime.worker._features.feature import Feature
-from durable_flow.runtime.worker._features.registration import Registration
-from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
-from durable_flow.runtime.worker._settings import WorkerSettings
 from durable_flow.schedule._memo import note_cancellation
 from durable_flow.schedule._overlap import Retry as RetriedRun
 from durable_flow.schedule._records import SCHEDULES_TURN, admission_key, schedule_name_of

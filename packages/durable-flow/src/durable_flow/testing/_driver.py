@@ -13,7 +13,7 @@ from durable_core.engines.records import ended_waits, signal_of
 from durable_core.errors import SAME_EVERY_PASS, Cancelled, DurableError
 from durable_core.keys import CANCEL, CHILD
 from durable_flow._saga.records import FIRST_DECISION, UNDO
-from durable_flow.runtime._functions.versions import as_first_version
+from durable_flow.runtime._interface.passes import as_first_version
 from durable_flow.runtime.client import signal
 from durable_flow.runtime.history import child_end_key, child_end_record
 from durable_flow.runtime.history.reader import Reader

@@ -7,7 +7,7 @@ from importlib import import_module
 from durable_core.backend import urls
 from durable_core.engines.stores import ENTRY_POINTS
 from durable_core.errors import Misconfigured
-from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
+from durable_flow.runtime._interface.passes import finish_own_imports
 from durable_flow.runtime.worker._controls import load_registrations
 from durable_flow.runtime.worker._preload.application import PreloadedApplication
 from durable_flow.runtime.worker._preload.checks import check_platform

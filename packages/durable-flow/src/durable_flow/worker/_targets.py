@@ -18,7 +18,7 @@ from durable_flow.entities import Entity
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._job import Job
 from durable_flow.runtime import Run
-from durable_flow.runtime._functions.versions import combine
+from durable_flow.runtime._interface.passes import combine
 from durable_flow.runtime.events import Observer, log
 from durable_flow.workflows import Workflow
 

@@ -19,10 +19,9 @@ from durable_core.engines.failures import WithAttributes
 from durable_core.engines.stores import can_read
 from durable_core.errors import DurableError
 from durable_flow._values.differences import find_difference
-from durable_flow.runtime._operations.carrying import attempting
-from durable_flow.runtime.client._repeated_starts import begun_again
-from durable_flow.runtime.client._start import log_other_inputs
-from durable_flow.runtime.history._records import has_begun_again
+from durable_flow.runtime._interface.clients import begun_again, log_other_inputs
+from durable_flow.runtime._interface.records import has_begun_again
+from durable_flow.runtime._interface.steps import attempting
 from durable_flow.runtime.run.current import current_run
 
 type ReadInput = Callable[[str, object], Mapping[str, object]]

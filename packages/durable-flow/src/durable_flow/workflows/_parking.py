@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable
 from weakref import WeakKeyDictionary
 
-from durable_flow.runtime.hooks._relay import Obstacle
+from durable_flow.runtime._interface.passes import Obstacle
 from durable_flow.workflows._orm_connections import ConnectionWatch
 
 # A container may limit threads. And `faulthandler`, which `--kill-after` uses, shows only the

@@ -18,7 +18,7 @@ from durable_core.contract import Listed
 from durable_flow.entities._records.forms import line_of
 from durable_flow.entities._records.roles import role_of
 from durable_flow.runtime import history
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import Inspection
 
 type Children = Literal["delete", "keep"]
 

@@ -11,7 +11,7 @@ from durable_flow._saga.records import UNDO, decisions_in
 from durable_flow.entities._records.forms import WHOLE_REQUEST
 from durable_flow.entities._records.roles import ignores_cancel
 from durable_flow.runtime import history
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import Inspection
 
 _MOST_NAMED = 10
 _SIMILARITY = 0.8

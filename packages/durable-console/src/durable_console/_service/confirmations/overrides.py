@@ -23,8 +23,8 @@ from durable_core.contract import Listed
 from durable_flow._recovery.families import Families, Unreadable
 from durable_flow._saga.records import UNDO
 from durable_flow.fork._fork import plan_fork
+from durable_flow.runtime._interface.histories import Inspection
 from durable_flow.runtime.history import History
-from durable_flow.runtime.history.reader._inspection import Inspection
 
 _MARKER = "durable:"
 _FORCES = (

@@ -12,7 +12,7 @@ from durable_core.history.sealing import Sealer, is_sealed, label_of
 from durable_flow._timeline.status import read_history
 from durable_flow.jobs._records.forms import ENQUEUED_BY, POSITIONAL
 from durable_flow.runtime import status
-from durable_flow.runtime.history._by_hand import BY_HAND
+from durable_flow.runtime._interface.operators import BY_HAND
 
 ADVICE = "pass the application's codec or store with --app module:attribute"
 UNREADABLE = f"(encoded: {ADVICE})"

@@ -17,8 +17,8 @@ from durable_core.contract import RecordSearch
 from durable_core.engines.stores import load_at_least, prefers
 from durable_flow.entities._records.roles import role_of
 from durable_flow.runtime import history
-from durable_flow.runtime.history._calls import has_waiting_key
-from durable_flow.runtime.history._records import has_begun_again
+from durable_flow.runtime._interface.later_runs import has_waiting_key
+from durable_flow.runtime._interface.records import has_begun_again
 
 _PAGE = 200  # workflows
 

@@ -13,7 +13,7 @@ from durable_console._service.reading.catalogs import name_catalog
 from durable_console._service.reading.queries import MAY_BE_HELD, name_of
 from durable_core import Store
 from durable_core.contract import Listed, State
-from durable_flow.runtime.history._held import HeldAt, held_at
+from durable_flow.runtime._interface.histories import HeldAt, held_at
 
 QUICK = 2
 """The pages of each state that the overview reads in full. It asks again and again."""

@@ -10,9 +10,8 @@ from durable_console._service.reading.encoded import Revealing
 from durable_core import NotAsked, NotParsed, Store, keys
 from durable_core.contract import Listed, Locator, NamedQueue, Reviver, offers
 from durable_flow.entities._records.answers import ASKED
-from durable_flow.runtime._operations.revivals import note_revival
-from durable_flow.runtime.history._backoffs import wake_request_key
-from durable_flow.runtime.history._snoozes import SNOOZE
+from durable_flow.runtime._interface.operators import note_revival, wake_request_key
+from durable_flow.runtime._interface.records import SNOOZE
 
 _AFTER_SURROGATES = 0xE000
 

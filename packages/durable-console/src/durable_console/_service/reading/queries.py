@@ -37,8 +37,8 @@ from durable_flow.limit._records import period_of, split_size, without_suffix
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import client as client
 from durable_flow.runtime import result, status
-from durable_flow.runtime._holds.children import kept_for
-from durable_flow.runtime.client._result import unparsed
+from durable_flow.runtime._interface.clients import unparsed
+from durable_flow.runtime._interface.operators import kept_for
 
 LATE = timedelta(minutes=1)
 """A workflow that is due for longer than this needs attention: no worker takes it."""

@@ -8,7 +8,7 @@ from durable_core.engines.stores import agrees_with_load
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import history as history
-from durable_flow.runtime.history._cancellation import CANCELLED_MENTION
+from durable_flow.runtime._interface.records import CANCELLED_MENTION
 
 _AT_ONCE = 500  # workflows in one search
 

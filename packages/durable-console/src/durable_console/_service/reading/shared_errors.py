@@ -6,7 +6,7 @@ from typing import NamedTuple
 from durable_console._service.reading import queries
 from durable_console._service.reading.held_up_keys import Sample
 from durable_console._service.text.formatting import grouped
-from durable_flow.runtime.history._held import held_at
+from durable_flow.runtime._interface.histories import held_at
 
 MANY = 10
 

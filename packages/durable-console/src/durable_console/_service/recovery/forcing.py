@@ -10,7 +10,7 @@ from durable_flow._recovery.futility import find_futility
 from durable_flow._recovery.hazards import find_hazards
 from durable_flow._recovery.members import Member
 from durable_flow._recovery.reruns import Call, calls_to_run, refusals_to_override
-from durable_flow.runtime._operations.retry_checks import request_force
+from durable_flow.runtime._interface.operators import request_force
 
 
 async def describe_repeats(families: Families, one: Listed) -> str:

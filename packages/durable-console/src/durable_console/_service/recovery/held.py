@@ -10,8 +10,8 @@ from durable_console._service.text.formatting import count
 from durable_core.engines.records import FORCED, IN_HANDLER
 from durable_core.errors import ChildAbandoned
 from durable_flow._recovery.members import Member
-from durable_flow.runtime.history._cancellation import dismiss_command
-from durable_flow.runtime.history._held import HeldAt
+from durable_flow.runtime._interface.histories import HeldAt
+from durable_flow.runtime._interface.operators import dismiss_command
 
 
 def describe(held: HeldAt) -> str:

@@ -21,10 +21,8 @@ from durable_core.contract import Listed, Locator, RecordSearch, State, offers
 from durable_core.engines.stores import load_at_least
 from durable_core.history.sealing import CODEC_NOTE
 from durable_flow.runtime import history, status
-from durable_flow.runtime._operations.family import is_left_over
-from durable_flow.runtime.history._children import end_key
-from durable_flow.runtime.history._codec_note import is_of_other_codec
-from durable_flow.runtime.history._records import MOST_WAITS
+from durable_flow.runtime._interface.histories import MOST_WAITS, end_key, is_of_other_codec
+from durable_flow.runtime._interface.operators import is_left_over
 from durable_flow.runtime.history.reader import Reader
 
 _CONCURRENT_READS = 50

@@ -11,8 +11,8 @@ from durable_core import Store, keys
 from durable_core.contract import Listed
 from durable_core.engines.records import command_line
 from durable_flow.runtime import history
-from durable_flow.runtime._operations.family import repeat_report
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import Inspection
+from durable_flow.runtime._interface.operators import repeat_report
 
 START_CHILDREN = "--start-children"
 MAY_RUN_AGAIN = "A child that has finished and passed its retention would then run again."

@@ -23,8 +23,7 @@ from durable_core.contract import Listed, State
 from durable_core.engines.records import command_line
 from durable_flow._timeline.status import ended_at
 from durable_flow.runtime import status
-from durable_flow.runtime.history.reader._inspected_call import first_attempt_key
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import Inspection, first_attempt_key
 
 CAUTION = "That may run a failed child again, so first check the effect of any lost attempt."
 

@@ -8,7 +8,7 @@ from durable_flow._timeline import lost_workers
 from durable_flow._timeline.attempts import Attempt
 from durable_flow._timeline.timeline import OF_ENGINE, Row, Timeline, lost_attempts_of_job
 from durable_flow._timeline.wording import in_words_of_jobs
-from durable_flow.runtime.history._traces import trace_without_step
+from durable_flow.runtime._interface.histories import trace_without_step
 from durable_flow.runtime.history.reasons import JOB_STEP
 
 _NO_CALLS = {*OF_ENGINE, "running", "last failure", lost_workers.ROW}

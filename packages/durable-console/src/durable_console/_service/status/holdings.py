@@ -14,7 +14,7 @@ from durable_flow._timeline.status import read_history
 from durable_flow._timeline.waits import running_steps
 from durable_flow.limit._records import without_suffix
 from durable_flow.runtime import status
-from durable_flow.runtime._holds.records import Held, hold_key, open_holds
+from durable_flow.runtime._interface.holds import Held, hold_key, open_holds
 
 _MOST_LIMITS = 1_000  # that are searched for the slot of a running step
 _MOST_HOLDERS = 500  # workflows that are read for a list of limits

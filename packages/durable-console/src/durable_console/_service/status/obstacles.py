@@ -19,7 +19,7 @@ from durable_core import Store
 from durable_core.contract import LimitSeen, Listed, WaitList, offers
 from durable_core.engines.records import command_line, shell_option
 from durable_flow.limit._records import period_of
-from durable_flow.runtime.history._traces import POSTPONED
+from durable_flow.runtime._interface.records import POSTPONED
 
 type Kind = Literal["paused", "no worker", "unknown name", "full", "limit"]
 

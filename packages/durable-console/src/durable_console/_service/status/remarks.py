@@ -7,7 +7,7 @@ from durable_console._service.reading.cancellations import find_cancelling, find
 from durable_console._service.status.obstacles import Conditions, Obstacle, may_be_kept
 from durable_core import Store
 from durable_core.contract import Listed
-from durable_flow.runtime.history._held import HeldAt, held_at
+from durable_flow.runtime._interface.histories import HeldAt, held_at
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from durable_console._service.reading import other_queues
 from durable_core import Store
 from durable_core.contract import Listed
 from durable_flow.runtime import history, status
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import Inspection
 
 _CONCURRENT_READS = 50
 

@@ -9,9 +9,7 @@ from durable_console._service.fleet.workers import read_profiles
 from durable_console._service.reading import other_queues, queries
 from durable_core import Store, keys
 from durable_core.contract import Listed, WorkerProfile
-from durable_flow.runtime.history._profiles import has_version
-from durable_flow.runtime.history._versions import Beginning
-from durable_flow.runtime.history.reader._inspection import Inspection
+from durable_flow.runtime._interface.histories import Beginning, Inspection, has_version
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from durable_console._web.presenters.inline import ago, clipped, link, span, unt
 from durable_core.contract import Listed, Wait
 from durable_flow._timeline.waits import overdue_steps, running_steps, snoozes_until
 from durable_flow._timeline.wording import is_named_step
-from durable_flow.runtime.history._held import held_at
+from durable_flow.runtime._interface.histories import held_at
 
 _NO_CHILDREN: Mapping[str, str] = MappingProxyType({})
 

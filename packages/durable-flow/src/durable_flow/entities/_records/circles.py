@@ -16,11 +16,11 @@ from durable_core.errors import NotParsed
 from durable_flow.entities._records.answers import ASKED, IN_CIRCLE, notice_key, question_of
 from durable_flow.entities._records.forms import line_of
 from durable_flow.entities._records.roles import role_of
-from durable_flow.runtime._interface.records import started_by
 from durable_flow.runtime.events import log
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history.waiters import awaited_by
 from durable_flow.runtime.hooks.note import Notes
+lazy from durable_flow.runtime._interface.histories import Inspection
 
 _MOST_READ = 50  # workflows, in one search
 
@@ -83,5 +83,6 @@ def _open_ask(records: History, line: str) -> str | None:
 
 def _awaited(records: History) -> list[str]:
     waits = (awaited_by(records, call) for call in _open_calls(records, keys.WAITS_FOR))
-    children = (one for one in started_by(records).values() if keys.ENDED + one not in records)
+    started = Inspection(records).started_children.values()
+    children = (one for one in started if keys.ENDED + one not in records)
     return [*(wait.workflow for wait in waits if wait is not None), *children]

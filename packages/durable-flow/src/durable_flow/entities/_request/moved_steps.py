@@ -20,7 +20,6 @@ from durable_flow.entities._records.forms import HAS_STEPS, WHOLE_REQUEST, has_c
 from durable_flow.entities._records.roles import CALLED
 from durable_flow.runtime._interface.histories import Inspection
 from durable_flow.runtime._interface.passes import list_names
-from durable_flow.runtime._interface.records import noted_losses, unnoted_losses
 from durable_flow.runtime.history import History
 from durable_flow.runtime.hooks.note import Notes
 
@@ -81,14 +80,14 @@ class MovedSteps:
     def _was_lost_with_steps(self) -> bool:
         """A pass notes the loss of the pass before it, and only then its own form."""
         earlier = self._earlier
-        losses = noted_losses(earlier)
+        losses = Inspection(earlier).noted_losses
         has_steps = has_code_with_steps({keys.INPUT: earlier[keys.INPUT]})  # at the start
         for key in earlier:
             if key.startswith(HAS_STEPS):
                 has_steps = bool(earlier[key])
             elif has_steps and losses.get(key):
                 return True
-        return has_steps and unnoted_losses(earlier, self._lapses) > 0
+        return has_steps and Inspection(earlier).unnoted_losses(self._lapses) > 0
 
 
 def _begun_except(request: History, called: Collection[str]) -> list[str]:

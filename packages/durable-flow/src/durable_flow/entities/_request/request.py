@@ -40,8 +40,9 @@ from durable_flow.entities._request.thread import RequestThread
 from durable_flow.jobs._running.deadlocks import running_requests
 from durable_flow.runtime import Run
 from durable_flow.runtime._interface.passes import trusted_hooks
-from durable_flow.runtime._interface.records import IGNORED_CANCEL, given_up, noted_losses
+from durable_flow.runtime._interface.records import IGNORED_CANCEL, given_up
 from durable_flow.runtime.events import log
+lazy from durable_flow.runtime._interface.histories import Inspection
 
 
 class Request(Handling):
@@ -98,7 +99,7 @@ class Request(Handling):
         """Clauses: [RUN-ENTITY-HANG]"""
         if self._declaration.caller is not None:
             return False
-        has_lost_worker = self._handover.lapses > 0 or bool(noted_losses(self._records))
+        has_lost_worker = self._handover.lapses > 0 or bool(Inspection(self._records).noted_losses)
         was_skipped = self._timer is not None and "skipped" in self._timer
         return has_lost_worker or was_skipped or "follows_loss" in self._given
 

@@ -54,10 +54,11 @@ from durable_flow.limit._declared import (
 )
 from durable_flow.limit._of_job import hold_for_job
 from durable_flow.runtime import Run
+from durable_flow.runtime._interface.holds import is_of_closed_limit
 from durable_flow.runtime._interface.later_runs import WAITING_PREFIX
 from durable_flow.runtime._interface.passes import trusted_hooks
 from durable_flow.runtime._interface.records import RESULT_NOT_STORED, is_input_to_judge
-from durable_flow.runtime._interface.steps import TransactionalStep, is_of_closed_limit
+from durable_flow.runtime._interface.steps import TransactionalStep
 from durable_flow.runtime._interface.values import refuse_typos
 from durable_flow.runtime.events import log
 from durable_flow.runtime.history import History

@@ -9,7 +9,7 @@ from datetime import timedelta
 from durable_core.errors import Fenced
 from durable_core.keys import CANCEL
 from durable_flow.jobs._records.notes import AT_CLOSED_LIMIT, CANCELLED_JOB, TRIED
-from durable_flow.runtime._interface.steps import is_of_closed_limit
+from durable_flow.runtime._interface.holds import is_of_closed_limit
 from durable_flow.runtime._interface.turns import (
     Decision,
     Fail,

@@ -1,7 +1,8 @@
 """What flow's features and the console may use of the runtime, besides its public names.
 
-They import no other private module of the runtime, which import-linter checks. The console shares
-flow's version, so these names may change in any release.
+They import no other private module of the runtime, which import-linter checks. The exceptions are
+sagas, which count as a part of the runtime, and the command on top of `runtime.worker`. The console
+shares flow's version, so these names may change in any release.
 
 | module | job |
 | --- | --- |
@@ -13,6 +14,7 @@ flow's version, so these names may change in any release.
 | `values` | compares a value with its declared type |
 | `records` | the runtime's records that features read |
 | `later_runs` | which run a message with `start=` belongs to |
+| `holds` | the slots that a workflow keeps from pass to pass |
 | `histories` | `Inspection`, and what else the readers of whole histories need |
 | `operators` | the console's retries and repairs |
 

@@ -16,7 +16,11 @@ lazy from durable_flow.runtime.history._profiles import has_version, split_mark
 lazy from durable_flow.runtime.history._reads import is_empty_read
 lazy from durable_flow.runtime.history._records import MOST_WAITS
 lazy from durable_flow.runtime.history._refusals import NOT_RETRIED, Refusal
-lazy from durable_flow.runtime.history._traces import step_in_trace, trace_without_step
+lazy from durable_flow.runtime.history._traces import (
+    in_words_of_jobs,
+    step_in_trace,
+    trace_without_step,
+)
 lazy from durable_flow.runtime.history._versions import Beginning
 lazy from durable_flow.runtime.history.reader._fork import (
     LayerMarkers,
@@ -70,6 +74,7 @@ __all__ = [  # noqa: RUF022 - by subject
     "NOT_RETRIED",  # how a reason says that a retry has to be forced
     "step_in_trace",  # returns the step that a stored traceback names
     "trace_without_step",  # returns the traceback without the lines about that step
+    "in_words_of_jobs",  # rewords a stored message about the step of a job
     "has_version",  # returns whether a worker has a version of a workflow function
     "split_mark",  # returns which queues share a worker's slots, and its plain profile
     # Forks

@@ -3,13 +3,17 @@
 lazy from durable_flow.runtime._failure_report import failed_steps_in, list_names
 lazy from durable_flow.runtime._functions.versions import as_first_version, combine, version_of
 lazy from durable_flow.runtime._introspection.futures import retrieve_error, share_with_thread
+lazy from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
 lazy from durable_flow.runtime._introspection.threads import frames_of_thread
 lazy from durable_flow.runtime._introspection.unwinding import unnoticed
+lazy from durable_flow.runtime._turns_of import turns_of
 lazy from durable_flow.runtime.hooks._relay import Ended, Obstacle, Relay
 lazy from durable_flow.runtime.run._run import trusted_hooks
 
 __all__ = [  # noqa: RUF022 - by subject
     "trusted_hooks",  # returns the hooks of a run, without the checks of `hooks_of`
+    "turns_of",  # returns its turn hook, with the members that only flow uses
+    "finish_own_imports",  # performs flow's lazy imports, so that no pass has to
     # Versions of a workflow function
     "version_of",  # returns the `version=` of a function
     "combine",  # returns one function for two versions of a workflow

@@ -7,20 +7,20 @@ lazy from durable_flow.runtime.history._cancellation import (
     cancel_reason,
     cancelled_outcome,
     given_up,
-    has_ended_as_cancelled,
 )
 lazy from durable_flow.runtime.history._children import (
     RESULT_NOT_STORED,
     child_of,
-    started_by,
     why_not_stored,
 )
 lazy from durable_flow.runtime.history._forks import start_without_options
 lazy from durable_flow.runtime.history._kinds import IGNORED_CANCEL, Kind
+lazy from durable_flow.runtime.history._lost_attempts import counted_steps
 lazy from durable_flow.runtime.history._numbered import RESERVATION, STARTER
 lazy from durable_flow.runtime.history._reads import last_read
-lazy from durable_flow.runtime.history._records import has_begun_again, noted_losses, unnoted_losses
+lazy from durable_flow.runtime.history._records import has_begun_again
 lazy from durable_flow.runtime.history._results import call_at_work
+lazy from durable_flow.runtime.history._revivals import is_failure_revived, tried_since_revival
 lazy from durable_flow.runtime.history._snoozes import END_SNOOZE, SNOOZE
 lazy from durable_flow.runtime.history._traces import POSTPONED
 
@@ -40,20 +40,19 @@ __all__ = [  # noqa: RUF022 - by subject
     "cancel_reason",  # returns the reason of the request
     "cancelled_outcome",  # returns the outcome of a workflow that ends as cancelled
     "given_up",  # returns the steps that an operator has given up
-    "has_ended_as_cancelled",  # returns whether that is the outcome
     "IGNORED_CANCEL",  # the key under which a pass sees a request that its `Kind` ignores
     "CANCELLED_MENTION",  # a text in each cancelled outcome, for a store's search
     # Children
     "child_of",  # returns the id of the child that a call has started
-    "started_by",  # returns those of all calls
     "RESULT_NOT_STORED",  # the field that stands for a result which could not be stored
     "why_not_stored",  # reads that field
     # A step that snoozes
     "SNOOZE",  # the type of its wait
     "END_SNOOZE",  # begins the key of a request to end that wait
-    # Lost workers
-    "noted_losses",  # returns those that the records show
-    "unnoted_losses",  # returns how many more a delivery shows
+    # Retries
+    "is_failure_revived",  # returns whether `revive` has asked to retry the last failure
+    "tried_since_revival",  # returns the calls that have run since then
+    "counted_steps",  # returns the steps whose lost attempts count as failures
     # The stored reason of a failure
     "POSTPONED",  # how it begins if the worker lacks the workflow function
     "is_lost_attempt",  # returns whether it says that an attempt has lost its worker

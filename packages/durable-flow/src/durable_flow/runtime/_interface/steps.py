@@ -13,8 +13,8 @@ lazy from durable_flow.runtime._functions.streams import name_of_entries, redire
 lazy from durable_flow.runtime._functions.threads import step_executor
 lazy from durable_flow.runtime._functions.wrapped import call_in_loop
 lazy from durable_flow.runtime._introspection.decorators import starts_event_loop
-lazy from durable_flow.runtime._marks import is_of_closed_limit
 lazy from durable_flow.runtime._operations.carrying import Attempting, attempting
+lazy from durable_flow.runtime._operations.full_servers import is_server_full
 lazy from durable_flow.runtime._steps.calling import CallingStep, calling_step
 lazy from durable_flow.runtime._steps.transactional import Recorder, TransactionalStep
 lazy from durable_flow.runtime.hooks._policies import FlowPolicy
@@ -25,7 +25,6 @@ __all__ = [  # noqa: RUF022 - by subject
     "Attempting",  # its value: the workflow, the step and the number of the attempt
     "calling_step",  # returns the step whose function is the caller, with its store
     "CallingStep",  # its result
-    "is_of_closed_limit",  # returns whether an error is that of a limit of 0
     "FlowPolicy",  # the base class with which a feature changes how its steps are retried
     # The context managers around each attempt, or "step contexts"
     "step_context",  # adds one for the workers that begin in a block
@@ -44,4 +43,5 @@ __all__ = [  # noqa: RUF022 - by subject
     # A step that writes through an ORM, in the transaction of its record
     "TransactionalStep",  # the base class of its function
     "Recorder",  # runs the function, and writes the record
+    "is_server_full",  # returns whether an error says that a database has too many clients
 ]
