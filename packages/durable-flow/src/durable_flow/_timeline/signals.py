@@ -10,9 +10,6 @@ from durable_core import keys
 from durable_core.codec import is_same_value
 from durable_core.contract import Written
 from durable_core.engines.records import ended_waits
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow.runtime import history as history
 from durable_flow.runtime._interface.histories import Inspection
 from durable_flow.runtime.history.messages import message_in
 from durable_flow.runtime.history.signals import Signal, is_signal

@@ -19,9 +19,6 @@ from typing import Any  # noqa: TID251 # see `current_job`
 
 from durable_core.engines.steps import refuse_in_small_engine
 from durable_flow.runtime._interface.steps import attempting
-
-# Lazy, because other packages import `_carry` directly. If this package loaded it, two threads
-# could deadlock on the two import locks.
 lazy from durable_flow.context._carry import Calling, check_carry, starts_carry
 
 __all__ = ["CurrentStep", "carrying", "current_step"]

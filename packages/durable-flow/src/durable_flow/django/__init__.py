@@ -3,8 +3,6 @@
 Add "durable_flow.django" to `INSTALLED_APPS`. The app needs the extra `django`.
 """
 
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import limit as _limit_package  # noqa: F401  # pyright: ignore[reportUnusedImport]
 from durable_flow.django._atomic import atomic
 from durable_flow.django._client import DjangoClient, client
 from durable_flow.django._jobs import job

@@ -14,9 +14,6 @@ from django.conf import settings
 from django.utils.module_loading import module_has_submodule
 
 from durable_core.errors import Misconfigured
-
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import worker as worker
 from durable_flow.django._jobs import project
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._running.workflow import JobWorkflow

@@ -14,9 +14,6 @@ from durable_core.parsing import parsed
 from durable_flow._timeline.status import ended_at, has_record, read_status
 from durable_flow.runs._cursor import write_cursor
 from durable_flow.runs._info import AnyRun, RunInfo, RunStatus, Values
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow.runtime import client as client
 from durable_flow.runtime._interface.clients import unparsed
 from durable_flow.runtime._interface.histories import Inspection, is_group
 from durable_flow.runtime._interface.records import CANCELLED_MENTION

@@ -18,9 +18,6 @@ from durable_flow.runs._cursor import read_cursor
 from durable_flow.runs._describe import Parsers, check_store, describe
 from durable_flow.runs._info import AnyRun
 from durable_flow.runs._status_filter import StatusFilter, check_status, matches
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow.runtime import client as client
 from durable_flow.runtime._interface.clients import unparsed
 from durable_flow.runtime._interface.records import CANCELLED_MENTION
 from durable_flow.runtime.history.tags import TagValue, tags_as_text, tags_in

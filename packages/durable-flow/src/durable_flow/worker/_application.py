@@ -4,8 +4,6 @@ import multiprocessing
 import os
 from dataclasses import KW_ONLY, dataclass, field
 
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import inputs as inputs
 from durable_flow.inputs._objects import make_working_directory_importable
 from durable_flow.worker._frameworks import Framework, load_framework
 from durable_flow.worker._logging import configure_logging

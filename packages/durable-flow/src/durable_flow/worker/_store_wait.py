@@ -5,9 +5,6 @@ import time
 from collections.abc import Generator
 
 from durable_core.frozen import contextmanager
-
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import inputs as inputs
 from durable_flow.inputs._passwords import hide_passwords
 from durable_flow.runtime.events import log
 from durable_flow.worker._logging import enable_log

@@ -33,9 +33,6 @@ from durable_flow.inputs import parse_time
 from durable_flow.inputs._answers import read_typed
 from durable_flow.inputs._stored_forms import to_store
 from durable_flow.limit._records import period_of, split_size, without_suffix
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow.runtime import client as client
 from durable_flow.runtime import result, status
 from durable_flow.runtime._interface.clients import unparsed
 from durable_flow.runtime._interface.operators import kept_for

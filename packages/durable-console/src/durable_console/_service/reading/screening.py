@@ -5,9 +5,6 @@ from collections.abc import Sequence
 from durable_core import Store, keys
 from durable_core.contract import RecordSearch, ValueSearch, offers
 from durable_core.engines.stores import agrees_with_load
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow.runtime import history as history
 from durable_flow.runtime._interface.records import CANCELLED_MENTION
 
 _AT_ONCE = 500  # workflows in one search

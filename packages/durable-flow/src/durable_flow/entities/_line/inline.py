@@ -2,9 +2,6 @@
 
 from durable_core import keys
 from durable_core.contract import Failed
-
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import logs as logs
 from durable_flow.entities._declaration import Declaration
 from durable_flow.entities._records.forms import Ending
 from durable_flow.entities._records.roles import ENDING

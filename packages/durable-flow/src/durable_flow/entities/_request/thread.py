@@ -17,9 +17,6 @@ from durable_core.backend.threads import call_in_background
 from durable_core.engines.failures import LIBRARY_PACKAGES
 from durable_core.engines.records import command_line
 from durable_core.errors import Cancelled, Fenced
-
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import logs as logs
 from durable_flow.entities._declaration import Declaration
 from durable_flow.entities._records.forms import WHOLE_REQUEST
 from durable_flow.entities._request.draft import Draft

@@ -12,9 +12,6 @@ from durable_core.engines.records import (
     read_failure,
 )
 from durable_core.errors import NotParsed
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow.runtime import history as history
 from durable_flow.runtime.history._children import child_end_key
 from durable_flow.runtime.history._lost_attempts import begun_key, counted_steps, is_lost
 

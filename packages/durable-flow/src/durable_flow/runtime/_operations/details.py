@@ -9,7 +9,6 @@ from durable_core.engines.failures import (
 from durable_core.engines.records import as_noted, details_key
 from durable_core.engines.stores import load_at_least
 from durable_core.errors import NotParsed
-from durable_flow.runtime import history as history
 from durable_flow.runtime.history._sagas import SIGNS, ending_of_sagas
 
 

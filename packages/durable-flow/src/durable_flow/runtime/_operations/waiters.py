@@ -28,8 +28,6 @@ from durable_core.contract import (
 )
 from durable_core.engines.failures import with_saga
 from durable_core.errors import Fenced
-
-# The package comes before its modules, or two threads that import them can deadlock.
 from durable_flow.runtime import history
 from durable_flow.runtime._operations.store_calls import send_to_engine
 from durable_flow.runtime.history._sagas import ending_of_sagas

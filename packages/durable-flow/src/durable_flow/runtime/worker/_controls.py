@@ -1,8 +1,4 @@
-"""What the rest of flow and the console need of a `Worker`, beyond its public interface.
-
-They import no other private module of this package. The package loads those, so a thread that began
-with one of them could deadlock with a thread that began with the package.
-"""
+"""What the rest of flow and the console need of a `Worker`, beyond its public interface."""
 
 from collections.abc import Callable
 

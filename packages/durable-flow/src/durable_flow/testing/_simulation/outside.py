@@ -9,9 +9,6 @@ import inspect
 from collections.abc import Generator
 
 from durable_core.frozen import contextmanager
-
-# A package comes before its modules, or two threads that import them can deadlock.
-from durable_flow import logs as logs
 from durable_flow.logs._repeats import inline_request
 from durable_flow.runtime.run.current import current_run
 from durable_flow.testing._io import hook

@@ -15,7 +15,6 @@ skipped in silence. Tests: `test_cancel_seen.py`.
 """
 
 from durable_core.errors import Swallowed
-from durable_flow.runtime import history as _package  # noqa: F401  # pyright: ignore[reportUnusedImport]
 from durable_flow.runtime.history._cancellation import dismiss_command
 
 

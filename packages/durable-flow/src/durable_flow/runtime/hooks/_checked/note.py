@@ -8,9 +8,6 @@ from durable_core import keys
 from durable_core.backend.sizes import SizeLimits
 from durable_core.contract import Checkpointer
 from durable_core.errors import Fenced, Misconfigured
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow.runtime import history as history
 from durable_flow.runtime._claim import Claim
 from durable_flow.runtime.history._records import LIBRARY
 from durable_flow.runtime.hooks.note import Notes

@@ -6,9 +6,6 @@ from typing import Protocol
 
 from durable_core.backend.crossings import Sender
 from durable_core.contract import Durable, Failed, Finished
-
-# The package comes before its modules, or two threads that import them can deadlock.
-from durable_flow.runtime import execution as execution
 from durable_flow.runtime._engine.children.idle_slots import hand_on_idle_slots
 from durable_flow.runtime._engine.passes import WorkerPass
 from durable_flow.runtime._engine.records.records import Records
