@@ -1,18 +1,18 @@
 """Recognizes the keys, runs and counters of `start_next`.
 
-The imports of flow's workflows are local, because the CLI starts faster without them.
+The imports of flow's workflows are lazy, because the CLI starts faster without them.
 """
 
 from durable_console._service.reading.queries import body_of
 from durable_core import NotParsed, Store
 from durable_core.contract import Streams, offers
-from durable_flow.workflows._numbered_ids import counted_by, counter_id
+lazy from durable_flow.workflows._counter import Counter
+lazy from durable_flow.workflows._numbered import NumberedRuns, counter_of_run
+lazy from durable_flow.workflows._numbered_ids import counted_by, counter_id
 
 
 async def is_counter(store: Store, workflow: str) -> bool:
     """Returns whether an id is that of a counter in the store."""
-    from durable_flow.workflows._counter import Counter
-
     fixed = counted_by(workflow)
     if fixed is None or not offers(store.checkpointer, Streams):
         return False
@@ -24,15 +24,11 @@ async def is_counter(store: Store, workflow: str) -> bool:
 
 async def is_numbered(store: Store, workflow: str) -> bool:
     """Returns whether a workflow is a run of `start_next`. A plain key may end in "#12" too."""
-    from durable_flow.workflows._numbered import counter_of_run
-
     return await is_counter(store, counter_of_run(workflow) or "")
 
 
 async def current_run(store: Store, workflow: str) -> str | None:
     """Returns the id of the last run that `start_next` has started for an id, if any."""
-    from durable_flow.workflows._numbered import NumberedRuns
-
     if not await is_counter(store, counter_id(workflow)):
         return None
     current = f"{body_of(workflow)}/{await NumberedRuns(store, workflow, 'current').current()}"

@@ -15,7 +15,6 @@ from durable_console._service.text.prefixes import common_prefix
 from durable_core import Store
 from durable_core.contract import Listed, State
 from durable_flow.jobs._records.ids import GENERATED_KEY, generated_cursor
-lazy from durable_flow.schedule._records import SCHEDULED_KEY, scheduled_cursor
 
 EARLIEST = datetime(2020, 1, 1, tzinfo=UTC)
 _AHEAD = timedelta(days=2)  # of the store's clock: a key may have the local time of any zone
@@ -46,7 +45,6 @@ class KeyForm:
 
 
 GENERATED = KeyForm(GENERATED_KEY, generated_cursor)
-SCHEDULED = KeyForm(SCHEDULED_KEY, scheduled_cursor)
 
 
 class Found(NamedTuple):

@@ -15,7 +15,8 @@ from durable_core import keys
 from durable_core.contract import Failure
 from durable_core.engines.records import History
 from durable_core.engines.values import is_dict
-from durable_flow.runtime._interface.records import call_at_work, cancelled_outcome, given_up
+from durable_flow.runtime._interface.records import call_at_work, given_up
+from durable_flow.runtime.history import cancelled_outcome
 
 type Role = Literal["line", "request"]
 

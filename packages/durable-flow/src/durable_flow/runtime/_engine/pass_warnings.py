@@ -3,6 +3,7 @@
 from durable_core.engines.failures import is_first, log
 from durable_core.errors import Swallowed
 from durable_core.keys import is_reserved
+from durable_flow.runtime import history
 from durable_flow.runtime.history._cancellation import UNDOING
 from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._refusals import FIRST_REFUSAL

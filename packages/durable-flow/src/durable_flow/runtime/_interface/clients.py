@@ -3,7 +3,6 @@
 lazy from durable_flow.runtime._operations.envelopes import blaming
 lazy from durable_flow.runtime._operations.simulated import refuse_real_store
 lazy from durable_flow.runtime._operations.store_calls import send_to_engine
-lazy from durable_flow.runtime._operations.waiters import notify, waiters_in
 lazy from durable_flow.runtime.client._message import deliver
 lazy from durable_flow.runtime.client._repeated_starts import begun_again
 lazy from durable_flow.runtime.client._result import end_of_call, unparsed
@@ -26,7 +25,4 @@ __all__ = [  # noqa: RUF022 - by subject
     "blaming",  # names the caller's value if the store refuses the record around it
     "end_of_call",  # returns the kept end of the run that has served a message with `start=`
     "unparsed",  # has `result` return the stored value as it is
-    # The workflows that wait for the end of another
-    "waiters_in",  # returns them
-    "notify",  # sends an end to some of those
 ]

@@ -5,7 +5,6 @@ lazy from durable_flow.runtime.history._by_hand import is_input_to_judge, parse_
 lazy from durable_flow.runtime.history._cancellation import (
     CANCELLED_MENTION,
     cancel_reason,
-    cancelled_outcome,
     given_up,
 )
 lazy from durable_flow.runtime.history._children import (
@@ -15,12 +14,10 @@ lazy from durable_flow.runtime.history._children import (
 )
 lazy from durable_flow.runtime.history._forks import start_without_options
 lazy from durable_flow.runtime.history._kinds import IGNORED_CANCEL, Kind
-lazy from durable_flow.runtime.history._lost_attempts import counted_steps
 lazy from durable_flow.runtime.history._numbered import RESERVATION, STARTER
 lazy from durable_flow.runtime.history._reads import last_read
 lazy from durable_flow.runtime.history._records import has_begun_again
 lazy from durable_flow.runtime.history._results import call_at_work
-lazy from durable_flow.runtime.history._revivals import is_failure_revived, tried_since_revival
 lazy from durable_flow.runtime.history._snoozes import END_SNOOZE, SNOOZE
 lazy from durable_flow.runtime.history._traces import POSTPONED
 
@@ -38,7 +35,6 @@ __all__ = [  # noqa: RUF022 - by subject
     "last_read",  # returns the last entry that a call has read
     # Cancellations
     "cancel_reason",  # returns the reason of the request
-    "cancelled_outcome",  # returns the outcome of a workflow that ends as cancelled
     "given_up",  # returns the steps that an operator has given up
     "IGNORED_CANCEL",  # the key under which a pass sees a request that its `Kind` ignores
     "CANCELLED_MENTION",  # a text in each cancelled outcome, for a store's search
@@ -49,10 +45,6 @@ __all__ = [  # noqa: RUF022 - by subject
     # A step that snoozes
     "SNOOZE",  # the type of its wait
     "END_SNOOZE",  # begins the key of a request to end that wait
-    # Retries
-    "is_failure_revived",  # returns whether `revive` has asked to retry the last failure
-    "tried_since_revival",  # returns the calls that have run since then
-    "counted_steps",  # returns the steps whose lost attempts count as failures
     # The stored reason of a failure
     "POSTPONED",  # how it begins if the worker lacks the workflow function
     "is_lost_attempt",  # returns whether it says that an attempt has lost its worker
