@@ -31,7 +31,7 @@ from durable_flow.runtime._interface.steps import start_checks
 __all__ = ["DurableConfig"]
 
 if sys.argv[1:2] == ["durable_worker"]:  # Django imports the whole project before the command
-    from durable_flow.runtime._interface.turns import end_at_early_signal
+    from durable_flow.runtime._interface.workers import end_at_early_signal
 
     end_at_early_signal()
 

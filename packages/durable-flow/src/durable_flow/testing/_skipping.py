@@ -14,7 +14,7 @@ from durable_core.errors import Misconfigured
 from durable_core.keys import MAX_DURATION
 from durable_flow.entities._testing import asked_line, failed_request_of, is_line, is_request
 from durable_flow.runtime import Run, Worker, result
-from durable_flow.runtime._interface.turns import is_postponed
+from durable_flow.runtime._interface.workers import is_postponed
 from durable_flow.runtime.history.starts import start_note
 from durable_flow.runtime.history.waiters import AWAITED_END, awaited_by
 

@@ -9,6 +9,7 @@ shares flow's version, so these names may change in any release.
 | `steps` | the running attempt, step contexts, and calls of step functions |
 | `passes` | the hooks of a run, and workflow functions in other threads |
 | `turns` | a feature's part in the turns of a worker |
+| `workers` | a whole worker, for tools and frameworks |
 | `clients` | the parts of `start`, `send` and `result` |
 | `context` | the context that a start takes along |
 | `values` | compares a value with its declared type |

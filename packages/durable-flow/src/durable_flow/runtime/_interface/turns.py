@@ -1,6 +1,5 @@
 """A feature's part in the turns of a worker. `durable_flow._registered` says where each begins."""
 
-lazy from durable_flow.runtime.worker._controls import is_postponed, queue_of_pass
 lazy from durable_flow.runtime.worker._endings.decisions import (
     Decision,
     Fail,
@@ -13,9 +12,7 @@ lazy from durable_flow.runtime.worker._features.direct_turn import DirectTurn
 lazy from durable_flow.runtime.worker._features.feature import Feature
 lazy from durable_flow.runtime.worker._features.registration import Chore, Registration
 lazy from durable_flow.runtime.worker._features.view import TurnNotes, TurnView
-lazy from durable_flow.runtime.worker._processes.child import is_child
 lazy from durable_flow.runtime.worker._settings import WorkerSettings, WorkflowFunction
-lazy from durable_flow.runtime.worker._shutdown.stop_signals import end_at_early_signal
 
 __all__ = [  # noqa: RUF022 - by subject
     "Registration",  # tells the worker which turns a feature takes part in
@@ -34,10 +31,4 @@ __all__ = [  # noqa: RUF022 - by subject
     "Pause",  # with a wait
     "Paused",  # with a wait that the store already has
     "HandBack",  # without a result, for another turn
-    # For tools that watch a worker
-    "queue_of_pass",  # a context variable with the queue of the running pass
-    "is_postponed",  # returns whether a listed workflow waits for a worker with its function
-    # For a framework's own command that runs a worker
-    "is_child",  # returns whether a supervisor has started this process
-    "end_at_early_signal",  # lets a signal end the process before the worker has started
 ]

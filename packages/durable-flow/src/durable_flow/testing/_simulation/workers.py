@@ -21,7 +21,7 @@ from durable_flow.entities._testing import (
     is_line,
 )
 from durable_flow.runtime import Worker
-from durable_flow.runtime._interface.turns import is_postponed
+from durable_flow.runtime._interface.workers import is_postponed
 from durable_flow.testing._io.hook import enter_worker
 from durable_flow.testing._simulation.absences import Absences
 from durable_flow.testing._simulation.faults import Fault
