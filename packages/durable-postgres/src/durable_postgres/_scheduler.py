@@ -2,6 +2,7 @@
 
 from datetime import datetime, timedelta
 
+from durable_core.backend.names import checked_queue
 from durable_core.contract import Delivery, Description, Scheduler
 from durable_core.keys import (
     check_ahead,
@@ -19,7 +20,6 @@ from durable_postgres._consumers import Consumers, PollResult, seconds_until
 from durable_postgres._describe import describe
 from durable_postgres._driver import Configure, Pool
 from durable_postgres._notifications import Notifier
-from durable_postgres._queue_name import checked_queue
 from durable_postgres._risks import refuse_unopened
 from durable_postgres._tasks import close_all
 from durable_postgres._wakeups import Wakeups

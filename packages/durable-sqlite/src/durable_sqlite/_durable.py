@@ -13,7 +13,7 @@ from typing import Literal, Self
 from durable_core.backend import filing
 from durable_core.backend.loop_guard import Opened
 from durable_core.backend.microseconds import micros, micros_at
-from durable_core.backend.names import NameFilter, storable_names
+from durable_core.backend.names import NameFilter, checked_queue, storable_names
 from durable_core.backend.settings import check_expanded
 from durable_core.contract import (
     Catalog,
@@ -94,7 +94,6 @@ from durable_sqlite._coding import SqliteCodec, Stored
 from durable_sqlite._connection import BUSY_TIMEOUT, SqliteConnection, Synchronous
 from durable_sqlite._effect import SqliteEffect
 from durable_sqlite._guest import SqliteGuest
-from durable_sqlite._queue_name import checked_queue
 from durable_sqlite._retention import Retention
 from durable_sqlite._scheduler import LEASE, SqliteScheduler
 from durable_sqlite._transaction import Tx

@@ -3,6 +3,7 @@
 from datetime import datetime, timedelta
 
 from durable_core.backend.microseconds import micros, micros_at
+from durable_core.backend.names import checked_queue
 from durable_core.contract import Delivery, Description, Scheduler
 from durable_core.errors import Misconfigured
 from durable_core.keys import (
@@ -17,7 +18,6 @@ from durable_core.keys import (
 )
 from durable_sqlite import _claims, _wakeups
 from durable_sqlite._connection import SqliteConnection
-from durable_sqlite._queue_name import checked_queue
 from durable_sqlite._transaction import Tx
 
 LEASE = timedelta(seconds=60)

@@ -1,17 +1,30 @@
-"""Helpers that every store needs for `NameCatalog` and `Roster`."""
+"""Helpers that every store needs for the names of queues, `NameCatalog` and `Roster`."""
 
 from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from enum import Enum
 from typing import get_args
 
 from durable_core.contract import Listed, NameSeen, State
 from durable_core.keys import check_limit, check_name, check_queue, storable
 
-__all__ = ["ROSTER_PERIOD", "NameFilter", "Tally", "name_of", "storable_names"]
+__all__ = ["ROSTER_PERIOD", "NameFilter", "Tally", "checked_queue", "name_of", "storable_names"]
 
 ROSTER_PERIOD = timedelta(minutes=10)
 """How long `Roster.roster` shows a profile."""
+
+
+def checked_queue(queue: str) -> str:
+    """Returns a queue's name as a plain string, also if it was given as a member of a `StrEnum`.
+
+    Raises:
+        TypeError: The name is not a string.
+        ValueError: Some store could not hold the name.
+    """
+    name: str = queue.value if isinstance(queue, Enum) else queue
+    check_queue(name)
+    return name
 
 
 def name_of(workflow: str) -> str:
