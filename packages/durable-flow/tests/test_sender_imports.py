@@ -175,10 +175,12 @@ print(client.schedules())
 PRINT_POSTPONED = """
 import sys, types
 
+OFFER_NAMES = "durable_flow.entities", "durable_flow.jobs", "durable_flow.runtime"
+
 def print_postponed():
     print("looked")
     for name, module in sys.modules.copy().items():
-        if name.startswith("durable_flow.") and name != "durable_flow.runtime":
+        if name.startswith("durable_flow.") and name not in OFFER_NAMES:
             for attribute, value in vars(module).items():
                 if type(value) is types.LazyImportType:
                     print(f"{name}.{attribute}")
@@ -204,6 +206,12 @@ async def main(run_pass):
         await runtime.start(store, "look/1")
         await run_pass(store)
 """
+
+
+def test_a_worker_loads_no_decorator_of_a_feature_that_its_program_does_not_use(loaded_among):
+    program = PRINT_POSTPONED + PASSES
+    decorators = "durable_flow.entities._entity", "durable_flow.jobs._decorator"
+    assert not loaded_among(decorators, program + "asyncio.run(main(by_worker))")
 
 
 @pytest.mark.parametrize("run_pass", ["by_worker", "by_resume"])

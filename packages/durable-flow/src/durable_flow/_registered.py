@@ -28,3 +28,6 @@ DELAYS_RETRY = ("durable_flow.schedule._client:has_schedule",)
 
 AFTER_DELETE = {SCHEDULE: "durable_flow.schedule._client:delete_memo"}
 """For the ids with a prefix: the function that deletes what a feature keeps under another id."""
+
+LAZY_PACKAGES = "durable_flow.entities", "durable_flow.jobs"
+"""The features whose API a worker does not load along with their part of a turn."""

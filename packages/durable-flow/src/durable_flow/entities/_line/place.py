@@ -1,6 +1,6 @@
 """How a line gives its request its own place in the queue. [RUN-ENTITY-PLACE]
 
-The worker brings the place back with the request's report.
+`entities._worker` brings the place back with the request's report.
 """
 
 from contextlib import suppress

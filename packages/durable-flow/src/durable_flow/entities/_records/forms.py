@@ -1,4 +1,4 @@
-"""How an entity is stored. `runtime.history._entities` has the part that the worker knows.
+"""How an entity is stored. `roles` has the note of a start, and the ending of a request.
 
 `account/7` is the line of a key, and `account/7/evt_1` is one of its requests. A line's input is
 the `Memory` that its earlier iterations have left. For each request it then records a `Turn`, and

@@ -1,4 +1,4 @@
-"""What the worker and the client know of the entities of `durable-flow`.
+"""Tells lines and requests from other workflows, and how a request ends.
 
 The *line* of a key holds the state and the waiting messages. It starts a *request* for each message
 and timer. The note of the start says which of the two a workflow is, and where a request reports.

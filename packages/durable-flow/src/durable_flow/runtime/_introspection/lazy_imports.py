@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import lru_cache
 
 from durable_core.engines.failures import LIBRARY_PACKAGES
+from durable_flow._registered import LAZY_PACKAGES
 
 
 def resolved(found: object) -> object:
@@ -57,6 +58,5 @@ def _finish_imports_among(_count: int) -> None:
 
 
 def _own_modules() -> set[str]:
-    """Leaves out the runtime's package, which offers its modules and does not use them."""
     loaded = {name for name in sys.modules.copy() if name.startswith("durable_flow.")}
-    return loaded - {"durable_flow.runtime"}
+    return loaded - {"durable_flow.runtime", *LAZY_PACKAGES}  # they only offer their names
