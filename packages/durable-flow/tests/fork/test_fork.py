@@ -12,7 +12,7 @@ from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core.contract import Recorded, Torn, Turn
 from durable_core.errors import EffectTorn
 from durable_flow.fork import fork
-from durable_flow.fork._fork import FEATURE_MARKERS
+from durable_flow.fork._fork import feature_markers
 from durable_flow.runtime.history.reader._fork import copied_before
 
 ZERO = timedelta(0)
@@ -217,5 +217,5 @@ def test_a_torn_key_is_not_copied() -> None:
     """
     records: dict[str, object] = {"input": 1, "paid": Torn("it raised after a write"), "shipped": 3}
     with pytest.raises(EffectTorn, match="'paid' of workflow 'a' is torn: it raised after a write"):
-        copied_before("a", records, "shipped", FEATURE_MARKERS)
-    assert copied_before("a", records, "paid", FEATURE_MARKERS) == {"input": 1}
+        copied_before("a", records, "shipped", feature_markers())
+    assert copied_before("a", records, "paid", feature_markers()) == {"input": 1}

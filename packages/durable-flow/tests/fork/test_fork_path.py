@@ -9,7 +9,7 @@ from orders import Orders
 
 from durable_core import Finished
 from durable_flow.fork import fork
-from durable_flow.fork._fork import FEATURE_MARKERS
+from durable_flow.fork._fork import feature_markers
 from durable_flow.runtime import Run, result, send, signal, start
 from durable_flow.runtime.history.reader._fork import copied_before
 
@@ -110,7 +110,7 @@ def test_the_copied_order_ends_at_the_first_call_that_runs_again():
     note = {"order": ["a", "c", {"event": "returned", "call": "b", "at": 1}], "waiting": ["d"]}
     records = {"a": 1, "life:order:1": note, "c": 3, "b": 2, "life:order:2": {"order": ["d"]}}
     skips = {"order": [{"skip": 2}, {"skip": 1}]}
-    assert copied_before("w", records, "b", FEATURE_MARKERS) == {
+    assert copied_before("w", records, "b", feature_markers()) == {
         "a": 1,
         "life:order:1": note,
         "c": 3,
@@ -127,14 +127,16 @@ def test_each_tick_has_a_position_in_the_copied_order_and_the_bar_has_none():
         "a": 1,
         "b": 2,
     }
-    assert copied_before("w", records, "b", FEATURE_MARKERS)["life:order:3"] == {
+    assert copied_before("w", records, "b", feature_markers())["life:order:3"] == {
         "order": [{"skip": 3}]
     }
 
 
 def test_an_order_in_an_unknown_form_is_not_forked():
     with pytest.raises(ValueError, match="cannot fork"):
-        copied_before("w", {"life:order:1": {"order": [{"swap": 1}]}, "b": 2}, "b", FEATURE_MARKERS)
+        copied_before(
+            "w", {"life:order:1": {"order": [{"swap": 1}]}, "b": 2}, "b", feature_markers()
+        )
 
 
 @pytest.mark.parametrize(
@@ -149,7 +151,7 @@ def test_the_mark_of_format_1_follows_the_old_records(before, copied):
     counts as old.
     """
     records = dict.fromkeys(["nap", "old", "cancel:hotel", "life:format", "new", "newest"], 1)
-    assert list(copied_before("w", records, before, FEATURE_MARKERS)) == copied
+    assert list(copied_before("w", records, before, feature_markers())) == copied
 
 
 @pytest.mark.parametrize(
@@ -168,9 +170,9 @@ def test_a_marker_is_no_step_of_format_1(marker):
     """RUN-FORK: but before the migration, only a step could have its key."""
     steps = ["life:format", "life:insurance"]
     later = dict.fromkeys([*steps, marker, "ship"], 1)
-    assert list(copied_before("w", later, "ship", FEATURE_MARKERS)) == steps
+    assert list(copied_before("w", later, "ship", feature_markers())) == steps
     migrated = dict.fromkeys([marker, *steps, "ship"], 1)
-    assert list(copied_before("w", migrated, "ship", FEATURE_MARKERS)) == [marker, *steps]
+    assert list(copied_before("w", migrated, "ship", feature_markers())) == [marker, *steps]
 
 
 async def test_a_fork_tells_copied_results_from_answers(shop):
