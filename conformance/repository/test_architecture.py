@@ -5,6 +5,7 @@ The features are what flow has beside its runtime, the former paths of that, and
 
 import inspect
 import re
+from annotationlib import Format, get_annotations
 from pathlib import Path
 
 import pytest
@@ -61,7 +62,9 @@ def results_of(hook):
     if inspect.isclass(hook):
         return [results_of(one) for name, one in vars(hook).items() if not name.startswith("_")]
     function = hook.fget if isinstance(hook, property) else hook
-    return function.__annotations__.get("return") if inspect.isfunction(function) else None
+    if not inspect.isfunction(function):
+        return None
+    return get_annotations(function, format=Format.STRING).get("return")
 
 
 def features_with(pattern):

@@ -296,3 +296,9 @@ async def test_a_loser_without_a_result_runs_in_the_fork_unless_it_was_cancelled
     await shop.work(order)
     assert await result(shop.store, "order/2") == Finished("quick")
     assert len(attempts) == (1 if is_cancelled else 2)
+
+
+def test_a_fork_does_not_copy_that_a_schedule_has_admitted_a_retry():
+    """RUN-FORK"""
+    records = {"input": 1, "ended:durable:admitted/7": None, "charge": 2, "ship": 3}
+    assert copied_before("w", records, "ship", feature_markers()) == {"input": 1, "charge": 2}
