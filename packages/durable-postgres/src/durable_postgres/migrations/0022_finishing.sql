@@ -44,3 +44,5 @@ BEGIN
         WHERE p.workflow = x.call ->> 0 AND p.key IN ('outcome:', x.call ->> 4) AND p.token = (x.call ->> 1)::bigint)
     FROM jsonb_array_elements(calls) WITH ORDINALITY AS x (call, place) ORDER BY x.place;
 END $durable$;
+
+REVOKE ALL ON FUNCTION @schema@.workflow_finish_with_v1 FROM PUBLIC;
