@@ -181,6 +181,10 @@ class Filler:
                 partial(store.tag, holder, {"shop": self.pick("2", None)}),
             )
 
+    async def finish_with_step(self, store, turn):
+        if not await self.call(store.finish_with, turn, self.key(), 1, self.value(), took=HOUR):
+            await store.finish(turn, self.value())
+
     async def in_turn(self, store, _):
         for turn in await self.call(store.begin, NOW, HOUR, worker="worker"):
             await self.write(store, turn.holder)
@@ -191,7 +195,7 @@ class Filler:
             waits = {"after": read, "waiting": waiting}
             await self.call_one(
                 partial(store.finish, renewed, self.value()),
-                partial(store.finish_with, renewed, self.key(), 1, self.value(), took=HOUR),
+                partial(self.finish_with_step, store, renewed),
                 partial(store.restart, renewed, self.value(), after=self.pick(None, read)),
                 partial(store.file_and_restart, renewed, 1, {}, self.finished(), due, **waits),
                 partial(store.pause, renewed, due, waiting=waiting),
