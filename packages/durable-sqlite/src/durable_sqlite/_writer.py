@@ -6,9 +6,8 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Generic, cast
+from typing import Generic, TypeVar, cast
 
-from durable_core.contract import T_co
 from durable_core.errors import DurableError, Interruption
 from durable_sqlite import _claims
 from durable_sqlite._channel import Channel
@@ -26,6 +25,8 @@ _MOMENT = 0.0003  # seconds that the event loop waits for such a call, where com
 _IN_A_ROW = 5  # one of so many calls is not waited for
 _LATE = 0.1  # seconds after which a call counts as having waited
 _TURNS = 3  # of the event loop, from a step's result until the workflow calls the next step
+
+T_co = TypeVar("T_co", covariant=True)
 
 
 class Job(Generic[T_co]):  # noqa: UP046 - declares variance

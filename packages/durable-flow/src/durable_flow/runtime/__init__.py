@@ -23,12 +23,6 @@ The modules, each of which imports only those above it:
 
 from durable_core.engines.exports import resolve_at_each_use as _resolve_at_each_use
 lazy from durable_core import Retry, Store, open, set_limits
-lazy from durable_core import backend as backend
-lazy from durable_core import codec as codec
-lazy from durable_core import contract as contract
-lazy from durable_core import errors as errors
-lazy from durable_core import keys as keys
-lazy from durable_core import parsing as parsing
 lazy from durable_core.backend.sizes import SizeLimits
 lazy from durable_core.codec import JsonCodec
 lazy from durable_core.contract import (
@@ -94,6 +88,9 @@ lazy from durable_flow.runtime.run import Again, Run
 lazy from durable_flow.runtime.run._progress import checkpoint, last_checkpoint, raise_if_cancelled
 lazy from durable_flow.runtime.run.caching import WorkflowCache
 lazy from durable_flow.runtime.worker import Worker, serve
+
+# Core's modules are attributes too, so that one replacement of text moves a program to this engine.
+lazy from durable_core import backend, codec, contract, errors, keys, parsing  # noqa: F401  # pyright: ignore[reportUnusedImport]  # isort: skip
 
 __all__ = [  # noqa: RUF022 - by subject
     # What a workflow is written with, and what runs it
