@@ -68,7 +68,8 @@ async def test_a_long_each_does_not_keep_an_exit_as_a_result(tune):
 
 def test_only_the_late_steps_among_several_failures_are_logged(caplog):
     """RUN-STEP-LATE-FAILURE"""
-    late = LateSteps(SimpleNamespace(workflow="w", line_of_call=lambda: "shop.py:1"))
+    cleanups = SimpleNamespace(line_to_report=lambda: "shop.py:1")
+    late = LateSteps(SimpleNamespace(workflow="w", cleanups=cleanups))
     late.add_failure("mail")
     failures = [StepFailed("w", key, "OSError", "away") for key in ("charge", "mail")]
     late.warn_of_failure(ExceptionGroup("both", failures))
