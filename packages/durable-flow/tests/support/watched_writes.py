@@ -22,7 +22,7 @@ NEVER_GUARDED = {"append", "make_due", "prioritize", "supply"}  # no store looks
 # By the store's method and a function that leads to it, why a failover may lose the write
 EXCUSED = {
     ("append", "ends.py:_register"): "a waiter also looks by itself",
-    ("arrive", "job_link.py:_make_due"): "it only wakes a handler that a crossing has started",
+    ("arrive", "link.py:_make_due"): "it only wakes a handler that a crossing has started",
     ("arrive", "parent.py:follow_up"): "a wakeup says nothing, and the parent also looks by itself",
     ("supply", "children.py:_give_new_keys"): "on a server it is repeated behind a note",
     ("supply", "children.py:_start"): "the start repeats the link, and is guarded",
