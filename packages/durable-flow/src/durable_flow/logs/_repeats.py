@@ -14,11 +14,11 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import cast
 
+from durable_flow.logs._records import LOGGED
 from durable_flow.runtime._interface.passes import failed_steps_in
 from durable_flow.runtime.hooks.note import Notes
 lazy from durable_flow.runtime._interface.histories import Inspection
 
-_LOGGED = "life:repeats:"  # and a number: how often each new text was logged, by its digest
 _MOST_NOTES = 1_000
 _MOST_TEXTS = 10_000  # in all notes together
 _MOST_WHILE_VARYING = 20  # texts in one note
@@ -60,7 +60,7 @@ class Repeats:
 
     @property
     def _next_key(self) -> str:
-        return f"{_LOGGED}{len(self._notes) + 1}"
+        return f"{LOGGED}{len(self._notes) + 1}"
 
     def is_repeat(self, text: str) -> bool:
         """Counts a text, and returns whether an earlier pass has had it as often."""
@@ -121,7 +121,7 @@ class Repeats:
     def _has_advanced(self) -> bool:
         """Returns whether the history has grown since the last note."""
         *_, last = self._records
-        return last != f"{_LOGGED}{len(self._notes)}"
+        return last != f"{LOGGED}{len(self._notes)}"
 
     def _room(self) -> int:
         """Returns how many texts the next note may have."""
