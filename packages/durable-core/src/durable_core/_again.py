@@ -46,4 +46,4 @@ class AgainWithCopy(Again[T_co]):
     """An `Again` with values that the store has accepted before, which no size limit may refuse."""
 
 
-Again.__module__ = "durable_core.run"  # stored pickles name this path
+Again.__module__ = "durable_core.run"  # Stored pickles name the class by this module path.

@@ -1,4 +1,4 @@
-"""How a failure in memory carries its details. `history._details` says how they are stored."""
+"""Attaches structured details to a failure in memory. `history._details` has their stored form."""
 
 from collections.abc import Mapping
 from copy import deepcopy
@@ -16,7 +16,11 @@ type Details = Mapping[str, object] | None
 
 @dataclass(frozen=True)
 class _Carried:
-    """What a failure holds. `details` have the key "given" until they are stored."""
+    """The details that are attached to a failure.
+
+    Until they are stored, `details` has the caller's value under "given". Afterwards it has the
+    stored form under "value", or under "refused" the reason why there is none.
+    """
 
     details: Mapping[str, object]
 
@@ -49,14 +53,17 @@ class _Undecoded:
 
 
 def with_undecoded_details(failed: Failed, workflow: str) -> Failed:
-    """Returns the failure with a `details_as` that warns."""
+    """Returns a copy of the failure whose `details_as` warns that it cannot decode the details."""
     marked = _FailedWithDetails(failed.reason, failed.cancelled)
     vars(marked)["_durable_details"] = _Undecoded(workflow)
     return marked
 
 
 def with_saga(failed: Failed, ending: object) -> Failed:
-    """Returns the failure with that value of `saga`, or with an exception for `saga` to raise."""
+    """Returns a copy of the failure whose property `saga` returns `ending`.
+
+    If `ending` is an exception, the property raises it.
+    """
     if ending is None:
         return failed
     marked = _FailedWithDetails(failed.reason, failed.cancelled)
@@ -67,7 +74,8 @@ def with_saga(failed: Failed, ending: object) -> Failed:
 def details_of(failure: object) -> Details:
     """Returns the details of a failure."""
     while isinstance(failure, BaseExceptionGroup):
-        failure = cast("BaseExceptionGroup[BaseException]", failure).exceptions[0]  # any group
+        # The cast only supplies the group's type argument.
+        failure = cast("BaseExceptionGroup[BaseException]", failure).exceptions[0]
     carried = vars(failure).get("_durable_details") if isinstance(failure, HasDetails) else None
     return None if carried is None else carried.details
 
@@ -77,8 +85,9 @@ def attach_details[H](failure: H, details: object) -> H:
     if is_dict(details):
         ended: object = failure  # mypy does not narrow a type variable
         if type(ended) is Failed:
-            failure = cast("H", _FailedWithDetails(ended.reason, ended.cancelled))  # a subclass
-        # under a name that no attribute of a subclass has
+            # The cast holds because `_FailedWithDetails` is a subclass of `Failed`.
+            failure = cast("H", _FailedWithDetails(ended.reason, ended.cancelled))
+        # The prefix avoids a clash with the attributes of an application's exception class.
         vars(failure)["_durable_details"] = _Carried(cast("Mapping[str, object]", details))
     return failure
 
@@ -104,6 +113,6 @@ class _FailedWithDetails(Failed):
         return repr(Failed(self.reason, self.cancelled))
 
 
-# stored pickles name this path
+# Stored pickles name these classes by this module path.
 for _pickled in _Carried, _FailedWithDetails, _Undecoded:
     _pickled.__module__ = "durable_core.history._details"

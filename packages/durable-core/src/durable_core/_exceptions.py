@@ -36,7 +36,7 @@ class WithAttributes(BaseException):
             dataclass(eq=False, repr=False)(cls)
 
     def __post_init__(self) -> None:
-        # pickle and copy make it from these: Python leaves out those given by name
+        # pickle and copy rebuild an exception from `args`, which would lack keyword arguments.
         super().__init__(*vars(self).values())
 
     def __str__(self) -> str:
@@ -252,7 +252,7 @@ class NotAsked(WithAttributes, DurableError):
         if self.wanted:
             kind = "of type " if self.wanted.replace("|", "").isalpha() else ""
             wanted = kind + self.wanted.replace("|", " or ").replace(r"\u0020", " ")
-            # an enum may have all time zones
+            # The type's text can be very long, as for an enum of all time zones.
             wanted = wanted if len(wanted) <= 500 else f"{wanted[:500]}..."
             return (
                 f"{self.key!r} of workflow {self.workflow!r} has to be {wanted}, and was answered "
@@ -346,7 +346,7 @@ class ReservedKey(_AtKey, DurableError, ValueError):
 
 def describe_key(key: str | None) -> str:
     """Returns the words that a message uses for the value under a key."""
-    # these are `keys.OUTCOME` and `keys.INBOX`, and `keys` imports this module
+    # The literals are `keys.OUTCOME` and `keys.INBOX`. Importing `keys` would be a cycle.
     if key == "outcome:":
         return "the result"
     if key is not None and key.startswith("inbox:"):

@@ -28,7 +28,7 @@ def reason_of(error: BaseException) -> str:
 
 
 def message_of(error: BaseException) -> str:
-    """Returns the message alone, without the type: as in `reason_of`.
+    """Returns an exception's message without its type, even if its `__str__` raises.
 
         class Declined(Exception):
             def __str__(self):
@@ -47,7 +47,7 @@ def message_of(error: BaseException) -> str:
             message = str(error)
         return _truncate(storable(message[: MAX_REASON + 1]))
     except BaseException as broken:
-        # what an exception's own methods raise is no reason to lose a workflow
+        # A broken `__str__` must not keep the workflow's failure from being recorded.
         return f"<its message raises {type(broken).__name__}>"
 
 
@@ -79,7 +79,7 @@ def trace_of(error: BaseException) -> str:
         step = step_of(error)
         where = "" if step is None else step_line(step)
         return storable("".join(traceback.format_exception(error)) + where)[-MAX_TRACE:]
-    except Exception:  # as in `reason_of`
+    except Exception:  # a broken exception must not keep the failure from being recorded
         return ""
 
 
@@ -114,7 +114,7 @@ def may_be_bug(error: BaseException | None) -> bool:
 
 
 def is_raised_by_workflow(error: BaseException) -> bool:
-    """Returns whether the workflow's own code has raised an exception, and no call of the run."""
+    """Returns whether an exception comes from the workflow's own code, not from a `Run` call."""
     is_of_library = isinstance(error, DurableError) and not isinstance(error, GiveUp)
     return isinstance(error, Exception) and not is_of_library and step_of(error) is None
 
@@ -128,7 +128,8 @@ def _strip_library_frames(error: BaseException) -> None:
         if current is None or id(current) in seen:
             continue
         seen.add(id(current))
-        current.with_traceback(without_library_frames(current.__traceback__))  # it may be frozen
+        # A frozen exception would refuse an assignment to `__traceback__`.
+        current.with_traceback(without_library_frames(current.__traceback__))
         pending += (current.__cause__, current.__context__)
         if is_exception_group(current):
             pending += current.exceptions

@@ -11,15 +11,16 @@ LIBRARY_PACKAGES = tuple(
     for name in ("core", "sqlite", "postgres", "redis", "split", "flow", "ai", "conformance")
 )
 
-# no handler: Python prints warnings and errors where none is set up
+# The logger gets no `NullHandler`, so that Python prints warnings and errors if logging is not set
+# up.
 log: logging.Logger = logging.getLogger("durable_core")
 """The library's logger, `durable_core`."""
 
-# Nothing logs here. If it is disabled, a configuration has disabled all loggers that it does not
-# name, as `dictConfig` and `fileConfig` do by default: nobody meant this library in particular.
+# This logger is never used, so nobody disables it on purpose. If it is disabled, `dictConfig` or
+# `fileConfig` has disabled all existing loggers, as they do by default.
 _witness = logging.getLogger("durable_core.witness")
 
-_MOST_REMEMBERED = 10_000  # subjects of one warning
+_MOST_REMEMBERED = 10_000  # for each warning, how many subjects `is_first` remembers
 logged: defaultdict[str, set[tuple[object, ...]]] = defaultdict(set)
 
 
@@ -47,7 +48,7 @@ def enable_loggers() -> None:
 
 
 def _escaped(text: str, *, keep: str = "") -> str:
-    """Escapes only what is not printable: `repr` of the whole would undo a command's quotes."""
+    """Escapes the unprintable characters. `repr` would also escape the quotes in a command."""
     if text.isprintable():
         return text
     return "".join(one if one.isprintable() or one in keep else repr(one)[1:-1] for one in text)
@@ -67,7 +68,8 @@ def _escape_traceback(record: logging.LogRecord) -> bool:
     as usual.
     """
     if record.exc_info and record.exc_info[1] is not None and not record.exc_text:
-        with suppress(Exception):  # of the exception's own code; `logging` reports that
+        # The exception's own methods may raise here. `logging` then reports that itself.
+        with suppress(Exception):
             text = "".join(traceback.format_exception(record.exc_info[1])).removesuffix("\n")
             if not text.replace("\n", "").replace("\t", "").isprintable():
                 record.exc_text = _escaped(text, keep="\n\t")

@@ -54,8 +54,8 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
     _check_codec(options.get("codec"))
     if (simulator := Simulator.of_caller()) is not None:
         stand_in = simulator.open(str(options.get("queue", "default")))
-        return nullcontext(cast("Store", stand_in))  # which has a catalog
-    # costs as much as all else here, and most programs never call it
+        return nullcontext(cast("Store", stand_in))  # the simulated store implements `Catalog` too
+    # Imported here because it is slow to import, and most programs never call `open`.
     from importlib.metadata import entry_points
 
     scheme = url.partition("://")[0].lower()
@@ -75,7 +75,8 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
             "by its own name"
         )
     opener: Callable[..., AbstractAsyncContextManager[Store]] = next(iter(found.values())).load()
-    limits = cast("SizeLimits | None", options.pop("limits", None))  # `set_limits` checks it
+    # `set_limits` checks the type later.
+    limits = cast("SizeLimits | None", options.pop("limits", None))
     try:
         opening = opener(url, **options)
     except TypeError as error:
@@ -100,7 +101,7 @@ class _UnknownOption(Misconfigured, TypeError):
 
 
 def _check_codec(codec: object) -> None:
-    """Does not show the value, which may be the key for a codec."""
+    """Refuses an object that is no codec. The error omits the value, which may be a secret key."""
     if codec is not None and not (hasattr(codec, "encode") and hasattr(codec, "decode")):
         raise Misconfigured(
             f"codec is a {type(codec).__name__}: pass an object with the methods encode and "

@@ -10,7 +10,7 @@ from typing import cast
 from durable_core import keys
 from durable_core._again import Again
 
-# `Run` imports these lazily, and a pass must not wait for that.
+# `Run` imports these modules lazily. They are loaded here, so that no pass waits for an import.
 from durable_core._engine import steps as steps
 from durable_core._engine import waits as waits
 from durable_core._engine.active_pass import ActivePass
@@ -61,7 +61,8 @@ async def resume[E, T](
     """
     keys.check_duration(budget, "budget")
     keys.check_duration(alive, "alive")
-    if not isinstance(cast("object", holder), Pass):  # a caller may not have looked
+    # The caller may have passed on the `None` of a failed `claim` without checking it.
+    if not isinstance(cast("object", holder), Pass):
         raise TypeError(
             f"resume() was given {holder!r} for a pass: `claim` returns None while another one "
             "holds the workflow"
@@ -71,13 +72,16 @@ async def resume[E, T](
     now = time.monotonic()
     history = Records(checkpointer, Claim(holder, budget, alive, time.monotonic, now, now))
     history.add(await checkpointer.load(holder.workflow) if records is None else records)
-    if keys.OUTCOME in history.values:  # the delivery has come twice
-        return Completed(cast("T", history.values[keys.OUTCOME]))  # as the function has returned it
+    # The workflow has finished already, so the queue has delivered it twice.
+    if keys.OUTCOME in history.values:
+        # The cast holds because the outcome is the stored result of this function.
+        return Completed(cast("T", history.values[keys.OUTCOME]))
     active = ActivePass(history, will_retry=is_worth_retrying)
     ended = await execute_pass(active, body)
     if not isinstance(ended, Finished):
         return folded(ended)
-    await active.record_what_is_due()  # another delivery must not read a message that came since
+    # Record the empty inbox reads, so that a repeated delivery does not read a later message.
+    await active.record_what_is_due()
     return Completed(ended.value)
 
 
@@ -94,12 +98,13 @@ async def execute_pass[E, T](
     if is_dict(value) and keys.CANCELLED in value:
         raise NotEncodable("it would be read as a cancellation", active.workflow, keys.OUTCOME)
     stored = as_stored(active.records.checkpointer, active.workflow, keys.OUTCOME, value)
-    return Finished(cast("T", stored))  # as every later reader gets it
+    # The result is returned in its stored form, as every later reader gets it.
+    return Finished(cast("T", stored))
 
 
 def check_function(given: object) -> None:
-    """Refuses all but an `async def` that takes the run, and so flow's `@workflow` and jobs."""
-    function: object = getattr(given, "func", given)  # of a `partial`
+    """Refuses anything but an `async def` that takes the run, including a `@workflow` or a job."""
+    function: object = getattr(given, "func", given)  # unwraps a `functools.partial`
     if not (callable(given) and isroutine(function) and iscoroutinefunction(function)):
         raise Misconfigured(
             f"core's engine runs a plain `async def`, not {shortened(given)}: for a @workflow or a "

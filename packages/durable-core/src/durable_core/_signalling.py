@@ -12,7 +12,8 @@ from durable_core.errors import NotAsked, TooLarge
 from durable_core.history._later_waits import ended_waits
 from durable_core.history._signals import LateSignal, Signal, signal_id
 
-_MOST_LATE = 10  # values after one wait: a sender who never stops must not fill the history
+# How many signals are kept after a wait has ended, so that a sender cannot fill the history.
+_MOST_LATE = 10
 
 
 async def keep_late(
@@ -39,7 +40,8 @@ async def keep_late(
     last = Recorded(records[name], is_same_value(records[name], stored))
     is_awaited = awaited is not None and awaited not in records
     if last.first and not is_awaited and keys.UNTIL + name not in records:
-        return last  # a repeat, since that answer cannot be a default
+        # The wait had no timeout, so its answer was a signal, and this equal value repeats it.
+        return last
     since = set(dropwhile(name.__ne__, records))
     earlier = [one.value for one in signals if one.key == key and one.entry in since]
     number = position_of(stored, earlier)
@@ -51,7 +53,7 @@ async def keep_late(
         entry = await deliver_signal(
             durable, durable, workflow, message, signal_id(name, life, number, "late")
         )
-    except NotAsked:  # it has finished
+    except NotAsked:  # the workflow has finished
         return last
     except TooLarge as refused:
         if is_awaited:
@@ -83,12 +85,13 @@ async def deliver_signal(
     except NotAsked as refused:
         if refused.state != "failed" or durable is None:
             raise
-    # which wakes nothing, and so starts nothing
+    # The workflow has failed. `append` stores the message without waking the workflow.
     entry = await durable.checkpointer.append(workflow, message, once=once)
     if isinstance(await durable.result(workflow), Failed):
         return entry
-    if list(await durable.checkpointer.load(workflow)) == [entry.key]:  # it was deleted meanwhile
+    # If the new entry is the only record, the workflow was deleted meanwhile.
+    if list(await durable.checkpointer.load(workflow)) == [entry.key]:
         await durable.checkpointer.discard(workflow)
         raise NotAsked(workflow)
-    # it was revived meanwhile: this repeat wakes it
+    # The workflow was revived meanwhile, so deliver again to wake it.
     return await client.deliver(workflow, message, once=once, asked=True)

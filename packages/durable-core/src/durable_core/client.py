@@ -111,7 +111,8 @@ async def signal(
         awaited = None if wait is None else wait.key
         kept = await keep_late(store, workflow, key, value, records, signals, awaited)
     else:
-        # Repeats get the same id, and so do rivals at the same moment: the store keeps one of them.
+        # A repeat gets the same id, and so do different values that are sent at the same moment.
+        # The store keeps only one signal for each id.
         earlier = [one.value for one in signals]
         number = position_of(stored, earlier)
         kept = await _keep(store, workflow, Signal(key, value, False), signal_id(key, None, number))
@@ -119,7 +120,9 @@ async def signal(
             kept = first_by_value(store, value, Recorded(earlier[0], False))
 
     if kept.first and wait and wait.due and wait.due <= await store.scheduler.now():
-        with suppress(NotAsked):  # a worker may be recording the default: one write decides
+        # The wait is overdue, so a worker may be recording its default right now. Write the answer
+        # directly: whichever write comes first wins.
+        with suppress(NotAsked):
             answer = await store.arrive(workflow, wait.key, value, asked=True)
             return first_by_value(store, value, answer)
     return kept
@@ -176,7 +179,8 @@ async def send(
     message = as_sent(store, message)
     if is_signal(message):
         raise NotEncodable("it has a key that marks a signal", workflow, keys.INBOX)
-    if is_dict(message) and MESSAGE in message:  # or it would be taken for its own wrapper
+    # A message that has the envelope's key is wrapped, or the reader would unwrap it by mistake.
+    if is_dict(message) and MESSAGE in message:
         message = {MESSAGE: message}
     await store.deliver(workflow, message, once=once, asked=True)
 
@@ -227,7 +231,10 @@ async def result(
 
 
 async def _complete_failure(store: Durable, workflow: str, failed: Failed) -> Failed:
-    """Adds the details. If the history may have a saga, which only flow reads, `saga` raises."""
+    """Adds the recorded details to a failure.
+
+    If the history may have a saga, which only flow can read, the result's `saga` raises.
+    """
     records = await store.checkpointer.load(workflow)
     if not failed.cancelled:
         failed = as_noted(records, failed)

@@ -34,7 +34,7 @@ def _frozen_behind(raised: Exception) -> BaseException | None:
 def _pass_on(
     frozen: BaseException, error: BaseException | None, trace: TracebackType | None
 ) -> bool:
-    """Ends an exit method so that `frozen` propagates. `error` and `trace` are the block's."""
+    """Ends an `__exit__` so that `frozen` propagates. `error` and `trace` are its arguments."""
     if frozen is not error:
         raise frozen
     frozen.with_traceback(trace)

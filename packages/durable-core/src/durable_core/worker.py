@@ -116,7 +116,8 @@ class Worker[E]:
             except BaseExceptionGroup as raised:
                 errors = raised.exceptions
             if errors:
-                raise errors[0]  # out here, so that it does not come with the group
+                # Raised outside the `except` block, so that the group does not become its context.
+                raise errors[0]
             await self._wait_for_turns(self._grace)
 
     async def settle(self, functions: _Functions[E], /) -> None:
@@ -149,7 +150,8 @@ class Worker[E]:
     async def _begin_turns(self, named: _Named[E], wait: timedelta) -> Sequence[Turn]:
         """Takes as many due workflows as there is room for, and begins a task for each."""
         room = self._limit - len(self._turns)
-        # A step begins with at least half of this, and is stopped up to a lease before its end.
+        # Claim twice what a step may take: a step can begin with only half of the claim's budget
+        # left, and is stopped up to one lease before that ends.
         budget = 2 * (self._budget + self._lease)
         sent = self._monotonic()
         turns = await self._store.begin(wait, budget, limit=room, worker=self._name)
@@ -170,13 +172,14 @@ class Worker[E]:
 
     @asynccontextmanager
     async def _requeuing(self) -> AsyncGenerator[None]:
-        """Hands the turns back that are still running at the end of a block."""
+        """At the end of the block, stops the running passes, and requeues their workflows."""
         try:
             yield
         finally:
             for active in self._turns.values():
                 active.stop()
-            await self._wait_for_turns()  # a budget and the store's own timeouts limit each
+            # No timeout is needed: the budget and the store's own timeouts bound each turn.
+            await self._wait_for_turns()
 
 
 @asynccontextmanager
@@ -202,7 +205,8 @@ async def serve(
         ```
     """
     is_collection = len(functions) == 1 and not callable(functions[0])
-    given = cast("_Functions[Never]", functions[0] if is_collection else functions)  # checked next
+    # `_by_name` checks the types.
+    given = cast("_Functions[Never]", functions[0] if is_collection else functions)
     named = dict(_by_name(given))
     if len(functions) == 1 and not is_collection:
         (named[""],) = named.values()
@@ -228,7 +232,8 @@ def _by_name[F](functions: Mapping[str, F] | Sequence[F]) -> Mapping[str, F]:
 
 
 def _find_function[F](workflow: str, named: Mapping[str, F]) -> F | None:
-    if workflow.startswith(keys.OWN_WORKFLOWS):  # the id of a schedule has no slash either
+    # A schedule's id has no slash, but must not go to the function for ids without one.
+    if workflow.startswith(keys.OWN_WORKFLOWS):
         return None
     name, slash, _ = workflow.partition("/")
     return named.get(name) or (None if slash else named.get(""))

@@ -1,8 +1,8 @@
 """One pass of a workflow function: it admits each call, and decides how the pass ends.
 
 Two things end a pass early, and stay in force whatever the function catches. A *wait* suspends it,
-and each later call raises that suspension, also a call in `finally`. A *stop* is a refusal, a lost
-claim, or an error that no handler may see.
+and each later call raises that suspension, also a call in `finally`. A *stop* is `NeedsFlow`, a
+lost claim (`Fenced`), or an error that the workflow must not catch (`Halted`).
 """
 
 import asyncio
@@ -67,12 +67,15 @@ class ActivePass[E]:
         self._stop: BaseException | None = None
         self._task: FunctionTask[object] | None = None
         self._gathered: Gathered = {}
-        self._left_waits: set[str] = set()  # of the gathers that have failed
+        # The names of the sleeps, signals and receives in the gathers that have failed.
+        self._left_waits: set[str] = set()
         self._not_awaited: NotAwaited = {}
         self._recording = asyncio.Lock()
-        self._around_loop = sys.exception()  # as in `except ImportError: asyncio.run(main())`
+        # An exception that is being handled outside the event loop, as in `except ImportError:
+        # asyncio.run(main())`. It does not put the workflow in a handler.
+        self._around_loop = sys.exception()
 
-    # The function
+    # Running the workflow function
 
     async def execute[T](self, function: Callable[[], Awaitable[T]]) -> Finished[T] | list[Wait]:
         """Returns the function's result, or what it waits for.
@@ -96,9 +99,10 @@ class ActivePass[E]:
             if task.cancel():
                 await asyncio.wait([task])
             if not task.cancelled():
-                task.exception()  # or asyncio would log it
+                task.exception()  # retrieved, so that asyncio does not log it
         if isinstance(stop, Halted) and isinstance(stop.error, DuplicateStep):
-            await self._end_failed(stop.error)  # a deploy may be the cause
+            # A deploy may have caused the duplicate name, so this may raise `HistoryLeft`.
+            await self._end_failed(stop.error)
         if stop is not None:
             raise stop
         return task
@@ -115,11 +119,11 @@ class ActivePass[E]:
         is_in_call.set(False)
         try:
             return await watch_gathers(function(), self._run_gather)
-        except SystemExit as exited:  # asyncio would end the worker
+        except SystemExit as exited:  # asyncio would let it end the whole worker
             raise DurableError(f"workflow {self.workflow!r} raised {exited!r}") from exited
 
     def _refuse_own_tasks(self) -> None:
-        """Finds the tasks that the function has left behind, whose later calls would be lost."""
+        """Stops the pass if the function has left a task running, whose calls would be lost."""
         for task in asyncio.all_tasks():
             context = task.get_context()
             if context.get(running) is self and not context.get(is_in_call):
@@ -143,7 +147,11 @@ class ActivePass[E]:
         return Finished(value)
 
     async def _end_failed(self, error: BaseException) -> NoReturn:
-        """Raises the error, unless it is final although other code has got further."""
+        """Raises the exception with which the workflow function has ended.
+
+        If it would fail the workflow permanently, but the history has a step result that this
+        replay has not reached, the code has probably changed: raises `HistoryLeft` instead.
+        """
         self.progress.reach([])
         is_final = self.failures.why_final(error) or not self._will_retry(error)
         if is_final and (step := await self.progress.find_result()) is not None:
@@ -153,17 +161,19 @@ class ActivePass[E]:
     async def _end_suspended(self, *, has_returned: bool) -> list[Wait]:
         if has_returned:
             raise Swallowed(self.workflow, tuple(sorted(self._waits)))
-        # A gather still waits, perhaps for the effect of the very step that has raised.
+        # One call of a gather has raised while another waits, perhaps for the effect of the step
+        # that raised. So retry the workflow instead of suspending it.
         for error in self.failures.unrecorded.values():
             if self._will_retry(error):
                 raise error
         self.failures.note_going_on()
         await self.record_what_is_due()
-        for answer in self.read_answers:  # no other record tells `run.patched` of these
+        # `run.patched` needs these records to know that the workflow has got past these waits.
+        for answer in self.read_answers:
             await self.records.record_own(keys.ANSWERED + answer, None)
         return list(self._waits.values())
 
-    # Its calls
+    # The calls that the workflow function makes
 
     def call[T](
         self, request: Request, work: Callable[[], Awaitable[T]]
@@ -172,7 +182,8 @@ class ActivePass[E]:
         if request.handled is self._around_loop:
             request.handled = None
         call = Call(self._not_awaited, request, self._admit_and_perform(request, work))
-        return cast("Coroutine[object, None, T]", call)  # it returns what `work` does
+        # The cast holds because awaiting the call returns the result of `work`.
+        return cast("Coroutine[object, None, T]", call)
 
     def suspend(self, wait: Wait) -> NoReturn:
         """Ends the pass at a wait. It is noted here, because a gather can hide the exception."""
@@ -180,12 +191,12 @@ class ActivePass[E]:
         raise suspension(self.workflow, wait)
 
     def refuse(self, what: str) -> NoReturn:
-        """Ends the pass at something that only flow's engine gets right."""
+        """Ends the pass with `NeedsFlow`. `what` says what the workflow does that needs flow."""
         raise self._note_refusal(what)
 
     async def record_what_is_due(self) -> None:
-        """Records what the function has seen without a record, before anything follows from it."""
-        async with self._recording:  # the calls of a gather all wait for it
+        """Records the caught exceptions and empty inbox reads, before the function acts on them."""
+        async with self._recording:  # each call of a gather waits for these writes
             await self.failures.record_due()
             while self.empty_reads:
                 await self.records.record_own(self.empty_reads[0], None)
@@ -210,7 +221,7 @@ class ActivePass[E]:
         try:
             value = await self._perform(request, work)
         except _STOPS as stop:
-            if is_direct:  # otherwise the gather decides
+            if is_direct:  # for a call in a gather, `_end_gather` decides
                 self._stop = self._stop or stop
             raise
         except asyncio.CancelledError:
@@ -218,17 +229,21 @@ class ActivePass[E]:
             raise
         finally:
             is_in_call.reset(outside)
-        if self._stop is not None:  # it has come while a thread was ending the step
+        # The pass may have been stopped while it waited for the step's thread to finish.
+        if self._stop is not None:
             raise self._stop
         return value
 
     def _admit(self, requests: Sequence[Request]) -> None:
-        """Lets the next call begin, or the calls of a gather."""
+        """Checks that the next call, or a gather's calls, may begin, and reserves the names."""
         self._raise_if_over()
-        if self._task is not None and self._task.is_in_timeout:  # a timer ends with its pass
+        # The timer of an asyncio timeout is not recorded, so it would not outlive this pass.
+        if self._task is not None and self._task.is_in_timeout:
             self.refuse(f"calls {requests[0].key!r} inside a timeout")
         self.failures.note_calls(requests)
-        for request in requests:  # before any of them fails, or a replay would count otherwise
+        # Reserve all names before any call runs. A failure frees names, so a replay with other
+        # timing would otherwise find other duplicates.
+        for request in requests:
             if request.needs_own_name:
                 self._take_name(request)
         self.progress.reach(requests)
@@ -240,7 +255,8 @@ class ActivePass[E]:
             self.refuse(f"repeats {request.key!r}, which a failed gather may have left waiting")
         try:
             self.names.take(request)
-        except DuplicateStep as mistake:  # of the code, and no reason to compensate
+        # A duplicate name is a bug in the workflow, which must not catch it and compensate.
+        except DuplicateStep as mistake:
             self._stop = Halted(mistake)
             raise self._stop from None
 
@@ -248,7 +264,8 @@ class ActivePass[E]:
         if self.failures.has_due or self.empty_reads:
             await self.record_what_is_due()
         may_succeed_next_time = request.is_step or request.method == "awaiting"
-        if not may_succeed_next_time:  # so its exception needs no record
+        # Any other call fails alike on each replay, so its exception needs no record.
+        if not may_succeed_next_time:
             return await work()
         self.failures.raise_recorded(request.key)
         try:
@@ -267,12 +284,13 @@ class ActivePass[E]:
         self._stop = self._stop or NeedsFlow(self.workflow, what)
         return self._stop
 
-    # Its gathers
+    # The workflow function's `asyncio.gather` calls
 
     async def _run_gather(self, gather: asyncio.Future[object], calls: Gathered) -> None:
         """Waits for all calls of a gather, so that the function never sees which ended first.
 
-        A gather that fails goes on without its waits, but not without a step that is in backoff.
+        If a call fails, the gather raises even while other calls wait for a time, a signal or a
+        message. But if a step waits for its next attempt, the workflow is suspended first.
         """
         try:
             self._admit(list(calls.values()))
@@ -282,13 +300,14 @@ class ActivePass[E]:
             for task in calls:
                 task.cancel()
             await asyncio.wait([gather, *calls])
-            gather.exception()  # or asyncio would log it
+            gather.exception()  # retrieved, so that asyncio does not log it
             raise
         self._end_gather(calls, is_collecting=gather.exception() is None)
 
     def _end_gather(self, calls: Gathered, *, is_collecting: bool) -> None:
         """Raises the gather's failure, its stop or its suspension, if it has any."""
-        # steps first, because a wait that was open may raise in a later pass
+        # Prefer a step's failure. A wait that is still open now may raise in a later pass, and that
+        # must not change which exception the gather raises.
         tasks = sorted(calls, key=lambda task: not calls[task].is_step)
         raised = [task.exception() for task in tasks if not task.cancelled()]
         failures = [error for error in raised if isinstance(error, Exception)]
@@ -307,5 +326,9 @@ class ActivePass[E]:
 
 
 def _is_held(stop: BaseException) -> bool:
-    """A wait that a failed gather has left looks new, with the handler's steps ahead of it."""
+    """Returns whether a call was stopped with `HistoryLeft`, which a failed gather may ignore.
+
+    A wait that the gather abandoned may have no record. On replay it then looks like a new call
+    that comes before the recorded steps of the `except` block.
+    """
     return isinstance(stop, Halted) and isinstance(stop.error, HistoryLeft)

@@ -1,3 +1,3 @@
-"""The stored pickle of a step's result may name this class under this path."""
+"""Keeps a module path importable by which stored pickles of step results name a class."""
 
 from durable_core._again import Again as Again

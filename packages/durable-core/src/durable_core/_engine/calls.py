@@ -1,4 +1,4 @@
-"""What the function asks of its run, and under which names."""
+"""Describes the calls that a workflow function makes on `Run`, and keeps their names unique."""
 
 import sys
 from collections import Counter
@@ -34,7 +34,7 @@ class Request:
 
     @property
     def is_step(self) -> bool:
-        """Whether the call has an effect."""
+        """Whether the call is `run.step` or `run.transact`, and so has a side effect."""
         return self.method in ("step", "transact")
 
     @property
@@ -44,7 +44,7 @@ class Request:
 
     @property
     def is_in_handler(self) -> bool:
-        """Whether the function handles an exception meanwhile."""
+        """Whether the workflow makes the call while it handles an exception."""
         return self.handled is not None
 
     @property
@@ -54,7 +54,10 @@ class Request:
 
 
 class Call(Unawaited):
-    """The coroutine of a call. It shows its request to the pass, which so recognizes a gather."""
+    """The coroutine that a method of `Run` returns.
+
+    It exposes its `Request`, by which the pass recognizes the calls in an `asyncio.gather`.
+    """
 
     __slots__ = ("request",)
 
@@ -81,8 +84,10 @@ class Names:
     def __init__(self, workflow: str) -> None:
         self._workflow = workflow
         self._taken: dict[str, Request] = {}
-        self._recent: set[str] = set()  # taken since the last failure, and so not to be repeated
-        self._defaults: Counter[str] = Counter()  # by signal
+        # The names used since the last failure. No call may repeat one of them.
+        self._recent: set[str] = set()
+        # How many waits for each signal have timed out and returned their default.
+        self._defaults: Counter[str] = Counter()
 
     def __contains__(self, key: str) -> bool:
         return key in self._taken
@@ -102,7 +107,7 @@ class Names:
         self._recent.clear()
 
     def name_wait(self, signal: str, *, skip: int = 0) -> str:
-        """Returns the name of the next wait for a signal, or of one after that."""
+        """Returns the name of the next wait for a signal, or of the wait `skip` places later."""
         return wait_name(signal, self._defaults[signal] + skip + 1)
 
     def note_default(self, signal: str) -> None:
@@ -115,8 +120,9 @@ def _may_follow(earlier: Request | None, request: Request) -> bool:
         return True
     is_question = request.method in ("awaiting", "receive")
     if is_question and earlier.is_in_handler and request.is_in_handler:
-        return False  # one "try again" from a person would answer each round of the loop
+        # Under one name, a single "try again" signal would answer every round of a retry loop.
+        return False
     try:
         return earlier.method == request.method and bool(earlier.given == request.given)
-    except Exception:  # an array compares each of its elements
+    except Exception:  # `==` of a NumPy array has no single truth value
         return False

@@ -50,22 +50,28 @@ class Failures[E]:
         self._names = names
         self._stored = CaughtRecords()
         self.unrecorded: dict[str, Exception] = {}
-        self._to_record: dict[str, list[Caught]] = {}  # a loop may get several from one step
+        # The exceptions of each call, in their stored form. A loop may get several from one step.
+        self._to_record: dict[str, list[Caught]] = {}
         self._due: list[str] = []
         self._recorded: dict[str, Exception] = {}
-        self._just_failed: set[str] = set()  # with `StepFailed`, and no step has followed
+        # The steps that have raised `StepFailed`, with no other step begun since.
+        self._just_failed: set[str] = set()
         self._handler_steps: list[Request] = []
 
     @property
     def errors(self) -> list[BaseException]:
-        """The exceptions that are kept for `why_final`."""
+        """All exceptions that this object holds for `why_final`."""
         handled = [
             request.handled for request in self._handler_steps if request.handled is not None
         ]
         return [*self.unrecorded.values(), *self._recorded.values(), *handled]
 
     def raise_recorded(self, key: str) -> None:
-        """Raises a call's recorded failure. One that the function has caught is raised once."""
+        """Raises the recorded failure of a call, if it has one.
+
+        A recorded exception that the workflow caught is replayed only once: a repetition of the
+        call gets the next one, or runs.
+        """
         values, workflow = self._records.values, self._records.workflow
         if (record := self._stored.failure_key(values, key)) is None:
             return
@@ -82,7 +88,8 @@ class Failures[E]:
         """Notes the exception of a call, before the function can change it."""
         records = self._records
         mark_step(error, key)
-        if key in records.values:  # the record is the cause, and raises this again
+        # The call has a record, so reading it has raised, and every replay will raise the same.
+        if key in records.values:
             return
         if isinstance(error, StepFailed) and self._stored.failure_key(records.values, key):
             self._just_failed.add(key)
@@ -109,7 +116,7 @@ class Failures[E]:
             self.note_going_on()
 
     def note_going_on(self) -> None:
-        """Makes the exceptions so far due for their records."""
+        """Notes that the function has continued past its exceptions, so they must be recorded."""
         self._due = list(self.unrecorded)
 
     @property
@@ -118,14 +125,16 @@ class Failures[E]:
         return bool(self._due)
 
     async def record_due(self) -> None:
-        """Records the exceptions after which the function has gone on."""
+        """Records the exceptions that the workflow function has caught and continued past."""
         while self._due:
             key = self._due[0]
             self._stored.skip_own(key)
             for caught in self._to_record.pop(key):
                 await self._record(key, caught)
             self._recorded[key] = self.unrecorded.pop(key)
-            del self._due[0]  # only now, because the other calls of a gather wait for `has_due`
+            # Removed only after the writes: until then, `has_due` holds back a gather's other
+            # calls.
+            del self._due[0]
 
     async def _record(self, key: str, caught: Caught) -> None:
         position = attempt_count(self._records.values, key) + 1
@@ -139,7 +148,9 @@ class Failures[E]:
 
     def why_final(self, error: BaseException) -> str:
         """Returns why an exception that has left the function must not be retried, or ""."""
-        if steps_behind(error, self.unrecorded):  # as when the refund has raised too
+        # The error comes from a step without a recorded failure, such as a refund that raised in
+        # the `except` block of another step. A retry runs that step again.
+        if steps_behind(error, self.unrecorded):
             return ""
         if steps := steps_behind(error, self._recorded):
             return advice_on_caught(steps[0])
@@ -150,7 +161,10 @@ class Failures[E]:
         return ""
 
     async def prepare_revival(self) -> None:
-        """Gives new attempts to the steps that have failed the workflow, unless a step followed."""
+        """Resets the attempts of the steps that have failed the workflow, for a later `revive`.
+
+        A failed step after which another step has begun stays failed.
+        """
         values = self._records.values
         for key in sorted(self._just_failed):
             if exhausted_key(values, key) is not None:
@@ -164,7 +178,9 @@ def is_worth_retrying(error: BaseException) -> bool:
 
 def _would_recur(error: BaseException) -> bool:
     if isinstance(error, NotParsed):
-        return error.fresh  # other code may be able to read an older record
-    if isinstance(error, (TypeError, ValueError)):  # if core has refused an argument
+        # A deploy may yet make an older record readable, so only a fresh one is final.
+        return error.fresh
+    # Raised inside `durable_core`, these mean a wrong argument, which a retry would repeat.
+    if isinstance(error, (TypeError, ValueError)):
         return innermost_file(error).startswith(_CORE)
     return isinstance(error, (NeedsFlow, *SAME_EVERY_PASS))

@@ -12,11 +12,12 @@ from durable_core.history.sealing import CODEC_NOTE
 
 _OF_CALLS = keys.SLEEP, keys.UNTIL, keys.CLOCK, keys.READ, keys.ANSWERED, keys.PATCH
 _OF_ENDS = keys.FAILED, keys.AGAIN, keys.DETAILS, keys.OUTCOME
-_HARMLESS_NOTES = keys.ASKED, keys.BEGAN, keys.CACHED, BACKOFF  # they change no replay
+# These records are only informative, and do not affect a replay.
+_HARMLESS_NOTES = keys.ASKED, keys.BEGAN, keys.CACHED, BACKOFF
 _KNOWN = *_OF_CALLS, *_OF_ENDS, *_HARMLESS_NOTES, CODEC_NOTE, FORCED
 
 context_sources: list[Callable[[str], object]] = []
-"""Each returns what another package would attach to a start, such as the caller's tenant."""
+"""Functions that return the context that another package attaches to a start, such as a tenant."""
 
 
 class ForeignHistory(NeedsFlow):
@@ -24,12 +25,13 @@ class ForeignHistory(NeedsFlow):
 
 
 def describe_foreign(key: str, value: object) -> str | None:
-    """Says what a record stands for, unless this engine knows it."""
+    """Describes a record that needs flow's engine, for an error. Returns `None` for any other."""
     if not keys.is_reserved(key) or key.startswith(_KNOWN):
         return None
     if key.startswith(keys.INBOX):
         return _describe_entry(value) if is_dict(value) else None
-    if key.startswith(IN_HANDLER) and value is False:  # true is for a step inside a step
+    # With the value `True`, this marker is for a step inside a step, which needs flow.
+    if key.startswith(IN_HANDLER) and value is False:
         return None
     if key == keys.STARTED:
         return "was started with options, a context or another codec" if value else None
@@ -47,7 +49,7 @@ def _describe_entry(entry: Mapping[object, object]) -> str | None:
 
 
 def refuse_counted_limits(store: object) -> None:
-    """Raises for the size limits that only flow counts towards."""
+    """Raises `Misconfigured` if the store limits records or messages, which only flow counts."""
     coding = coding_of(store)
     if coding is not None and (coding.limits.records or coding.limits.messages):
         raise Misconfigured(

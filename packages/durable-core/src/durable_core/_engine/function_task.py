@@ -43,8 +43,9 @@ class FunctionTask(asyncio.Task[T_co]):
 
 def _is_open(scope: object) -> bool:
     if not isinstance(scope, asyncio.Timeout):
-        return getattr(scope, "_active", False) is True  # as a cancel scope of anyio
-    try:  # this changes nothing, but asyncio allows it only inside the block
+        return getattr(scope, "_active", False) is True  # for a cancel scope of anyio
+    # Rescheduling to the same time changes nothing, but raises outside the `async with` block.
+    try:
         scope.reschedule(scope.when())
     except RuntimeError:
         return False
@@ -59,7 +60,7 @@ def _has_deadline(scope: object) -> bool:
 
 @coroutine
 def watch_gathers[T](function: Awaitable[T], run_gather: RunGather) -> Generator[object, None, T]:
-    """Awaits the function, and leaves each gather over bare calls to `run_gather`."""
+    """Awaits the function, and hands each gather of direct `Run` calls to `run_gather`."""
     running = function.__await__()
     resume: Callable[[], object] = running.__next__
     while True:
@@ -69,7 +70,8 @@ def watch_gathers[T](function: Awaitable[T], run_gather: RunGather) -> Generator
             return cast("T", end.value)  # what the function has returned
         try:
             if calls := _find_calls(awaited):
-                gather = cast("asyncio.Future[object]", awaited)  # since it has calls
+                # The cast holds because `_find_calls` finds calls only in the future of a gather.
+                gather = cast("asyncio.Future[object]", awaited)
                 yield from run_gather(gather, calls).__await__()
             else:
                 yield awaited
@@ -80,9 +82,9 @@ def watch_gathers[T](function: Awaitable[T], run_gather: RunGather) -> Generator
 
 
 def _find_calls(awaited: object) -> Gathered:
-    """Returns the calls of a gather, or none if it has anything else too.
+    """Returns the calls of a gather, or an empty dict unless all its tasks are `Run` calls.
 
-    If asyncio renames the attribute, every gather is refused, and none goes wrong.
+    If asyncio renames `_children`, every gather is refused, and none runs incorrectly.
     """
     children: Sequence[asyncio.Task[object]] = getattr(awaited, "_children", ())
     calls: Gathered = {}

@@ -50,10 +50,11 @@ class Progress[E]:
         self._records = records
         self._catalog = catalog
         self._unreached: dict[str, int] = {}  # the position of each record, by its key
-        self._markers: list[str] = []  # of the steps in the handlers of bugs
+        # Markers of the steps that ran while the workflow handled an exception of its own code.
+        self._markers: list[str] = []
         self._begun: set[str] = set()
-        self._passed = -1  # no record up to this position lies ahead
-        self._passing = -1  # what the current calls pass, once they have ended
+        self._passed = -1  # the replay is past all records up to this position
+        self._passing = -1  # the next value of `_passed`, once the current calls end
         self._is_handling_bug = False
         self._is_past_results = False
         self._writers: Mapping[str, Written] | None = None
@@ -70,7 +71,11 @@ class Progress[E]:
                 self._markers.append(key)
 
     def reach(self, requests: Sequence[Request]) -> None:
-        """Notes the next call, or the calls of a gather, which do not pass each other."""
+        """Notes that the replay has reached a call, or the calls of a gather.
+
+        Their records count as passed only at the next call, so that one call of a gather does not
+        skip the record of another.
+        """
         self._passed = max(self._passed, self._passing)
         self._is_handling_bug = any(_may_be_bug(request.handled) for request in requests)
         if not self._unreached:
@@ -80,7 +85,8 @@ class Progress[E]:
             positions = [self._unreached.pop(key) for key in own if key in self._unreached]
             if positions:
                 self._begun.add(request.key)
-            # The clock and a cleanup say nothing about the calls that were recorded before them.
+            # Reaching `run.now`, or a cleanup after an exception of the workflow's own code, does
+            # not show that the replay is past the calls that were recorded earlier.
             if positions and request.method != "now" and not self._is_handling_bug:
                 self._passing = max(self._passing, min(positions))
 
@@ -93,20 +99,22 @@ class Progress[E]:
             raise Halted(HistoryLeft(self._records.workflow, required, f"begin {key!r}"))
 
     async def admit_step(self, key: str) -> None:
-        """Is `admit`, and marks a step that may compensate for an exception of the function.
+        """Like `admit`, and records a marker if the step runs in the handler of a possible bug.
 
-        That exception has no record. The marker keeps code without the bug from going on.
+        That is an exception of the workflow's own code, which has no record. If a deploy fixes the
+        bug, the marker keeps the workflow from going on as if it had not compensated.
         """
         await self.admit(key)
         if self._is_handling_bug and IN_HANDLER + key not in self._records.values:
             await self._records.record_own(IN_HANDLER + key, False)
 
     async def admit_endless_wait(self, key: str) -> None:
-        """Is `admit` for a wait without a timeout, which has no record while it is open."""
+        """Like `admit`, for a wait without a timeout, which has no record while it is open."""
         if key in self._begun or not (self._find_handler_step() or await self.find_result()):
             return
         if await self._may_have_paused_at(key):
-            self._passing = len(self._records.values)  # that pause came after all records
+            # The workflow was last suspended at this wait, so it is past all its records.
+            self._passing = len(self._records.values)
         else:
             await self.admit(key)
 
@@ -117,7 +125,9 @@ class Progress[E]:
             raise HistoryLeft(self._records.workflow, required, "return")
 
     async def find_result(self) -> str | None:
-        """Returns the first step whose result or declared failure lies ahead."""
+        """Returns the first step with a recorded result or failure that the replay has yet to
+        reach.
+        """
         if self._is_past_results:
             return None
         for key, position in list(self._unreached.items()):
@@ -138,7 +148,10 @@ class Progress[E]:
         return next((marker.removeprefix(IN_HANDLER) for marker in unreached), None)
 
     async def _is_result(self, key: str) -> bool:
-        """An answer is recorded under a plain name too, perhaps long before its wait."""
+        """Returns whether a record is the result or the declared failure of a step.
+
+        The answer to a wait has an unprefixed key too, but may be written long before its wait.
+        """
         records = self._records
         if keys.is_reserved(key):
             return key.startswith(keys.FAILED)

@@ -20,11 +20,12 @@ from durable_core.history._formats import MESSAGE
 from durable_core.history._signals import Signal, is_signal, signals_at
 from durable_core.parsing import Parser, parsed
 
-_FRESH = 1.0  # seconds for which a pass begins steps without looking for a cancellation
+# For this many seconds after a load, a pass begins steps without checking for a cancellation.
+_FRESH = 1.0
 
 
 class Halted(Interruption):
-    """Ends the pass with an error that the function's handlers must not compensate for."""
+    """Carries an error past the workflow's `except Exception`, which must not compensate."""
 
     def __init__(self, error: Exception) -> None:
         super().__init__(error)
@@ -32,7 +33,7 @@ class Halted(Interruption):
 
 
 class Records[E]:
-    """A history that holds nothing but what this engine knows.
+    """The records of one workflow. Loading a record that only flow knows raises `ForeignHistory`.
 
     Attributes:
         values: The records, by key. `read` returns copies, which the function may change.
@@ -49,8 +50,10 @@ class Records[E]:
         self.signals: defaultdict[str, list[Signal]] = defaultdict(list)
         self.last_entry: str = ""
         self.has_written: bool = False
-        self._messages: list[str] = []  # their keys, in order
-        self._count_loaded = 0  # not `len(values)`: a client may write between two own records
+        self._messages: list[str] = []  # the keys of the inbox's messages, in order
+        # How many records the next load skips. It is not `len(values)`, because a client may write
+        # between two records of this pass.
+        self._count_loaded = 0
         self._loaded_at = claim.monotonic()
         self._loading = asyncio.Lock()
 
@@ -83,22 +86,22 @@ class Records[E]:
         self.add(await self.claim.insist(None, load))
 
     async def prepare_effect(self, step: str, within: timedelta | None = None) -> None:
-        """Makes sure that the pass still has its claim, and that nobody has cancelled it."""
+        """Checks, before a step runs, that the claim holds and the workflow is not cancelled."""
         await self.refresh(older_than=_FRESH)
         await self.claim.ready(self.checkpointer, step, within)
 
     async def ask_store[T](self, request: Callable[[], Awaitable[T]]) -> T:
-        """Repeats a request while the store is unavailable. No error reaches the function."""
+        """Repeats a request while the store is unavailable. Any other error becomes `Halted`."""
         return await _past_handlers(self.claim.insist(None, request))
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
-        """Records a step's result, and returns the first writer's. Raises: `Fenced`."""
+        """Records a step's result. If the key has a record, that one wins. Raises: `Fenced`."""
         recorded = await self.claim.record(self.checkpointer, key, value, took)
         self.note_written(key, recorded.value)
         return recorded
 
     async def record_own(self, key: str, value: object, took: timedelta | None = None) -> object:
-        """Is `record` for the engine's own records, whose refusal is no failure of a step."""
+        """Like `record`, for the engine's own records. An error becomes `Halted`."""
         recorded = await _past_handlers(self.record(key, value, took))
         return recorded.value
 
@@ -116,13 +119,13 @@ class Records[E]:
         return parsed(self.workflow, key, returns, copy_of(stored), is_fresh)
 
     def messages(self, after: str | None, upto: str | None = None) -> list[str]:
-        """Returns the keys of the messages behind `after`, and up to `upto`."""
+        """Returns the keys of the messages after `after`, up to and including `upto`."""
         first = bisect_right(self._messages, after or "")
         end = None if upto is None else bisect_right(self._messages, upto)
         return self._messages[first:end]
 
     def read_message[T](self, entry: str, returns: Parser[T]) -> T:
-        """Is `read` for a message, which its sender may have wrapped."""
+        """Like `read`, for a message. It removes the envelope that a sender may have added."""
         stored = self.values[entry]
         message = stored.get(MESSAGE, stored) if is_dict(stored) else stored
         return parsed(self.workflow, entry, returns, copy_of(message))

@@ -11,11 +11,14 @@ class _Pass(Protocol):
 running: ContextVar[_Pass | None] = ContextVar("durable_small_pass", default=None)
 """The pass whose function or step is running."""
 is_in_call: ContextVar[bool] = ContextVar("durable_is_in_call", default=False)
-"""Whether that is a step function or the engine, and not the workflow function."""
+"""Whether the running code is a step function or the engine, and not the workflow function."""
 
 
 def refuse_in_small_engine(function: str, *, in_steps: bool = True) -> None:
-    """Is called by the functions of flow that would quietly do nothing under this engine."""
+    """Raises `NeedsFlow` inside a pass of the small engine.
+
+    Functions of flow call this if they would otherwise silently do nothing there.
+    """
     active = running.get()
     if active is not None and (in_steps or not is_in_call.get()):
         active.refuse(f"calls `{function}`")

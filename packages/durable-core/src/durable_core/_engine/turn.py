@@ -1,4 +1,4 @@
-"""A worker's turn: one pass under heartbeats, and then one call that tells the store its end."""
+"""A worker's turn: it runs one pass, sends heartbeats, and reports the outcome to the store."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -31,7 +31,8 @@ type Execute[E] = Callable[[ActivePass[E]], Awaitable[Finished[object] | list[Wa
 _NO_FUNCTION = "this worker has no function with the name before the first `/` of its id"
 _OVER_BUDGET = "a step or the function has run longer than the worker's `budget`"
 _MOST_LAPSES = 20
-_PUT_OFF = timedelta(seconds=10)  # for a workflow that needs another worker, or other code
+# How long to postpone a workflow that needs another worker or a change of its code.
+_PUT_OFF = timedelta(seconds=10)
 
 
 class _ForOtherWorker(Exception):
@@ -39,7 +40,10 @@ class _ForOtherWorker(Exception):
 
 
 class ActiveTurn[E]:
-    """Ends a turn in every case, unless the store or the loop fails: then its lease expires."""
+    """Runs one pass of a claimed workflow, and reports its outcome to the store.
+
+    If the store or the event loop fails, nothing is reported, and the lease expires.
+    """
 
     def __init__(
         self,
@@ -78,7 +82,8 @@ class ActiveTurn[E]:
                 self._workflow,
                 kind_of(error),
             )
-        self._free_variables()  # only now, because Sentry reads them from the log's record
+        # Not before the failure is logged: Sentry reads the frames' variables from the log record.
+        self._free_variables()
 
     def _free_variables(self) -> None:
         errors = [] if self._active is None else self._active.errors
@@ -91,13 +96,15 @@ class ActiveTurn[E]:
         try:
             await self._keep_claim()
             if self._work.cancelled() and has_loop_crashed():
-                # A requeue counts as nothing, so a step could end one worker after the other.
+                # A requeue is not counted, so a step that crashes the loop could kill one worker
+                # after another. An expired lease is counted.
                 log.error("%s runs again after its lease: the event loop crashed", self._workflow)
                 return
             ended = self._work.result()
             await (self._finish(ended.value) if isinstance(ended, Finished) else self._pause(ended))
         except asyncio.CancelledError:  # the worker stops
-            if not self._work.cancelled():  # the event loop ends during a request
+            # The pass was not cancelled, so the event loop is ending during a store call.
+            if not self._work.cancelled():
                 raise
             await self._store.hand_back(self._turn, timedelta(0))
         except Unread:  # a message has just come, which the function may want
@@ -111,7 +118,7 @@ class ActiveTurn[E]:
         except BaseException as error:
             await self._fail(error)
 
-    # The pass
+    # Running the pass
 
     async def _run_pass(self, execute: Execute[E] | None) -> Finished[object] | list[Wait]:
         if execute is None:
@@ -137,14 +144,18 @@ class ActiveTurn[E]:
             await self._claim.insist(CODEC_NOTE, note)
 
     async def _is_woken_early(self) -> bool:
-        """A signal or a message ends a backoff, and must not use up an attempt by that."""
+        """Returns whether this turn began before the backoff of the last failure was over.
+
+        A signal or a message cuts a backoff short, and that must not use up an attempt.
+        """
         if self._catalog is None:
             return False
         failure = await self._claim.insist(None, partial(self._catalog.failure, self._workflow))
         backoff = self._retry.again_in(self._earlier_failures)
         if failure is None or backoff is None:
             return False
-        return self._turn.holder.at < failure.at + backoff / 2  # jitter takes up to half
+        # Jitter may have shortened the backoff by up to half.
+        return self._turn.holder.at < failure.at + backoff / 2
 
     async def _keep_claim(self) -> None:
         """Sends heartbeats until the pass has ended, so that none overlaps the end of the turn."""
@@ -154,7 +165,8 @@ class ActiveTurn[E]:
                 self.stop()
                 await self._has_ended_within(interval)
                 raise Fenced(self._workflow, self._turn.holder.token)
-            # A hang has to fail while the claim holds, or it would be repeated without limit.
+            # Fail a hanging pass just before its budget ends, while the claim still holds.
+            # Otherwise it would be repeated without limit.
             if self._claim.budget_left < 2 * interval and not self._work.done():
                 self.stop()
                 if await self._has_ended_within(interval / 2):
@@ -167,7 +179,7 @@ class ActiveTurn[E]:
         except asyncio.CancelledError:  # `asyncio.run` cancels every task at its end
             self.stop()
         if self._work.done() and not self._work.cancelled():
-            self._work.exception()  # or asyncio would log one that nobody raises
+            self._work.exception()  # retrieved, so that asyncio does not log it
         return self._work.done()
 
     async def _send_heartbeat(self, patience: float) -> bool:
@@ -182,7 +194,7 @@ class ActiveTurn[E]:
             self._claim.confirm(sent)
         return self._claim.window_left > 0
 
-    # Its end
+    # Reporting the outcome to the store
 
     async def _finish(self, value: object) -> None:
         finish = partial(self._store.finish, self._turn, value, seen=self._records.last_entry)
@@ -204,7 +216,7 @@ class ActiveTurn[E]:
         return None
 
     async def _put_off(self, reason: str) -> None:
-        """Leaves the workflow to another worker, without limit. It keeps its attempts."""
+        """Postpones the workflow for another worker or a deploy, without using up an attempt."""
         log.error("%s is put off: %s", self._workflow, reason)
         attempt = self._earlier_failures + 1
         fail = partial(self._store.fail, self._turn, reason, _PUT_OFF, attempt=attempt)
@@ -221,7 +233,8 @@ class ActiveTurn[E]:
         if again_in is not None:
             report_if_stuck(self._retry, self._workflow, "the workflow", failures, kind_of(error))
         elif self._active is not None:
-            with suppress(Fenced, Halted):  # the store decides below whether the pass still counts
+            # If the claim is lost, `store.fail` below finds that out too.
+            with suppress(Fenced, Halted):
                 await self._active.failures.prepare_revival()
                 await self._record_details(reason, error)
 
@@ -251,7 +264,7 @@ class ActiveTurn[E]:
             await self._records.record_own(key, {"reason": reason} | as_field(details))
 
     def _count_failures(self) -> int:
-        """Counts the failures in a row with this one. Any new record begins the count anew."""
+        """Returns the number of failures in a row, including this one. A new record resets it."""
         return 1 if self._records.has_written else self._earlier_failures + 1
 
     def _find_backoff(self, error: BaseException) -> timedelta | None:

@@ -87,12 +87,13 @@ async def await_value[E, T](active: ActivePass[E], name: str, returns: Parser[T]
 async def await_value_until[E, T](
     active: ActivePass[E], name: str, returns: Parser[T], timeout: timedelta, default: object
 ) -> T:
-    """Is `await_value`, but records the default at the deadline. The first writer wins."""
+    """Like `await_value`, but records the default at the deadline. The first writer wins."""
     records = active.records
     returns = check_parser(returns)
     default = as_stored(records.checkpointer, active.workflow, name, as_declared(returns, default))
     if name not in records.values:
-        parsed(active.workflow, name, returns, copy_of(default), True)  # now, and not after days
+        # Check the default's type now, and not days later when the timeout expires.
+        parsed(active.workflow, name, returns, copy_of(default), True)
         due = await _fix_deadline(active, keys.UNTIL, name, timeout)
         is_over = due <= records.claim.now()
         if is_over:  # a signal that came before the default still counts
@@ -105,7 +106,8 @@ async def await_value_until[E, T](
     signal = signal_of(name)
     later = active.names.name_wait(signal, skip=1)
     has_waited_again = later in records.values or keys.UNTIL + later in records.values
-    if has_waited_again or is_same_value(records.values[name], default):  # a deploy may change it
+    # A deploy may have changed the default, so a later wait also proves that this one timed out.
+    if has_waited_again or is_same_value(records.values[name], default):
         active.names.note_default(signal)
     return value
 
@@ -114,10 +116,13 @@ async def _take_signal[E](records: Records[E], name: str, returns: Parser[object
     """Records the oldest signal that a wait can read as its answer, if there is one."""
     try:
         signal = first_readable(records.workflow, name, returns, _find_signals(records, name))
-    except NotParsed as refused:  # the sender could not be told, and may yet correct it
+    # The workflow must not catch a signal of the wrong type: its sender got no error, and may still
+    # send a correct one.
+    except NotParsed as refused:
         raise Halted(refused) from None
     if signal is not None:
-        with thresholds.copying():  # the store has accepted its size before
+        # The store has already accepted the signal, so no size limit applies to its copy.
+        with thresholds.copying():
             await records.record_own(name, signal.value)
     return signal is not None
 
@@ -150,7 +155,7 @@ async def read_inbox[E, T](
     timeout: timedelta | None,
     waits: bool,
 ) -> tuple[Entry[T], ...]:
-    """Returns the messages behind `after`. It records how far it has read, and consumes nothing."""
+    """Returns the messages after `after`. It records how far it has read, and consumes nothing."""
     records = active.records
     returns = check_parser(returns)
     keys.check_after(after)

@@ -1,4 +1,4 @@
-"""Performs a `lazy import` of the application's before the application has used it."""
+"""Resolves the application's pending `lazy import` of a module that a record names."""
 
 import sys
 from contextlib import suppress
@@ -17,5 +17,5 @@ def import_if_postponed(module: str) -> None:
     package = module.partition(".")[0]
     for name in [module] if module in postponed else sorted(postponed):
         if name.partition(".")[0] == package and module not in sys.modules:
-            with suppress(Exception):  # it may be the name of an attribute
+            with suppress(Exception):  # a lazy name may be an attribute, not a module
                 import_module(name)

@@ -43,10 +43,11 @@ def free_variables(errors: Iterable[BaseException]) -> None:
         if error is None or id(error) in seen:
             continue
         seen.add(id(error))
-        traceback.clear_frames(error.__traceback__)  # which skips those that have not ended
+        traceback.clear_frames(error.__traceback__)  # this skips frames that are still running
         pending += (error.__cause__, error.__context__)
         if isinstance(error, BaseExceptionGroup):
-            pending += cast("BaseExceptionGroup[BaseException]", error).exceptions  # of any group
+            # The cast only supplies the group's type argument.
+            pending += cast("BaseExceptionGroup[BaseException]", error).exceptions
 
 
 def has_loop_crashed() -> bool:
@@ -62,7 +63,7 @@ def has_loop_crashed() -> bool:
     if not isinstance(error, Exception):
         return isinstance(error, SystemExit)
     codes = [frame.f_code for frame, _ in traceback.walk_tb(error.__traceback__)]
-    # With uvloop, the name is qualified.
+    # `endswith`, because uvloop's frame has the class name in front of `run_until_complete`.
     has_left_loop = any(code.co_name.endswith("run_until_complete") for code in codes)
     has_left_coroutine = any(code.co_flags & CO_COROUTINE for code in codes)
     return has_left_loop and not has_left_coroutine
@@ -80,10 +81,10 @@ def innermost_file(error: BaseException) -> str:
 
 
 def entry_into_application(error: BaseException) -> str:
-    """Returns the outermost function that has no part in building values, or else `""`.
+    """Returns the application's outermost function in an error's traceback, or else `""`.
 
-    The function is the application's constructor or validator, as in
-    `Order.__post_init__, shop.py:8`.
+    Frames of this library, the standard library, pydantic and msgspec do not count. What is left is
+    a constructor or a validator, as in `Order.__post_init__, shop.py:8`.
     """
     for frame, line in traceback.walk_tb(error.__traceback__):
         code = frame.f_code

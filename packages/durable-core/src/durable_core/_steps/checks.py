@@ -45,7 +45,7 @@ def exception_types(key: str, given: object) -> tuple[type[Exception], ...]:
     """
     failures = tuple(given) if is_sequence(given) or is_set(given) else (given,)
     try:
-        # which raises for what it cannot take
+        # `isinstance` raises `TypeError` unless its second argument consists of classes.
         isinstance(Exception, cast("tuple[type, ...]", failures))
     except TypeError:
         raise Misconfigured(
@@ -71,7 +71,7 @@ def parser_of(workflow: str, key: str, step_function: object, returns: Returns) 
 
 
 def _declared_by(step_function: object) -> Parser[object]:
-    """Is `returned_by`, whose advice to add an annotation would not suit a mock."""
+    """Like `returned_by`, with its own error for a mock, to which nobody can add an annotation."""
     try:
         return returned_by(step_function)
     except Misconfigured:
@@ -94,7 +94,7 @@ def check_result_type(checkpointer: object, workflow: str, key: str, parse: obje
     What a codec of the application's can store is not known, so with such a codec nothing is
     refused. Test: `test_a_codec_may_store_more_than_json`.
     """
-    if type(parse) is type and parse in SCALARS:  # as for most steps
+    if type(parse) is type and parse in SCALARS:  # a fast path: most steps return a scalar
         return
     try:
         check_storable(parse)
@@ -134,7 +134,10 @@ def _check_function(key: str, step_function: object) -> None:
 def final_member(
     raised: BaseException, failures: tuple[type[Exception], ...] = ()
 ) -> BaseException | None:
-    """Returns the exception that a group counts as, or `None` if it is no final answer."""
+    """Returns the member that represents a group of only `GiveUp` and declared `failures`.
+
+    A `GiveUp` is preferred. Returns `None` for any other exception or group.
+    """
     if not is_exception_group(raised) or isinstance(raised, failures):
         return None
     members = list(leaves(raised))
@@ -144,12 +147,12 @@ def final_member(
 
 
 def result_as_declared[T](function: object, value: T) -> T:
-    """Is `as_declared` for the result of a workflow function without `@workflow`."""
+    """Converts the result of a plain workflow function by its return annotation, for storing."""
     if type(value) in SCALARS or type(function) is not FunctionType:
         return value
     try:
         members = members_of(return_annotation(inspect.unwrap(function)))
-    except Exception:  # such a function needs no annotation that can be read
+    except Exception:  # a plain workflow function need not have a usable annotation
         return value
     result: object = value
     for member in members:
@@ -157,4 +160,4 @@ def result_as_declared[T](function: object, value: T) -> T:
             result = as_declared(member, result)
         elif get_origin(member) is Again:
             result = Again(as_declared(get_args(member)[0], cast("Again[object]", result).value))
-    return cast("T", result)  # only its stored form is used
+    return cast("T", result)  # the caller only stores the value

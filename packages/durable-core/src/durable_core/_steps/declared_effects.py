@@ -19,7 +19,10 @@ from durable_core.parsing import as_declared
 
 
 def returning_declared[E](effect: E, parse: object) -> E:
-    """Returns the operation, or a function of the same kind that returns the stored form."""
+    """Wraps a transaction's function, so that it returns its result converted for storing.
+
+    An effect that is no function, or whose type needs no conversion, is returned unchanged.
+    """
     declared = parse.parse if isinstance(parse, OrNone) else parse
     if not callable(effect) or not needs_conversion(declared):
         return effect
@@ -34,8 +37,9 @@ def returning_declared[E](effect: E, parse: object) -> E:
 
     @wraps(effect)
     async def convert_async(connection: object) -> object:
-        return await cast("Awaitable[object]", convert(connection))  # as the effect is async
+        # The cast holds because this wrapper is used only for an async effect.
+        return await cast("Awaitable[object]", convert(connection))
 
-    # SQLite refuses an async one by its kind.
+    # The wrapper of an async function is async too, so that SQLite can still detect and refuse it.
     converting = convert_async if inspect.iscoroutinefunction(effect) else convert
-    return cast("E", converting)  # it takes what the effect takes
+    return cast("E", converting)  # the wrapper has the effect's parameters

@@ -34,12 +34,12 @@ class Destination(Protocol):
 
     @property
     def claim(self) -> Claim:
-        """Under which the result is written."""
+        """The claim under which the result is written."""
         ...
 
     @property
     def checkpointer(self) -> Checkpointer:
-        """Has the codec."""
+        """The store's checkpointer, whose codec encodes the result."""
         ...
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
@@ -48,7 +48,7 @@ class Destination(Protocol):
 
 
 class Planned(Recorded):
-    """The record of a result that a plan has checked, so its parser need not compare it again."""
+    """A recorded result that `planned_form` has checked, so the read need not compare it again."""
 
 
 def record_result(
@@ -81,7 +81,8 @@ async def record_typed(
     Test: `test_a_step_with_a_parser_of_its_own_is_not_held_to_its_class`.
     """
     workflow, declared = records.claim.holder.workflow, declared_type(parse)
-    if declared is not None:  # a function may make of it what it likes
+    # With a parser function in place of a type, any value may come back, so nothing is compared.
+    if declared is not None:
         if _may_plan(records, key, value) and (form := planned_form(declared, value)) is not None:
             recorded = await records.record(key, form, took)
             return Planned(recorded.value, recorded.first)
@@ -97,18 +98,19 @@ async def record_typed(
     except NotEncodable as refused:
         if not is_by_own_class(refused):
             raise
-    # Its own class cannot read it. Either the step has another parser, or it raises once the result
-    # is recorded.
+    # The result's own class cannot read it back. Record its plain form anyway: either the step's
+    # parser can read that, or the step raises, but does not run again.
     return await records.record(
         key, plain_form_in(records.checkpointer, workflow, key, value), took
     )
 
 
 def _may_plan(records: Destination, key: str, value: object) -> bool:
-    """Returns whether the store refuses the plain form of a result just as it would the result.
+    """Returns whether a result may take the fast path, which copies it before any size check.
 
-    A value that repeats a part must be measured before copying, and a write under a reserved key is
-    exempt from the size limit.
+    That is safe only if the store would refuse the copy just as it would the result. A value that
+    repeats a part must be measured before copying, and a write under a reserved key is exempt from
+    the size limit.
 
         return [[line] * 100_000] * 100_000  # in a step function: small in memory, huge as a copy
 
@@ -145,7 +147,7 @@ def _refusal(
     try:
         read = form_of(parse).read(stored)
     except Exception:
-        return None  # the step raises this on every pass, once the result is recorded
+        return None  # Once the result is recorded, reading it raises this error on every pass.
     try:
         comparison.check(
             value,

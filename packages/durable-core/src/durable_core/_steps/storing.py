@@ -1,4 +1,4 @@
-"""What a store will make of a value, or of the details of a failure."""
+"""Converts a value, or the details of a failure, to the form that a store would return."""
 
 from durable_core._details import Details, details_of
 from durable_core._log import log
@@ -10,8 +10,10 @@ from durable_core.codec import JsonCodec, as_sent, coding_of
 from durable_core.contract import Checkpointer
 from durable_core.errors import NotEncodable, TooLarge
 
-MOST_BYTES = 256_000  # each attempt, parent and waiter stores a copy
-_MOST_NESTING = 16  # levels that a record puts around details, as for a group in a group
+# The size limit for a failure's details, of which each attempt, parent and waiter stores a copy.
+MOST_BYTES = 256_000
+# How many levels of nesting a record may add around the details, as for nested exception groups.
+_MOST_NESTING = 16
 
 
 def as_stored(checkpointer: Checkpointer, workflow: str, key: str, value: object) -> object:
@@ -47,7 +49,9 @@ def plain_form_in(checkpointer: Checkpointer, workflow: str, key: str, value: ob
     """
     try:
         if thresholds.is_group(workflow):
-            with thresholds.copying():  # `roundtrip` does not know whose value it is
+            # A group of children is exempt from the size limit, but `roundtrip` gets no workflow
+            # id.
+            with thresholds.copying():
                 return checkpointer.roundtrip(value)
         return checkpointer.roundtrip(value)
     except TooLarge as refused:
@@ -67,7 +71,7 @@ def store_details(checkpointer: Checkpointer, workflow: str, error: object) -> D
         value = as_stored(checkpointer, workflow, "details", sent)
         _check_fit(checkpointer, value)
         details["value"] = value
-    except Exception as refused:  # also of the value's own code, or of the codec
+    except Exception as refused:  # the value's own code or the codec may raise anything
         why = refused.reason if isinstance(refused, NotEncodable) else type(refused).__name__
         reason = f"the details of a failure were not stored: {why}"
         details.update(refused=reason, large=isinstance(refused, TooLarge))

@@ -46,19 +46,19 @@ class Unawaited(Coroutine[object, object, object]):
     )
 
     def send(self, value: object) -> object:
-        """As a coroutine; a separate task calls this."""
+        """Forwards to the coroutine. asyncio calls this if the call runs as a task."""
         return self.coroutine.send(value)
 
     # The old form, `throw(type, value, traceback)`, is not supported.
     def throw(self, error: BaseException, /) -> object:  # type: ignore[override] # pyright: ignore[reportIncompatibleMethodOverride]
-        """As a coroutine."""
+        """Forwards to the coroutine."""
         try:
             return self.coroutine.throw(error)
         finally:
             del error  # avoids a reference cycle through its traceback
 
     def close(self) -> None:
-        """As a coroutine."""
+        """Forwards to the coroutine."""
         self.coroutine.close()
 
     def __getattr__(self, name: str) -> object:
@@ -66,7 +66,8 @@ class Unawaited(Coroutine[object, object, object]):
         return getattr(self.coroutine, name)
 
     def __bool__(self) -> bool:
-        # asyncio asks this before it shows a task.
+        # asyncio and anyio test a coroutine's truth when they describe its task, which is no
+        # mistake.
         caller = (frame := currentframe()) and frame.f_back
         module = "" if caller is None else str(caller.f_globals.get("__name__"))
         if module.partition(".")[0] in ("asyncio", "anyio"):
@@ -111,7 +112,7 @@ def must_be_awaited[Method: Callable[..., Coroutine[object, object, object]]](
                 options["key"] = key
         return Unawaited(run._not_awaited, key, method(run, *args, **options))  # pyright: ignore[reportPrivateUsage]
 
-    return cast("Method", call)  # it has the same signature
+    return cast("Method", call)  # the wrapper has the method's signature
 
 
 def check_all_awaited(not_awaited: NotAwaited, workflow: str) -> None:

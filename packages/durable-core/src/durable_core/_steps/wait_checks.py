@@ -6,7 +6,7 @@ from durable_core import keys
 from durable_core.errors import Misconfigured
 
 NAMED_TYPES: dict[str, type[object]] = {kind.__name__: kind for kind in (bool, int, float, str)}
-"""The types that a wait tells the store, so that a sender of another value is refused."""
+"""The types whose name a wait reports to the store, which then refuses a value of another type."""
 
 
 def check_timeout(timeout: timedelta, what: str) -> timedelta:
@@ -25,7 +25,7 @@ def check_timeout(timeout: timedelta, what: str) -> timedelta:
 def check_timeout_of_wait(
     key: str, timeout: timedelta | None, *, has_default: bool
 ) -> timedelta | None:
-    """Is `check_timeout` for `run.awaiting`, whose timeout needs a default."""
+    """Like `check_timeout`, for `run.awaiting`, whose timeout needs a default."""
     if has_default != (timeout is not None):
         raise TypeError(
             f"run.awaiting({key!r}, ...) takes timeout and default together, or neither"
@@ -40,7 +40,8 @@ def check_end(workflow: str, key: str, end: object) -> timedelta | datetime:
     if isinstance(end, datetime):
         try:
             return keys.check_moment(end, "the time")
-        except ValueError as refused:  # which no further attempt would change
+        # `Misconfigured` is not retried, and no retry would make the time valid.
+        except ValueError as refused:
             raise Misconfigured(f"sleep {key!r} of workflow {workflow!r}: {refused}") from None
     raise Misconfigured(
         f"run.sleep({key!r}, {end!r}) takes a timedelta: write timedelta(seconds=...), or pass "

@@ -6,7 +6,7 @@
 Such a function needs a thread, but looks like any other async function with a plain decorator.
 """
 
-# asyncio and asgiref have no class for these errors.
+# asyncio and asgiref raise a plain `RuntimeError` for a nested loop, so only its text tells.
 _NESTED_LOOP = (
     "cannot be called from a running event loop",
     "while another loop is running",

@@ -64,7 +64,7 @@ def needs_renaming(kind: type[object]) -> bool:
     """Returns whether a class, or one inside it, reads other keys than it stores."""
     try:
         return any(_differs(one) for one in _classes_in(kind, []))
-    except NameError:  # an alias names what only the frame that defined it knows
+    except NameError:  # a type alias names a local of the function that defined it
         return False
 
 
@@ -104,12 +104,13 @@ def _classes_in(annotation: object, seen: list[object]) -> list[type[object]]:
 def _annotation_or_object(kind: type[object], name: str) -> object:
     try:
         return annotation_of(kind, name)
-    except NameError:  # pydantic has found it in the frame that defined the class
+    # The annotation names a local of the defining function, which only pydantic could resolve.
+    except NameError:
         return object
 
 
 def renamed(annotations: Sequence[object], stored: object) -> object:
-    """Returns a stored value of one of these types as pydantic has to be given it."""
+    """Returns a stored value with its keys renamed to those that pydantic reads for these types."""
     members = [member for annotation in annotations for member in members_of(annotation)]
     members += [
         annotation_of(class_of(member), "root")
@@ -163,7 +164,8 @@ def _renamed_fields(kind: type[object], stored: Mapping[object, object]) -> dict
     fields = [field for field in fields_of(kind) or () if field.key in stored]
     stored_keys = {*(field.key for field in fields), *computed_keys(kind)}
     as_input = {key: part for key, part in stored.items() if key not in stored_keys}
-    # by somebody who wrote the JSON for the model's input: it goes before a stored key
+    # Keys that the model would not have stored come from JSON that somebody wrote as its input.
+    # They take precedence over the stored key of the same field.
     given = set(as_input)
     for field in fields:
         path = input_paths(kind, field.name)[0]

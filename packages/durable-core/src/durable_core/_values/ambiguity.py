@@ -24,7 +24,10 @@ _is_compared: ContextVar[bool] = ContextVar("durable_is_compared", default=False
 
 @contextmanager
 def comparing_with(given: object) -> Generator[None]:
-    """Mutes these warnings for a writer who has the instances, and refuses what they would lose."""
+    """Mutes the warnings of this module while a writer reads back the value `given`.
+
+    The writer has the original instances, and refuses a value that would lose something.
+    """
     token = _is_compared.set(not is_plain(given))
     try:
         yield

@@ -32,19 +32,20 @@ class Field(NamedTuple):
     """A field of a class."""
 
     name: str
-    key: str | int  # where it is in the plain form
+    key: str | int  # the field's key or index in the stored form
     is_kept: bool = True  # false if the class says that the field is no part of the value
 
 
 def cached_by_class[T](function: Callable[[type[object]], T]) -> Callable[[type[object]], T]:
     """Caches what a function finds out about a class."""
-    # mypy takes no class for hashable
+    # The cast is for mypy, which does not consider a class hashable.
     return cast("Callable[[type[object]], T]", lru_cache(maxsize=1024)(function))
 
 
 def cached_by_annotation[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Caches what a function finds out about an annotation, if that has a hash."""
-    cached = cast("Callable[P, T]", lru_cache(maxsize=1024)(function))  # with the same parameters
+    # The cast restores the parameter types, which `lru_cache` loses.
+    cached = cast("Callable[P, T]", lru_cache(maxsize=1024)(function))
 
     def call(*args: P.args, **kwargs: P.kwargs) -> T:
         try:
@@ -116,7 +117,7 @@ def real_class(kind: type[object]) -> type[object]:
     return next((base for base in bases if issubclass(base, kind)), kind)
 
 
-# In a set, where freezegun does not replace them.
+# freezegun replaces module attributes that are these classes, but not the members of a set.
 TIMES: frozenset[object] = frozenset({real_class(datetime), real_class(date), time})
 
 

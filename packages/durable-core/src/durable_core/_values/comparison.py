@@ -55,9 +55,11 @@ class Changed(Exception):
 
 
 class Comparison:
-    """Compares one value of a `declared` type, and collects what comes back in a plainer form.
+    """Compares a value with what is read back from its record, and lists the parts that lose a
+    type.
 
-    A class that stands for its own type has no type arguments: the reader may still name some.
+    `declared` is the type as which it is read. Pass `has_type_arguments=False` if that is only the
+    value's own class: a reader of `Box` may still name `Box[int]`.
     """
 
     def __init__(self, declared: object, *, has_type_arguments: bool = True) -> None:
@@ -66,9 +68,11 @@ class Comparison:
         self.generic: list[tuple[Path, object]] = []  # parts whose type is a type variable
         self.zoneless: list[Path] = []
         self.all_set: list[Path] = []  # models that have lost which fields were unset
-        self.has_iterator: bool = False  # then encoding the value has used it up
-        self._compared: dict[int, object] = {}  # what was read, by the id of each instance
-        self._annotations: dict[int, tuple[Path, list[object]]] = {}  # by the id of each path
+        self.has_iterator: bool = False  # whether the value had an iterator, now used up
+        # The object that was read back for each compared instance, by the instance's `id`.
+        self._compared: dict[int, object] = {}
+        # A cache for `annotations_at`, by the `id` of each path.
+        self._annotations: dict[int, tuple[Path, list[object]]] = {}
 
     def check(self, given: object, read: object, path: Path) -> None:
         """Compares the whole value. Raises: `Changed`."""
@@ -96,7 +100,7 @@ class Comparison:
     def _compare_parts(self, given: object, read: object, path: Path) -> None:
         kind = type(given)
         if (fields := fields_of(kind)) is not None and not isinstance(given, Enum):
-            if self._compared.get(id(given)) is read:  # by a back reference
+            if self._compared.get(id(given)) is read:  # reached again, as through a back reference
                 return
             self._compared[id(given)] = read
             for field in fields:
@@ -199,7 +203,7 @@ class Comparison:
             and given == read
             and not (isinstance(given, Enum) and isinstance(read, Enum))
         ):
-            return  # such as an int for a float
+            return  # an equal scalar is no change, such as 1 read back as 1.0
         elif is_declared and (base := as_base(given)) is not given and type(given) not in declared:
             self._compare(base, read, path)
         elif (
@@ -218,7 +222,8 @@ class Comparison:
         elif is_plain(read):
             self.untyped.append((path, given))
         elif not _is_stored_alike(given, read):
-            # it is not of the declared type, as a dict for a dataclass
+            # The given value is not of the declared type, such as a dict where a dataclass is
+            # declared.
             raise Changed(
                 f"{path} is of type {type(given).__name__}, and {type(read).__name__} would "
                 "change it"
@@ -239,7 +244,7 @@ class Comparison:
                 else:
                     for outer in self.annotations_at(path.outer):
                         add_part_annotations(found, outer, path.name)
-            except NameError:  # only the frame that defined the class knows the name
+            except NameError:  # the annotation names a local of the defining function
                 found.clear()
             self._annotations[id(path)] = path, found
         return self._annotations[id(path)][1]
@@ -302,7 +307,7 @@ def _has_lost_unset_fields(given: object, read: object) -> bool:
 
 def _is_equal(given: object, read: object) -> bool:
     if type(given).__eq__ is object.__eq__ and not isinstance(given, Enum):
-        return True  # such as a lock: nobody can tell
+        return True  # an object without `__eq__`, such as a lock, cannot be compared
     try:
         return bool(given == read) or (given != given and read != read)
     except Exception:  # an array compares element by element

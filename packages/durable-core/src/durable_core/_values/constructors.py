@@ -27,12 +27,14 @@ from durable_core._values.plain_form import is_dict, is_list, parts_by_place
 from durable_core._values.plans import has_only_generated_code
 from durable_core._values.readers import declared_type, form_of
 
-_MOST_TYPES = 1_000  # a generic alias may contain ever new forms of itself
+# Bounds the search, because a recursive generic alias may expand to ever new types.
+_MOST_TYPES = 1_000
 
 
 def runs_own_code(parse: object) -> bool:
     """Returns whether a declared type may call a constructor or validator of the application."""
-    declared = declared_type(parse)  # a workflow may make a new function or `optional` on each pass
+    # Cache by the type, not by the parser: a workflow may build a new parser on each pass.
+    declared = declared_type(parse)
     return declared is not None and _search(declared)
 
 
@@ -90,14 +92,16 @@ def nodes_of(kind: type[object]) -> Iterator[Mapping[object, object]]:
 def _calls_application(node: Mapping[object, object]) -> bool:
     if node.get("post_init") or node.get("custom_init"):
         return True
-    if node.get("type") not in ("no-info", "with-info"):  # which describe a validator
+    # In a pydantic schema, only nodes of these two types describe a validator function.
+    if node.get("type") not in ("no-info", "with-info"):
         return False
     return not str(getattr(node.get("function"), "__module__", "")).startswith("pydantic")
 
 
 def warn_of_changed_fields(workflow: str, key: str, read: object, stored: object) -> None:
     """Logs each field that differs from its record, once for its class."""
-    with suppress(Exception):  # of a property or an `__eq__`: the value is good all the same
+    # The application's property or `__eq__` may raise. That must not fail the read.
+    with suppress(Exception):
         changed: list[tuple[type[object], str]] = []
         _differs(read, stored, changed)
         for kind, name in changed:
@@ -115,7 +119,10 @@ def warn_of_changed_fields(workflow: str, key: str, read: object, stored: object
 
 
 def _differs(read: object, stored: object, found: list[tuple[type[object], str]]) -> bool:
-    """Returns whether a part differs. An instance only adds fields to `found`."""
+    """Returns whether a part differs from its stored form.
+
+    For a dataclass, model or struct it returns false, and adds the changed fields to `found`.
+    """
     if type(read) is type(stored) and type(read) in classes.SCALARS:
         return read != stored
     if read is None or stored is None:
@@ -126,7 +133,8 @@ def _differs(read: object, stored: object, found: list[tuple[type[object], str]]
     pairs: Iterable[tuple[object, object]]
     if classes.is_mapping(read) and is_dict(stored):
         by_text: dict[object, object] = {str(name): part for name, part in read.items()}
-        if by_text.keys() != stored.keys():  # or its keys have another form in the store
+        # Either the keys have changed, or they are no strings and are stored in another form.
+        if by_text.keys() != stored.keys():
             return len(read) != len(stored) or all(type(name) is str for name in read)
         pairs = [(by_text[name], part) for name, part in stored.items()]
     elif classes.is_sequence(read) and is_list(stored):
@@ -143,10 +151,13 @@ def _differs(read: object, stored: object, found: list[tuple[type[object], str]]
 
 
 def _is_other_value(read: object, stored: object) -> bool:
-    """Compares values and not their text: SQL or a person may have spelled one in another way."""
+    """Returns whether a value differs from the parsed form of its record.
+
+    Comparing text would not do: SQL or a person may have spelled the same value differently.
+    """
     try:
         return form_of(type(read)).read(stored) != read
-    except Exception:  # it has a form that only its library knows
+    except Exception:  # only the value's own library can read its stored form
         return False
 
 
@@ -169,5 +180,5 @@ def _serializer_may_undo(read: object, stored: object) -> bool:
     if not _has_schema(type(read)):
         return False
     if any(node.get("type") == "generator" for node in nodes_of(type(read))):
-        return True  # to write it would use up its iterator
+        return True  # serializing the model to compare it would use up its iterator
     return difference_from_record(read, stored, may_add_fields=True) is None

@@ -14,7 +14,7 @@ from durable_core._values.classes import SCALARS, is_mapping, is_sequence
 from durable_core._values.comparison import ABSENT, Path
 from durable_core._values.notes import type_of
 
-_INBOX = "inbox:"  # as in `keys`, which a codec does not depend on
+_INBOX = "inbox:"  # `keys.INBOX`, repeated because the codec must not import `keys`
 _MOST_RECORDS = 1024
 MOST_PARTS = 32
 
@@ -39,13 +39,17 @@ unread: dict[tuple[str, str], Sequence[Conversion]] = {}
 
 def remember(workflow: str, key: str, conversions: Sequence[Conversion]) -> None:
     """Keeps the conversions in a record until the record is read."""
-    if len(unread) >= _MOST_RECORDS:  # other processes read what this one writes
+    # Entries pile up when other processes read the records that this one writes.
+    if len(unread) >= _MOST_RECORDS:
         unread.clear()
     unread[_record(workflow, key)] = conversions
 
 
 def not_undone(workflow: str, key: str, read: object) -> list[Conversion]:
-    """Returns the conversions whose plain form a reader has given back, and forgets the record."""
+    """Returns the parts that a read left in plain form, such as a date as text.
+
+    It also forgets the conversions of that record.
+    """
     conversions = unread.pop(_record(workflow, key), ())
     return [
         conversion
@@ -55,7 +59,7 @@ def not_undone(workflow: str, key: str, read: object) -> list[Conversion]:
 
 
 def _record(workflow: str, key: str) -> tuple[str, str]:
-    """Returns a record's name. A message gets a number only once stored."""
+    """Returns a record's key in `unread`. All messages share one: the store numbers them later."""
     return workflow, _INBOX if key.startswith(_INBOX) else key
 
 

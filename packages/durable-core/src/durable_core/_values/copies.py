@@ -28,7 +28,7 @@ def copy_of(stored: object) -> object:
 
 
 def _copy(stored: object, made: dict[int, object]) -> object:
-    """Is `deepcopy`, which takes several times as long for what JSON has, and `made` is its memo.
+    """Does what `deepcopy` does, several times faster for JSON data. `made` is the memo.
 
     A custom codec may decode to objects of any class, and to parts that occur twice.
     """
@@ -37,9 +37,11 @@ def _copy(stored: object, made: dict[int, object]) -> object:
     kind = type(stored)
     if kind not in _CONTAINERS:
         return stored if isinstance(stored, Noted) else _copy_object(stored, made)
-    original = cast("dict[object, object]", stored)  # or a list: both are copied and indexed alike
+    # The value may also be a list, which is copied and indexed in the same way.
+    original = cast("dict[object, object]", stored)
     shallow = original.copy() if kind is dict or kind is list else with_metadata(original, {})
-    copy = made[id(stored)] = cast("dict[object, object]", shallow)  # of the same type
+    # The copy has the type of the original.
+    copy = made[id(stored)] = cast("dict[object, object]", shallow)
     for place, part in original.items() if kind in _DICTS else enumerate(original):
         if type(part) not in SCALARS:
             copy[place] = _copy(part, made)
@@ -49,7 +51,7 @@ def _copy(stored: object, made: dict[int, object]) -> object:
 def _copy_object(stored: object, made: dict[int, object]) -> object:
     try:
         return deepcopy(stored, made)
-    except Exception:  # a handle, which the codec has looked up and not built
+    except Exception:  # a custom codec may return a handle that cannot be copied
         return stored
 
 
@@ -61,6 +63,6 @@ def is_json(stored: object, depth: int = _DEEPEST) -> bool:
     kind = type(stored)
     if kind not in _CONTAINERS:
         return kind in SCALARS or isinstance(stored, Noted)
-    original = cast("dict[object, object]", stored)  # or a list
+    original = cast("dict[object, object]", stored)  # it may also be a list
     parts = original.values() if kind in _DICTS else original
     return depth > 0 and all(is_json(part, depth - 1) for part in parts)

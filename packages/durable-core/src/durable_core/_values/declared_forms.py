@@ -29,7 +29,7 @@ SETS: Mapping[object, Callable[[list[object]], object]] = {
     Set: set,
     MutableSet: set,
 }
-"""The function that builds the value of each annotation."""
+"""For each set annotation, the function that builds its value from a list."""
 DICTS: frozenset[object] = frozenset({dict, Mapping, MutableMapping})
 
 _INTEGER = re.compile("0|-?[1-9][0-9]*")
@@ -58,7 +58,7 @@ def declared_keys(annotation: object) -> type[object] | None:
 
 
 def has_declared_form(annotation: object) -> bool:
-    """Returns whether an unwrapped annotation is one of the types of this module."""
+    """Returns whether an unwrapped annotation is a set, bytes, a path, or has int or UUID keys."""
     kind = hints.class_of(annotation)
     is_such_class = kind is bytes or kind in SETS or is_path_class(kind)
     return is_such_class or declared_keys(annotation) is not None
@@ -94,4 +94,5 @@ def read_key(kind: type[object], text: object) -> object:
     """Returns the int or the UUID of a stored key. Raises: `ValueError`."""
     if not isinstance(text, str) or (kind is int and not _INTEGER.fullmatch(text)):
         raise ValueError("it is not the text of a key")
-    return cast("Callable[[str], object]", kind)(text)  # both classes take text
+    # Both `int` and `UUID` can be built from text.
+    return cast("Callable[[str], object]", kind)(text)

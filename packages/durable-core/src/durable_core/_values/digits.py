@@ -20,4 +20,5 @@ def restore_digits(read: object, stored: object, digits: str) -> object:
     typed = Decimal(digits)
     if typed != Decimal(repr(stored)):
         raise Mismatch("it has a number with more digits than a float holds: write that as text")
-    return typed if str(read) == repr(stored) else read  # or a validator has changed it
+    # If the value differs from the stored float, a validator has changed it, and it stays.
+    return typed if str(read) == repr(stored) else read

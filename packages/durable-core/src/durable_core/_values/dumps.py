@@ -40,7 +40,8 @@ def dump(instance: object) -> object:
 
 def _dump_model(model: BaseModel) -> object:
     try:
-        # Its warnings quote values. What they are about is found when the value is read back.
+        # pydantic's warnings would quote values. The same problems show when the value is read
+        # back.
         return model.model_dump(mode="json", by_alias=True, warnings=False)
     except UnicodeDecodeError:
         raise NotEncodable(
@@ -79,7 +80,8 @@ def _complete(value: object, dumped: object) -> object:
     if type(dumped) is tuple:
         dumped = list(cast("tuple[object, ...]", dumped))
     if type(dumped) in (dict, list):
-        parts = cast("dict[object, object]", dumped)  # or a list: both are indexed alike
+        # It may also be a list, which is indexed in the same way.
+        parts = cast("dict[object, object]", dumped)
         for place, part in _parts(value, parts):
             if type(part) not in SCALARS:
                 parts[place] = _complete(part, parts[place])

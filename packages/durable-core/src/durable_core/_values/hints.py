@@ -50,7 +50,7 @@ def _import_for_type_checkers(name: str, namespace: Mapping[str, object]) -> Map
     import ast
     import linecache
 
-    # for relative imports
+    # A relative import needs these names of the module.
     scope = {key: namespace.get(key) for key in ("__name__", "__package__", "__spec__")}
     path = str(namespace.get("__file__", ""))
     with suppress(SyntaxError, ImportError):  # the caller reports the name as unknown
@@ -137,7 +137,8 @@ def field_annotation(kind: type[object], name: str) -> object:
                     {base.__name__: base, **nested, **_type_parameters(base)},
                 )
             except TypeError:
-                # `Final[...]` in a string, which only the annotations of a whole class may have
+                # A quoted `Final[...]` can only be evaluated with the annotations of the whole
+                # class.
                 annotation = typing.get_type_hints(base, include_extras=True)[name]
             return substitute(annotation, _arguments_of_base(kind, base))
     return object
@@ -148,7 +149,10 @@ def _namespace_of(owner: object) -> Mapping[str, object]:
 
 
 def _namespace_of_field(kind: type[object], name: str) -> Mapping[str, object]:
-    """A `TypedDict` copies the annotations of its bases, which may be in other modules."""
+    """Returns the globals of the module in which a field was declared.
+
+    A `TypedDict` copies the annotations of its bases, which may be in other modules.
+    """
     written = written_annotations(kind)[name]
     if hasattr(kind, "__required_keys__"):
         for base in map(class_of, vars(kind).get("__orig_bases__", ())):
@@ -158,7 +162,7 @@ def _namespace_of_field(kind: type[object], name: str) -> Mapping[str, object]:
 
 
 def _value_of_alias(alias: object) -> object:
-    """Returns what a `type` statement says, where Python can without evaluating unknown names."""
+    """Returns the value of a `type` alias. A name that is undefined stays a `ForwardRef`."""
     if evaluate_value := getattr(alias, "evaluate_value", None):
         return call_evaluate_function(evaluate_value, Format.FORWARDREF, owner=alias)
     return getattr(alias, "__value__", None)
@@ -208,7 +212,7 @@ def substitute(annotation: object, arguments: Mapping[object, object]) -> object
     )
     if not variables:
         return annotation
-    # a generic alias
+    # The annotation is a generic alias, such as `list[T]`, so it can be subscripted.
     return cast("Mapping[object, object]", annotation)[
         tuple(arguments.get(one, one) for one in variables)
     ]
@@ -221,9 +225,7 @@ def mentions(annotation: object, kind: object) -> bool:
 
 
 def is_alias(annotation: object) -> bool:
-    """Returns whether it was made by a `type` statement or by `TypeAliasType`, with or without
-    arguments.
-    """
+    """Returns whether an annotation is a `type` alias, with or without type arguments."""
     return type(get_origin(annotation) or annotation).__name__ == "TypeAliasType"
 
 

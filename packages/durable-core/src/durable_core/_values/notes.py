@@ -34,7 +34,8 @@ class Refusal(TypedDict):
 
     reason: str
     parser: str
-    is_lost: bool  # the record does not hold what is missing, so correcting the class does not help
+    # The record lacks the missing data, so correcting the class cannot bring it back.
+    is_lost: bool
 
 
 class Metadata(TypedDict, total=False):
@@ -42,17 +43,18 @@ class Metadata(TypedDict, total=False):
 
     zone: str
     unset: list[str]
-    maxlen: int  # of a deque
-    microseconds: int  # of a timedelta that is too long for a float, or was typed as text
-    digits: str  # of a number that was typed by hand, for a `Decimal`
-    is_dict: bool  # it is empty, and its union also has a class that is stored so
-    is_plain: bool  # a row held it as it is stored, in spite of the declared type
+    maxlen: int  # the `maxlen` of a deque
+    # The exact length of a timedelta that is too long for a float, or was typed as text.
+    microseconds: int
+    digits: str  # the exact digits of a number that a person typed, for a `Decimal`
+    is_dict: bool  # this `{}` is an empty dict, and not the union's class without fields
+    is_plain: bool  # a SQLModel row held this plain value, despite the field's declared type
     refusal: Refusal
-    sent_as: str  # "set", "bytes", "Path", or "dict" for one with int or UUID keys
+    sent_as: str  # the original type: "set", "bytes", "Path", or "dict" for int or UUID keys
 
 
 class Noted:
-    """A plain value that has metadata, or a part with some. Equal to the value without."""
+    """A plain value that has metadata, or contains a part that has. `==` ignores the metadata."""
 
     note: Metadata
     plain_type: type[object]
@@ -109,7 +111,7 @@ def with_metadata(value: object, metadata: Metadata) -> object:
 
 def without_own_metadata(value: Noted) -> object:
     """Returns a shallow copy of the plain type. The parts keep their metadata."""
-    # each of the five copies its argument
+    # Calling `dict`, `list`, `str`, `int` or `float` on a subclass gives a plain copy.
     return cast("Callable[[object], object]", value.plain_type)(value)
 
 
@@ -134,7 +136,7 @@ def write_metadata(value: Noted) -> str:
     data = json.dumps(list(_collect(value, ())), separators=(",", ":")).encode()
     if len(data) < _COMPRESS_FROM:
         return _as_space(_MARKER + data)
-    import zlib  # few values need it
+    import zlib  # imported here, because few values need it
 
     return _as_space(_MARKER_COMPRESSED + zlib.compress(data))
 
@@ -177,7 +179,7 @@ def _collect(value: Noted, path: _Path) -> Iterator[tuple[_Path, Metadata]]:
 def _attach(value: object, path: list[str | int], metadata: Metadata) -> object:
     if not path:
         return with_metadata(value, metadata)
-    # or a list
+    # The container may also be a list, which is indexed in the same way.
     container = cast(
         "dict[str | int, object]", value if isinstance(value, Noted) else with_metadata(value, {})
     )

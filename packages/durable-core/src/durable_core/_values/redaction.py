@@ -17,9 +17,10 @@ if TYPE_CHECKING:
 
 _HIDDEN = "<value>"
 _QUOTED = re.compile(r"""(?<!\w)(['"`])(.+?)\1(?!\w)""")
-_SHORT = 4  # a shorter value is hidden only where it is a whole word, and no index in a path
+# A value with fewer characters is hidden only where it is a whole word, and not an index in a path.
+_SHORT = 4
 _MOST_ERRORS = 5
-_LONGEST_REASONS = 2_000  # characters for the members of a union
+_LONGEST_REASONS = 2_000  # characters for the reasons of all members of a union together
 _STAND_INS = (ValueError, TypeError, KeyError, AssertionError)
 
 
@@ -65,7 +66,7 @@ def _raised_in(error: object) -> str:
     """
     if not isinstance(error, BaseException):
         return ""
-    links = (error, error.__cause__)  # msgspec raises an error of its own from it
+    links = (error, error.__cause__)  # msgspec wraps the application's error in its own
     entries = (entry_into_application(link) for link in links if link is not None)
     return next((f" (in {entry})" for entry in entries if entry), "")
 

@@ -46,13 +46,14 @@ def check_loaded(row: object) -> None:
     """
     held = vars(row)
     state = cast("_State", held.get("_sa_instance_state"))
-    if getattr(state, "key", None) is None:  # it was never saved
+    if getattr(state, "key", None) is None:  # the row was never saved
         return
     unloaded = {*state.expired_attributes, *state.callables}
     missing = [
         name
         for name, field in pydantic_fields(type(row)).items()
-        # a field without a default may never have been set
+        # A missing field without a default may just never have been set, so it counts only if
+        # SQLAlchemy lists it as unloaded.
         if name not in held and not field.exclude and (name in unloaded or not field.is_required())
     ]
     if missing:
@@ -63,7 +64,7 @@ def check_loaded(row: object) -> None:
 
 
 def convert_rows(read: object) -> None:
-    """Gives the fields of each row in what pydantic has just read their declared types."""
+    """Converts the fields of every SQLModel row inside a value to their declared types."""
     if is_row(type(read)):
         for name, converted in _conversions(read).items():
             set_field(read, name, converted)
@@ -101,8 +102,9 @@ def _conversions(row: object) -> dict[str, object]:
         try:
             converted = adapter.validate_json(json.dumps(held))
         except TypeError, ValueError:
-            continue  # what the row holds in spite of its annotation
-        if not _is_json(converted):  # or "5" would become 5
+            continue  # the value does not fit its annotation, and stays as it is
+        # Convert only to types that JSON lacks. Otherwise the text "5" would become 5.
+        if not _is_json(converted):
             conversions[name] = converted
     return conversions
 

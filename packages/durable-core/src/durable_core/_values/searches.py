@@ -50,28 +50,32 @@ def is_stored_as(read: object, stored: object) -> bool:
 
 
 class _Outcome(NamedTuple):
-    """What one union has made of one part."""
+    """The result of reading one stored part as one union type."""
 
-    union: Sequence[object]  # its members
-    stored: object  # which keeps its id in use
+    union: Sequence[object]  # the union's member types
+    stored: object  # held so that no other object gets its `id`
     read: Reader
     value: object = None
     is_refusal: bool = False
 
 
 class Search:
-    """The memory of one read. Each table by id also holds the object, or the id could be reused."""
+    """Caches the results of nested unions while one value is read.
+
+    Each table that is keyed by `id` also holds the object, so that the id cannot be reused.
+    """
 
     def __init__(self) -> None:
         self._outcomes: defaultdict[int, list[_Outcome]] = defaultdict(list)
-        self._contents: dict[int, tuple[object, Sequence[object]]] = {}  # as first seen
+        # What each shared container or instance held when first seen, for `is_intact`.
+        self._contents: dict[int, tuple[object, Sequence[object]]] = {}
         self._forms: dict[int, tuple[object, object]] = {}
         self._compared: dict[tuple[int, int], tuple[object, bool]] = {}
         self._is_sharing = True
         self.has_shared = False
 
     def recall(self, union: Sequence[object], stored: object) -> Reader | None:
-        """Returns what reads or refuses a part without a search, if the union has met the part."""
+        """Returns a reader that repeats this union's earlier result for a stored part, if any."""
         for outcome in self._outcomes[id(stored)]:
             if outcome.union == union:
                 if outcome.is_refusal or not self._is_sharing:
@@ -88,7 +92,10 @@ class Search:
             self._note_contents(value)
 
     def remember_refusal(self, union: Sequence[object], stored: object, reason: str) -> None:
-        """Keeps the text of a refusal. The exception itself collects a path on its way up."""
+        """Remembers that a union has refused a part.
+
+        Only the text is kept, because callers add their path to the exception as it propagates.
+        """
         refusal = _Outcome(union, stored, partial(_refuse, reason), is_refusal=True)
         self._outcomes[id(stored)].append(refusal)
 
@@ -119,7 +126,7 @@ class Search:
                 pending += contents
 
     def is_stored_as(self, read: object, stored: object) -> bool:
-        """Is the function `is_stored_as`, but visits no part twice."""
+        """Like the function `is_stored_as`, but visits no part twice."""
         if not self._is_sharing:
             return is_stored_as(read, stored)
         if type(read) is type(stored) and read == stored:
@@ -147,7 +154,7 @@ class Search:
         return form
 
     def _is_same(self, form: object, stored: object) -> bool:
-        """Is `is_same_value` for a form that `_plain` has made."""
+        """Like `is_same_value`, with a cache, for a form that `_plain` has made."""
         key = id(form), id(stored)
         if key in self._compared:
             return self._compared[key][1]
@@ -164,10 +171,10 @@ class Search:
 
 
 class _Thread(threading.local):
-    """Readers do not await, so a thread reads one value at a time."""
+    """The state of the current read. Readers never await, so a thread has one read at a time."""
 
-    is_trying = False  # a union around the current part has several members left
-    search: Search | None = None  # made by the first union inside that one
+    is_trying = False  # whether an enclosing union is trying several members
+    search: Search | None = None  # created when a union is first met inside that enclosing union
 
 
 this_thread = _Thread()

@@ -20,10 +20,10 @@ from durable_core._introspection.compiled import is_compiled
 from durable_core._values import hints
 from durable_core._values.readers import form_of
 
-MOCK_MARK = "assert_called_once_with"  # of `unittest.mock`, and of its backport
+MOCK_MARK = "assert_called_once_with"  # an attribute of every mock of `unittest.mock` or `mock`
 _SUSPENDS = CO_COROUTINE | CO_GENERATOR | CO_ASYNC_GENERATOR
 
-# By weak reference: an inner function holds everything that it closes over.
+# The keys are weak references, or the cache would keep an inner function and its closure alive.
 _return_types: dict[ref[FunctionType], Callable[[object], object]] = {}
 
 
@@ -112,10 +112,11 @@ def _annotated_function(step_function: object) -> object:
     if isinstance(function, (FunctionType, BuiltinFunctionType)):
         return function
     call = unwrap(type(function).__call__)
-    # a decorator that is a class, whose `__call__` may pass on whatever it gets
+    # For a decorator that is a class, use the annotation of its `__call__` only if that names a
+    # real type. Otherwise use the wrapped function's.
     if hasattr(function, "__wrapped__"):
         with suppress(Misconfigured):
-            returned = cast("object", returned_by(call))  # it may be no parser
+            returned = cast("object", returned_by(call))  # it may be `Any` or a type variable
             if returned not in (object, hints.ANY) and not isinstance(returned, TypeVar):
                 return call
         return _annotated_function(getattr(function, "__wrapped__", None))
@@ -138,14 +139,15 @@ def _read_return_type(decorated: object) -> Callable[[object], object]:
             f"what {name} returns cannot be read, because {unknown}: import or define it in the "
             "module, or name the type in the step with returns="
         ) from None
-    # it is a plain function that returns an awaitable
+    # For a plain function that returns an awaitable, the result type is the awaited one.
     if get_origin(hint) in (Awaitable, Coroutine):
         hint = get_args(hint)[-1] or NoneType
     try:
         form_of(hint)
     except Misconfigured as refused:
         raise Misconfigured(f"`{name}` returns {hints.name_of(hint)}, and {refused}") from None
-    return cast("Callable[[object], object]", hint)  # it is a parser, as `form_of` took it
+    # The cast holds because `form_of` has accepted the type as a parser.
+    return cast("Callable[[object], object]", hint)
 
 
 def _how_to_annotate(function: object, name: str) -> str:

@@ -17,8 +17,10 @@ from durable_core._values.declared_forms import is_path_class
 from durable_core._values.readers import OrNone, field_types, form_of, is_type
 
 type _Schema = Mapping[str, object]  # a part of pydantic's core schema
-type _Seen = tuple[object, ...]  # the types around a part: a class may contain itself
-type _Found = list[tuple[object, str]]  # types, which may have no hash, and their obstacles
+type _Seen = tuple[object, ...]  # the enclosing types, to stop at a class that contains itself
+# Each type seen, with the reason why it cannot be stored, or "". A list, as types may be
+# unhashable.
+type _Found = list[tuple[object, str]]
 
 _OF_JSON = (str, int, float, bool, type(None), list, dict)
 
@@ -44,7 +46,7 @@ def _obstacle(declared: object, found: _Found, depth: int) -> str:
     if depth > hints.DEEPEST_TYPE:
         return ""
     index = len(found)
-    found.append((declared, ""))  # for the parts of a class that contains itself
+    found.append((declared, ""))  # a placeholder, which ends the recursion of a recursive class
     obstacle = _look_into(declared, found, depth + 1)
     found[index] = declared, obstacle
     return obstacle
@@ -89,7 +91,7 @@ def _required_fields(kind: type[object]) -> Iterable[str]:
         return [field.name for field in dataclasses.fields(kind) if field.init]
     if classes.is_typed_dict(kind):
         required: frozenset[str] = vars(kind)["__required_keys__"]
-        # the class does not see a `NotRequired` in a string
+        # `__required_keys__` misses a `NotRequired` that is inside a string annotation.
         return [
             name
             for name, written in hints.written_annotations(kind).items()
@@ -118,16 +120,20 @@ def _has_own_methods(model: type[object]) -> bool:
 
 
 def _of_arbitrary_class(kind: object) -> str:
-    """Returns the obstacle in a field that takes only the instances of a class."""
-    with suppress(TypeError):  # not every class can be asked
+    """Returns why a field that accepts only instances of `kind` cannot be stored, or `""`."""
+    with suppress(TypeError):  # some classes refuse `issubclass`
         if isinstance(kind, type) and not any(issubclass(one, kind) for one in _OF_JSON):
             return f"{kind.__name__} cannot be saved: {INSTEAD}"
     return ""
 
 
 def _in_schema(schema: _Schema, definitions: Mapping[object, _Schema], owner: str = "") -> str:
-    """Looks into a pydantic model, as far as no code of the application's reads its input."""
-    inner = cast("_Schema", schema.get("schema"))  # each cast is by the type of the schema
+    """Returns why no value of a pydantic schema can be stored, or `""`.
+
+    It does not look into a part whose input the application's own code reads.
+    """
+    # Each cast here relies on the structure of pydantic's core schema.
+    inner = cast("_Schema", schema.get("schema"))
     match schema["type"]:
         case "definitions":
             listed = cast("list[_Schema]", schema["definitions"])
@@ -155,7 +161,7 @@ def _in_field(field: _Schema, definitions: Mapping[object, _Schema]) -> str:
     schema = cast("_Schema", field["schema"])
     has_default = schema["type"] == "default"
     if field.get("serialization_exclude"):
-        # under an alias it may read what another field writes
+        # With a validation alias, an excluded field may read what another field writes.
         is_lost = not has_default and "validation_alias" not in field
         return "an excluded field needs a default" if is_lost else ""
     if not has_default:
@@ -186,5 +192,5 @@ def _in_struct(annotation: object) -> str:
 
     try:
         return within(types.type_info(annotation), ())
-    except TypeError as refused:  # as msgspec would say of each value
+    except TypeError as refused:  # msgspec does not support the type, and would refuse each value
         return str(refused)

@@ -29,15 +29,17 @@ def as_base(value: object) -> object:
 
 
 def as_name[Name: str | None](name: Name) -> Name:
-    """Returns an id or a key as the exact `str` that stores take. They refuse any other result."""
-    return name if type(name) is str else cast("Name", as_base(name))  # a str stays a str
+    """Returns an id or a key as an exact `str`, as stores require. Anything else is unchanged."""
+    # The cast holds because `as_base` returns a str for a str.
+    return name if type(name) is str else cast("Name", as_base(name))
 
 
 def as_queue[Queue](queue: Queue) -> Queue:
-    """Is `as_name` for a queue, which a member of a string enum may name too."""
+    """Like `as_name`, for a queue's name, which may also be a member of a string enum."""
     if queue is None or type(queue) is str:
         return queue
-    return cast("Queue", queue.value if isinstance(queue, Enum) else as_base(queue))  # checked next
+    # The type is checked later, by whoever uses the queue's name.
+    return cast("Queue", queue.value if isinstance(queue, Enum) else as_base(queue))
 
 
 def has_own_data(value: object) -> bool:
@@ -89,7 +91,7 @@ def _copy_as(base: type[object], value: object) -> object:
 
 
 def _copy_dict(value: dict[object, object]) -> object:
-    """Copies a dict, unless it shows other values than it holds, as a dict of lists may."""
+    """Copies a dict subclass, unless its `items()` hides data, as that of a multi-dict does."""
     shown = dict(value.items())  # in the order of an `OrderedDict`
     held = dict(dict[object, object].items(value))
     is_whole = shown.keys() == held.keys() and all(shown[key] is held[key] for key in held)
@@ -97,7 +99,7 @@ def _copy_dict(value: dict[object, object]) -> object:
 
 
 def _copy_items(base: type[list[object]], value: list[object]) -> object:
-    """Copies a list or a tuple, unless it shows other items than it holds."""
+    """Copies a list or tuple subclass, unless its `__iter__` yields other items than it holds."""
     shown = base(iter(value))
     held = base(base.__iter__(value))
     return held if list(map(id, shown)) == list(map(id, held)) else value

@@ -21,7 +21,7 @@ def zone_name(zone: object) -> str | None:
 
 def zone_named(name: str) -> tzinfo:
     """Returns the zone with an IANA name."""
-    from zoneinfo import ZoneInfo  # few programs need it
+    from zoneinfo import ZoneInfo  # imported here, because few programs need it
 
     return ZoneInfo(name)
 
@@ -37,13 +37,16 @@ def restore_zone[Moment: datetime | time](moment: Moment, stored: object) -> Mom
     name = metadata_of(stored).get("zone")
     if name is None:
         return moment
-    return cast("Moment", _in_zone(moment, zone_named(name)))  # it keeps the type
+    return cast("Moment", _in_zone(moment, zone_named(name)))  # `_in_zone` keeps the type
 
 
 def _in_zone(moment: datetime | time, zone: tzinfo) -> datetime | time:
     if isinstance(moment, time) or moment.tzinfo is None:
         return moment.replace(tzinfo=zone)
-    for fold in (0, 1):  # converting would move a time that the clocks skip
+    # Keep the wall-clock time if its offset still fits. `astimezone` would move a time that falls
+    # into the gap of a daylight saving change.
+    for fold in (0, 1):
         if (same_clock := moment.replace(tzinfo=zone, fold=fold)).utcoffset() == moment.utcoffset():
             return same_clock
-    return moment.astimezone(zone)  # the rules of the zone have changed since: the instant stays
+    # The zone's rules have changed since the write, so keep the instant and not the clock time.
+    return moment.astimezone(zone)

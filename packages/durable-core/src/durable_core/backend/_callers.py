@@ -17,9 +17,10 @@ from importlib import import_module
 from typing import Protocol, cast
 from weakref import ref
 
-_MOST = 16  # transactions of one caller
-# A task inherits the transactions of its parent, which may await it or go on to its commit. Seconds
-# that the parent gets for the latter, and between two looks:
+_MOST = 16  # the most transactions that are remembered for one caller
+# A task inherits the open transactions of its parent. The parent may be awaiting the task, which is
+# a deadlock, or be about to commit. `_GRACE` is how many seconds the parent gets to commit, and
+# `_PAUSE` is the time between two checks.
 _GRACE, _PAUSE = 1.0, 0.02
 
 
@@ -29,7 +30,7 @@ class _Noted[T]:
     task: ref[asyncio.Task[object]] | None
 
     def is_concurrent(self) -> bool:
-        """Returns whether it belongs to another task of the running event loop."""
+        """Returns whether the transaction belongs to another task of the running event loop."""
         if self.task is None:
             return False
         owner = self.task()
@@ -128,7 +129,8 @@ def listen_to_statements(database: str, dialect: str, listener: Callable[..., No
 
 
 def _note_statement(*args: object) -> None:
-    connection = getattr(args[-1], "root_connection", None)  # of the execution's context
+    # SQLAlchemy passes its execution context as the last argument.
+    connection = getattr(args[-1], "root_connection", None)
     if connection is not None:
         note_pooled(connection.connection)
 
@@ -136,7 +138,8 @@ def _note_statement(*args: object) -> None:
 def note_pooled(pooled: object) -> None:
     """Adds a connection of SQLAlchemy's pool to `sqlite_connections`, if it is one to SQLite."""
     connection = OrmConnection(ref(pooled), "driver_connection")
-    if hasattr(type(connection.driver), "total_changes"):  # of sqlite3 and aiosqlite
+    # Only the connections of sqlite3 and aiosqlite have `total_changes`.
+    if hasattr(type(connection.driver), "total_changes"):
         sqlite_connections.add(connection)
 
 
@@ -162,11 +165,15 @@ def _django_connections() -> list[DjangoConnection]:
     connections = getattr(sys.modules.get("django.db"), "connections", None)
     if connections is None or not sys.modules["django.conf"].settings.configured:
         return []
-    return cast("list[DjangoConnection]", connections.all(initialized_only=True))  # untyped
+    # The cast is needed because Django has no type annotations.
+    return cast("list[DjangoConnection]", connections.all(initialized_only=True))
 
 
 def blocking_call() -> AbstractContextManager[object]:
-    """Adds this thread's connections of Django to `sqlite_connections`, for a call elsewhere."""
+    """Adds this thread's Django connections to `sqlite_connections`, for a `with` block.
+
+    A blocking client needs this, because its store call runs in another thread.
+    """
     watch_sqlalchemy()
     of_sqlite = [one for one in _django_connections() if one.vendor == "sqlite"]
     return sqlite_connections.including(OrmConnection(ref(one), "connection") for one in of_sqlite)

@@ -19,5 +19,5 @@ def can_schedule(client: object) -> TypeGuard[Durable]:
 
 
 def is_joined(client: object) -> bool:
-    """Returns whether an object is a client, and no store."""
+    """Returns whether an object is a joined client: it can write, but cannot read records."""
     return hasattr(client, "arrive") and not can_read(client)

@@ -30,5 +30,8 @@ def monotonic_of(store: object) -> Callable[[], float]:
 
 
 def clock_for_waits(store: object) -> Callable[[], float]:
-    """Is `monotonic_of` for a caller's timeout: freezegun can leave the loop's clock running."""
+    """Like `monotonic_of`, for timeouts. It prefers the event loop's clock to the system's.
+
+    freezegun stops the system's clock, but can leave the loop's running.
+    """
     return store.monotonic if offers(store, OwnClock) else get_running_loop().time

@@ -5,9 +5,10 @@ If asyncio or anyio renames what this looks for, the answer is no, and the hook 
 
 import sys
 
-# Functions that ask the event loop for a subprocess, and their variable with its options. uvloop is
-# compiled and has no frames, so one of them is the direct caller of a hook. Other callers of
-# `loop.subprocess_exec` do not show whether they pass `preexec_fn`.
+# The functions that ask the event loop for a subprocess, each with the name of its local variable
+# that holds the options. uvloop is compiled and has no frames, so one of these is the direct caller
+# of a fork hook. Other callers of `loop.subprocess_exec` do not show whether they pass
+# `preexec_fn`.
 _OPTIONS = {
     ("asyncio.subprocess", "create_subprocess_exec"): "kwds",
     ("asyncio.subprocess", "create_subprocess_shell"): "kwds",

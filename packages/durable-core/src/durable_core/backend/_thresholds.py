@@ -24,7 +24,8 @@ STEP_REMEDY = (
 )
 
 _CONTAINERS = (list, tuple, dict)
-_OF_APPLICATION = (keys.OUTCOME, keys.INBOX, keys.CANCEL)  # reserved keys that hold its values
+# The reserved keys whose records hold the application's values, so that size limits apply.
+_OF_APPLICATION = (keys.OUTCOME, keys.INBOX, keys.CANCEL)
 _GROUPS = f"{keys.GROUP}/"
 _is_copy: ContextVar[bool] = ContextVar("durable_is_copy", default=False)
 
@@ -66,11 +67,11 @@ def _least_size(container: object, known: dict[int, int], depth: int) -> int:
     if identity in known or not depth:
         return known.get(identity, 1)
     known[identity] = 1  # the codec refuses a cycle, and nesting that is too deep
-    parts = cast("list[object]", container)  # or a tuple
+    parts = cast("list[object]", container)  # it may also be a tuple
     if isinstance(container, dict):
         fields = cast("dict[object, object]", container)
         parts = [*fields, *fields.values()]
-    size = 1 + 2 * len(parts)  # a character and a separator for each
+    size = 1 + 2 * len(parts)  # at least one character and a separator for each part
     for part in parts:
         if type(part) is str:
             size += len(part) + 1

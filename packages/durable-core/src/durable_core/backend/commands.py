@@ -4,7 +4,7 @@ import argparse
 import re
 from typing import NoReturn
 
-# To the end of the message, because a password may contain spaces.
+# The match extends to the end of the message, because a password may contain spaces.
 _FROM_CREDENTIALS = re.compile(r"\S*(://|@|password).*", re.IGNORECASE | re.DOTALL)
 
 
@@ -12,5 +12,5 @@ class CommandParser(argparse.ArgumentParser):
     """An `ArgumentParser` whose errors do not repeat a URL or a password that was typed."""
 
     def error(self, message: str) -> NoReturn:
-        """Prints the usage and the message up to the first such word, and exits with 2."""
+        """Prints the usage, and the message up to any URL or password, and exits with 2."""
         super().error(_FROM_CREDENTIALS.sub("(hidden, as it may contain a password)", message))

@@ -1,4 +1,4 @@
-"""Lets a store stand still for a fork, after every blocking client has closed its own.
+"""Runs a store's fork hook after every blocking client has closed its own store.
 
 Python calls the hooks before a fork in the reverse order of their registration. A store is imported
 late, so a hook of its own would come first, and a client could no longer close the store.
@@ -60,6 +60,7 @@ def _call_hooks() -> None:
 
 
 if hasattr(os, "register_at_fork"):
-    # Its hook has to come later, because it takes a lock that a store's calls may need.
+    # Import this module first, so that its fork hook runs after ours. That hook takes a lock that a
+    # store's calls may need.
     import_module("concurrent.futures.thread")
     os.register_at_fork(before=_call_hooks)

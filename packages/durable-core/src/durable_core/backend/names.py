@@ -98,7 +98,7 @@ class Tally:
         *,
         is_estimate: bool = False,
     ) -> None:
-        """Counts some workflows, of which the first is or was `due` then."""
+        """Adds `count` workflows in one state. `due` is when the first of them is or was due."""
         row = name, queue
         self._counts.setdefault(row, Counter())[state] += count
         if state == "due" and due is not None:

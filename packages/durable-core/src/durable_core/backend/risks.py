@@ -92,7 +92,7 @@ def _is_named(risk: Risk) -> bool:
 
 
 def _read_names() -> Iterator[str]:
-    """Reads the variable as shells, `.env` files and templates leave it."""
+    """Yields the names in `DURABLE_ACCEPT`, ignoring case, quotes, brackets and comments."""
     text = os.environ.get(_VARIABLE, "").lower().replace("_", "-")
     uncommented = re.sub(r"#.*", "", text)
     for item in re.split(r"""[,;'"\[\]()]""", uncommented):

@@ -20,7 +20,7 @@ _UNSET = ("None", "undefined", "<nil>", "<no value>")  # as templates print a mi
 
 
 class _BadNumber(Misconfigured, TypeError, ValueError):
-    """Also what Python raises for an argument of another type, or out of range."""
+    """An invalid number. It is also a `TypeError` and a `ValueError`, as a caller would expect."""
 
 
 def check_switch(setting: str, value: object) -> None:

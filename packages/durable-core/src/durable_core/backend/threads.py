@@ -17,11 +17,12 @@ from functools import partial
 
 __all__ = ["call_in_background", "submit_in_background"]
 
-_IDLE = 0.1  # seconds after which the starter ends; the exit of the process waits for that
+# Seconds after which the idle starter thread ends. The process cannot exit before that.
+_IDLE = 0.1
 
 
 class _Starter:
-    """A thread that makes calls in order. It exists only while there are some."""
+    """Makes queued calls in order, in a thread that exists only while there are calls."""
 
     def __init__(self) -> None:
         self.reset()
@@ -36,9 +37,10 @@ class _Starter:
     def put(self, call: Callable[[], None]) -> None:
         with self._lock:
             if not self._is_running:
-                # No daemon, or the threads that it starts would inherit that.
+                # Not a daemon thread, because the threads that it starts would inherit that.
                 thread = threading.Thread(target=self._run, name="thread starter", daemon=False)
-                _thread.start_new_thread(self._start, (thread,))  # which does not wait
+                # Unlike `Thread.start`, this does not wait for the new thread.
+                _thread.start_new_thread(self._start, (thread,))
                 self._is_running = True
             self._calls.append(call)
             if self._wakeup.locked():
@@ -47,7 +49,8 @@ class _Starter:
     def _start(self, thread: threading.Thread) -> None:
         try:
             thread.start()
-        except RuntimeError:  # there are too many threads, as each call will report
+        # No thread can be started. Make the calls here, so that each reports its own error.
+        except RuntimeError:
             self._run()
 
     def _run(self) -> None:
@@ -107,10 +110,10 @@ def _copy_outcome[T](outer: Future[T], inner: Future[T]) -> None:
     elif (error := inner.exception()) is not None:
         _fail(outer, error)
     else:
-        with suppress(InvalidStateError):  # it is cancelled
+        with suppress(InvalidStateError):  # `outer` was cancelled meanwhile
             outer.set_result(inner.result())
 
 
 def _fail[T](future: Future[T], error: BaseException) -> None:
-    with suppress(InvalidStateError):  # it is cancelled
+    with suppress(InvalidStateError):  # the future was cancelled meanwhile
         future.set_exception(error)

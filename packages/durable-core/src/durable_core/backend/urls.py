@@ -95,7 +95,7 @@ def _text_of(url: object) -> str:
     if isinstance(url, str):
         return str.__str__(url)
     if hasattr(type(url), "unicode_string"):
-        return str(url)  # with the host in ASCII
+        return str(url)  # `str` of a pydantic URL has the host in ASCII, unlike `unicode_string`
     if hasattr(type(url), "normalized_query"):
         return _text_of_alchemy(cast("_AlchemyUrl", url))
     raise Misconfigured(
@@ -126,7 +126,8 @@ def _text_of_alchemy(url: _AlchemyUrl) -> str:
 
 
 def _trim(text: str) -> str:
-    text = text.strip().removeprefix("\ufeff")  # a file from Windows may begin with it
+    # A file that was written on Windows may begin with a byte order mark.
+    text = text.strip().removeprefix("\ufeff")
     is_quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "'\""
     return text[1:-1].strip() if is_quoted else text
 
@@ -141,11 +142,12 @@ def _normalize_sqlite(url: str, untrimmed: str) -> str:
     from urllib.parse import unquote
 
     if not url.startswith(_SQLITE) or "?" in url or "#" in url:
-        return url  # the store says what is wrong with it
+        return url  # the SQLite store reports what is wrong with such a URL
     path = unquote(url.removeprefix(_SQLITE))
     trailing_spaces = untrimmed[len(untrimmed.rstrip(" ")) :]
     if trailing_spaces and not os.path.exists(path) and os.path.isfile(path + trailing_spaces):
-        return _url_of_file(path + trailing_spaces)  # the only file that has the workflows
+        # The existing file's name ends with the spaces, so trimming them would open an empty store.
+        return _url_of_file(path + trailing_spaces)
     expanded = _expand_home(path)
     return url if expanded == path else _url_of_file(expanded)
 

@@ -24,7 +24,7 @@ def shorten(caught: Caught) -> Caught:
 
 
 class CaughtRecords:
-    """Knows which of these records a pass has yet to raise.
+    """Tracks which recorded exceptions of each step the replay has yet to raise.
 
         for _ in range(3):
             with suppress(ConnectionError):
@@ -71,5 +71,5 @@ class CaughtRecords:
         return found
 
     def skip_own(self, step: str) -> None:
-        """Notes that the pass is about to add records of exceptions that it has raised itself."""
+        """Keeps the pass from replaying the exceptions of a step that it is about to record."""
         self._upcoming.setdefault(step, deque())

@@ -1,10 +1,11 @@
-"""Words the commands that messages offer, so that a shell reads each name as it is stored."""
+"""Builds the `durable` commands that messages suggest, quoted so that a shell keeps each name."""
 
 import re
 import shlex
 from collections.abc import Sequence
 
-_PLAIN_BYTES = frozenset(range(0x20, 0x7F)) - set(b"'\\`")  # inside $'…' of a shell
+# The bytes that need no escape inside a shell's $'…'.
+_PLAIN_BYTES = frozenset(range(0x20, 0x7F)) - set(b"'\\`")
 # Printable, but changed on the way to the reader: a backtick ends the command in a message, a
 # browser shows two spaces as one, and the console spells out the others.
 _FRAGILE = re.compile("`|  |[\ufffc\ufffd\U000e0100-\U000e01ef]")
@@ -24,7 +25,7 @@ def shell_option(flag: str, value: str) -> str:
 
 
 def shell_word(text: str) -> str:
-    """Quotes in characters that a log, a terminal and a page all show as they are."""
+    """Quotes a text for a shell, using only characters that logs and browsers show unchanged."""
     if text.isprintable() and not _FRAGILE.search(text):
         return shlex.quote(text)
     escaped = "".join(

@@ -32,12 +32,14 @@ from durable_core.parsing import check_parser, parsed
 _MOST_ITEMS = 100
 _MOST_PARTS = 1_000
 _DEEPEST = 6
-# by name, as some of these modules are slow to import
+# The classes whose instances are stored in plain form and parsed back. They are listed by name, as
+# some of these modules are slow to import.
 _PARSED = frozenset(
     {"datetime:date", "datetime:time", "datetime:timedelta", "decimal:Decimal", "uuid:UUID"}
     | {"enum:Enum", "pydantic.main:BaseModel"}
 )
-# Only a factory can make one. Test: `test_a_validation_error_keeps_its_errors`.
+# pydantic's `ValidationError` can only be built with its `from_exception_data`.
+# Test: `test_a_validation_error_keeps_its_errors`.
 _VALIDATION_ERROR = "pydantic_core._pydantic_core:ValidationError"
 _NOT_KEPT = (*NOT_STORED, "__notes__", "__weakref__", "__dict__", "_durable_details")
 
@@ -88,7 +90,8 @@ class _Writer:
     def exception(self, error: BaseException, depth: int) -> dict[str, object]:
         classes = [kind for kind in type(error).__mro__ if issubclass(kind, Exception)]
         form: dict[str, object] = {
-            "classes": [_path_of(kind) for kind in classes[:-1] or classes],  # without `Exception`
+            # Leave out the base class `Exception`, unless it is the only class.
+            "classes": [_path_of(kind) for kind in classes[:-1] or classes],
             "text": message_of(error),
         }
         if is_exception_group(error):
@@ -106,7 +109,7 @@ class _Writer:
         return form | as_field(self._store_details(error))
 
     def _value(self, value: object, depth: int) -> object:
-        """Returns a scalar, a list, or a dict that says what it stands for."""
+        """Returns a value's stored form: a scalar, a list, or a dict whose key names a type."""
         self._parts += 1
         if type(value) in SCALARS:
             return _scalar(value)
@@ -122,7 +125,7 @@ class _Writer:
         if is_dict(value) and len(value) <= _MOST_ITEMS:
             return {"dict": [self._value(list(pair), depth) for pair in value.items()]}
         if _has_parser(type(value)):
-            with suppress(Exception):  # it has a part without a plain form
+            with suppress(Exception):  # a part of the value may have no plain form
                 return {"class": _path_of(type(value)), "value": plain(value)}
         scalars = {
             name: _scalar(one)
@@ -146,11 +149,12 @@ def _attributes_of(holder: object, base: type) -> Iterator[tuple[str, object]]:
     for kind in type(holder).__mro__:
         for name, member in vars(kind).items() if kind not in base.__mro__ else ():
             if isinstance(member, (MemberDescriptorType, GetSetDescriptorType)):
-                with suppress(Exception):  # it is empty
-                    # `str` of an `OSError` tells a missing file name from `None`
+                with suppress(Exception):  # the slot may be unset
+                    # Skip an `OSError`'s fields that are `None`: setting one would change its
+                    # message.
                     if (value := getattr(holder, name)) is not None or kind is not OSError:
                         attributes[name] = value
-    with suppress(TypeError):  # it has no dict
+    with suppress(TypeError):  # the object may have no `__dict__`
         attributes |= vars(holder)
     kept = [(name, value) for name, value in attributes.items() if name not in _NOT_KEPT]
     return iter(kept[:_MOST_ITEMS])
@@ -178,13 +182,14 @@ def rebuild(workflow: str, key: str, form: object) -> Exception:
     The replay has to enter the same `except` block, and so raises the nearest base class that
     exists. Test: `test_a_class_that_is_gone_is_replaced_by_its_base`.
     """
-    fields = cast("Mapping[str, object]", form)  # as `form_of_exception` made it
+    fields = cast("Mapping[str, object]", form)  # the form comes from `form_of_exception`
     paths = cast("list[str]", fields["classes"])
     name = paths[0].replace(":", ".").rpartition(".")[2]
     for path in paths:
         kind = _find_exception(path)
         if kind is not None:
-            with suppress(Exception):  # it is a class of an extension module
+            # A class of an extension module may refuse to be built. Try its base class then.
+            with suppress(Exception):
                 return _Reader(workflow, key).exception(kind, name, fields)
     failed = StepFailed(workflow, key, name, str(fields["text"]))
     return attach_details(failed, fields.get("details"))
@@ -202,21 +207,22 @@ class _Reader:
         if "members" in form:
             forms = cast("list[object]", form["members"])
             members = [rebuild(self.workflow, self.key, member) for member in forms]
-            group = cast("type[ExceptionGroup[Exception]]", kind)  # as only a group has members
+            # only the form of a group has "members"
+            group = cast("type[ExceptionGroup[Exception]]", kind)
             return ExceptionGroup.__new__(group, text, members)
         if _path_of(kind) == _VALIDATION_ERROR:
             factory: Callable[..., Exception] = attrgetter("from_exception_data")(kind)
             return factory(*cast("list[object]", self._value(form["args"])))
         error = self._fill(_allocate(kind), form)
         if kind.__name__ != name or message_of(error) != text:
-            with suppress(Exception):  # the class is final
+            with suppress(Exception):  # the class may not allow subclasses
                 return self._fill(_allocate(_subclass(kind, name, text)), form)
         return error
 
     def _fill(self, error: Exception, form: Mapping[str, object]) -> Exception:
         attributes = cast("Mapping[str, object]", form.get("attributes", {}))
         for name, stored in {**attributes, "args": {"tuple": form.get("args", [])}}.items():
-            with suppress(AttributeError, TypeError):  # it is read-only
+            with suppress(AttributeError, TypeError):  # the attribute may be read-only
                 object.__setattr__(error, name, self._value(stored))
         if "cause" in form and isinstance(cause := self._value(form["cause"]), Exception):
             object.__setattr__(error, "__cause__", cause)
@@ -239,7 +245,7 @@ class _Reader:
             case {"class": str(path), "value": object() as value}:
                 kind = _find_in_module(path)
                 if kind is not None and _has_parser(kind):
-                    with suppress(Exception):  # the class has changed since
+                    with suppress(Exception):  # the class may have changed since the write
                         return parsed(self.workflow, self.key, check_parser(kind), value)
                 return PartlyRecorded()
             case {"object": object() as scalars}:
@@ -261,12 +267,14 @@ def _subclass(kind: type[Exception], name: str, text: str) -> type[Exception]:
 def _allocate(kind: type[Exception]) -> Exception:
     """Returns an empty instance, without running any code of the class."""
     builtin = next(base for base in kind.__mro__ if base.__module__ == "builtins")
-    return cast("type[Exception]", builtin).__new__(kind)  # `Exception` precedes `object`
+    # The cast holds because a built-in exception class comes before `object` in the MRO.
+    return cast("type[Exception]", builtin).__new__(kind)
 
 
 def _find_in_module(path: str) -> type | None:
     module, _, qualified_name = path.partition(":")
-    import_if_postponed(module)  # the `except` clause would do that too late
+    # If only an `except` clause uses a lazy import, the class is not loaded yet.
+    import_if_postponed(module)
     found: object = sys.modules.get(module)
     for name in qualified_name.split("."):
         found = getattr(found, "__dict__", {}).get(name)

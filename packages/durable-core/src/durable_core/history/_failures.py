@@ -34,7 +34,8 @@ def next_attempt(
     since = now if last is None or last.since is None else last.since
     failed_at = now
     if isinstance(error, AttemptLost) and last is not None and last.due is not None:
-        failed_at = max(since, last.due)  # it may be found only after a day without workers
+        # A lost attempt may be noticed days later, so it counts as failed when it was due.
+        failed_at = max(since, last.due)
     again_in = backoff_of_step(retry, number, error, failed_at - since)
     due = None if again_in is None else now + again_in
     is_timed = due is not None and time_limit_of(retry) is not None
@@ -64,7 +65,7 @@ def as_caught(error: Exception, store_details: Callable[[object], Details]) -> C
 
 
 def replayed(workflow: str, key: str, caught: Caught) -> Exception:
-    """Returns the exception that a replay raises for such a record."""
+    """Returns the exception that a replay raises for the record of a caught exception."""
     error = rebuild(workflow, key, caught.form)
     note = f"This is replayed from the record of step {key!r}, which raised it at"
     mark_step(error, key)
@@ -73,7 +74,7 @@ def replayed(workflow: str, key: str, caught: Caught) -> Exception:
 
 
 def advice_on_caught(step: str) -> str:
-    """Returns the addition to the reason of a workflow that fails with such an exception."""
+    """Returns why a workflow is not retried after it has caught and acted on a step's exception."""
     return (
         f"The workflow caught this failure of step {step!r} and acted on it, so it is "
         "not retried: give the step retry= to try it again first"

@@ -8,9 +8,9 @@ from durable_core import keys
 from durable_core.contract import Failed, Finished
 
 MESSAGE = "durable:message"
-"""In an entry of the inbox: a wrapped message, which may ask for a reply or start a run."""
+"""The key of the envelope around an inbox message, which may ask for a reply or start a run."""
 IN_HANDLER = "life:in-handler:"
-"""Followed by the name of a step or a child: it may begin for an exception of the function.
+"""Followed by a name: that step or child runs in the handler of the workflow's own exception.
 
 The value is true if no replay has to reach the call: it is inside a step, or only reports.
 """
@@ -44,7 +44,10 @@ def step_line(step: str) -> str:
 
 
 def idempotency_key(workflow: str, key: str, life: object = None) -> str:
-    """Returns the same digits on every replay. `life` tells the iterations of an id apart."""
+    """Returns 64 hex digits that are the same on every replay.
+
+    `life` is the value of the record `keys.LIFE`, which differs between the iterations of an id.
+    """
     identity = f"{'' if life is None else f'{life}/'}{len(workflow)}:{workflow}{key}"
     return hashlib.sha256(identity.encode()).hexdigest()
 

@@ -29,19 +29,21 @@ def seal_failure(sealer: Sealer, reason: str, error: BaseException | None) -> st
 
     Without an exception the engine wrote the reason, which holds no value.
     """
-    if isinstance(error, Held):  # a monitor without the codec has to count it
+    # The label stays readable, so that a monitor without the codec can count held workflows.
+    if isinstance(error, Held):
         return sealer.seal(reason, label_of_held(error))
     return reason if error is None else sealer.seal(reason, f"{kind_of(error)}: ")
 
 
 def seal_retry(sealer: Sealer, reason: str, records: History, key: str) -> str:
     """Returns the text to store as the reason why a step waits for a retry."""
-    attempt = cast("Attempt", last_attempt(records, key))  # or the step would not wait
+    # A step waits for a retry only after a failed attempt, so there is one.
+    attempt = cast("Attempt", last_attempt(records, key))
     return sealer.seal(reason, f"step {key!r}: {attempt.kind}: ")
 
 
 def observable(sealer: Sealer, reason: str, error: BaseException | None) -> str:
-    """Returns the part of a failure that an observer may know, and so may export."""
+    """Returns what logs and observers get of a failure: only its type if the codec hides values."""
     return kind_of(error) if error is not None and sealer.hides_values else reason
 
 

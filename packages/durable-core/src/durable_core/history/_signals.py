@@ -20,7 +20,10 @@ from durable_core.parsing import Parser, parsed
 SIGNAL = "durable:signal"
 """In an entry of the inbox: the key of the wait that the entry answers."""
 CARRIER = "durable:signals"
-"""In an entry of the inbox: signals that outlive a restart. Beside an empty one, a late signal."""
+"""The key of a *carrier*: an inbox entry with a list of signals that outlive a restart.
+
+The entry of a late signal has this key too, with an empty list.
+"""
 _LATE = "durable:late"
 
 
@@ -47,7 +50,7 @@ class Signal(Value):
 
 
 class LateSignal(Signal):
-    """A signal that never leaves its iteration."""
+    """A signal for a key that has an answer. Only a later wait of this iteration gets it."""
 
     def as_entry(self, life: object) -> dict[str, object]:
         """Returns the entry for the inbox. `life` is the iteration's record `LIFE`, if any."""
@@ -63,7 +66,7 @@ def holds_signals(records: History, entry: str) -> bool:
     """Returns whether an entry of the inbox is a signal or a carrier."""
     try:
         return is_signal(records[entry])
-    except NotParsed:  # whoever reads it as a message gets this error
+    except NotParsed:  # treated as a message, whose reader gets this error
         return False
 
 
@@ -98,9 +101,10 @@ def life_of(records: History) -> object:
 def count_taken(
     records: History, positions: Mapping[str, int], signals: Sequence[Signal], waits: Sequence[str]
 ) -> int:
-    """Returns how many signals of one key there are up to the last that has answered a wait."""
+    """Returns how many of a key's signals are used up: all up to the last that answered a wait."""
     taken = 0
-    # the first position among each signal and the later ones, so that a timeout reads none of them
+    # `earliest[n]` is the least position of signal n and all later ones. It ends the search early
+    # for a wait that timed out before they arrived.
     backwards = (positions[signal.entry] for signal in reversed(signals))
     earliest = list(accumulate(backwards, min))[::-1]
     for name in waits:
