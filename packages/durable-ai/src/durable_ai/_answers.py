@@ -31,7 +31,8 @@ class Answers:
         self._run = run
         self._attempt = 1
         self._last: str | None = None  # the key of the last response
-        self._calls: set[str] = set()  # those of its calls that may have had side effects
+        # The tool calls of the last response that may have had side effects.
+        self._calls: set[str] = set()
 
     @property
     def suffix(self) -> str:
@@ -46,7 +47,7 @@ class Answers:
         self._last = None
         self._attempt = 1
         while (key := name + self.suffix) in self._run.rejections:
-            # so that the engine does not miss it
+            # Replay the rejected step too, or the engine would find a record that was not reached.
             await self._run.step(key, _is_recorded, returns=object, retry=None)
             self._attempt += 1
         return key
@@ -69,7 +70,7 @@ class Answers:
 
     @contextmanager
     def calling(self, call: str, refusal: type[Exception]) -> Generator[None]:
-        """Notes both for a block that raises `refusal` when the arguments are wrong."""
+        """Calls `acts_on` before the block, and `refused` if the block raises `refusal`."""
         self.acts_on(call)
         try:
             yield

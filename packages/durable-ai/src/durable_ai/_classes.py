@@ -52,9 +52,10 @@ def is_data(kind: type[Any]) -> bool:
 
 
 def is_plain_class(kind: type[Any]) -> bool:
-    """Returns whether it is a class outside the standard library, and an ordinary one.
+    """Returns whether a class is an ordinary one from outside the standard library and the engine.
 
-    Connections, files and functions are not.
+    A class with its own `__new__`, or one that looks like a connection, a file or a function, is
+    not.
     """
     if package_of(kind) in sys.stdlib_module_names or is_of_runtime(kind.__module__):
         return False
@@ -108,12 +109,13 @@ def _loaded_classes(name: str) -> Iterator[type[Any]]:
         found = getattr(found, "__dict__", {}).get(part)
     if isinstance(found, type):
         yield found
-    # A class in a function and a generic model are in no module. A script is `__main__` in one
-    # process, and not in another.
+    # A class that a function defines, or a generic model, is no attribute of its module, so search
+    # all classes by name. A script is `__main__` in one process, and has its own name in another.
     same_name = [kind for kind in _all_classes() if kind.__qualname__ == qualified]
     yield from (kind for kind in reversed(same_name) if kind.__module__ == module)
     yield from (kind for kind in reversed(same_name) if "__main__" in (module, kind.__module__))
-    if module.startswith(_CORE):  # records of 0.16 and earlier name the runtime's classes so
+    # Records of 0.16 and earlier name the runtime's classes under `durable_core`.
+    if module.startswith(_CORE):
         moved = _RUNTIME + module.removeprefix(_CORE)
         yield from (kind for kind in same_name if kind.__module__ == moved)
 
@@ -121,7 +123,7 @@ def _loaded_classes(name: str) -> Iterator[type[Any]]:
 def _all_classes() -> list[type[Any]]:
     classes: list[type[Any]] = [object]
     seen: set[int] = set()
-    for kind in classes:  # which grows meanwhile
+    for kind in classes:  # the list grows during the loop
         subclasses: list[type[Any]] = type.__subclasses__(kind)
         new = [subclass for subclass in subclasses if id(subclass) not in seen]
         seen.update(map(id, new))

@@ -30,7 +30,7 @@ from durable_flow.runtime.events import log
 from durable_flow.runtime.hooks.attempt import internal_step
 from durable_flow.runtime.run import Run
 
-# turns of the event loop in which the other calls of a model's response reach their steps
+# Iterations of the event loop in which the other tool calls of one response reach their steps.
 _TURNS_TO_BEGIN = 3
 _SECONDS_TO_BEGIN = 1.0  # how long those steps get to be replayed, or to begin
 _MAX_HELD = 1_024
@@ -40,7 +40,7 @@ class Changes(TypedDict):
     """What one step changed in one object."""
 
     changes: list[Change]
-    beside: NotRequired[str]  # where steps ran at the same time: the key of the first one
+    beside: NotRequired[str]  # If steps ran concurrently: the key of the first of them to begin.
 
 
 type AllChanges = dict[str, Changes]
@@ -100,7 +100,7 @@ async def watched_step[T](
 
 
 class Watch:
-    """Watches one object during one pass.
+    """Records and replays the changes that steps make to one object, during one pass.
 
     Steps that run at the same time share it: each records what is new when it ends.
     """
@@ -108,14 +108,17 @@ class Watch:
     def __init__(self, run: Run[Never], root: object) -> None:
         self._run = run
         self._root = root
-        self._undecided: set[str] = set()  # steps that are neither replayed nor begun
+        # The steps that the workflow has reached, and that have neither been replayed nor begun to
+        # run.
+        self._undecided: set[str] = set()
         self._all_decided = asyncio.Event()
         self._running: set[str] = set()
         self._first = ""  # the step that began when no other was running
         self._has_overlapped = False
         self._last: Snapshot | None = None
         self._is_too_large = False
-        self._waiting: list[Change] = []  # replayed changes that follow one which is still to come
+        # Replayed changes that must wait for an earlier change, which has not been replayed yet.
+        self._waiting: list[Change] = []
         self._waiting_beside: str | None = None
 
     @contextmanager
@@ -129,13 +132,15 @@ class Watch:
             self._decide(key)
 
     async def wait_for_replays(self, key: str) -> None:
-        """Lets the recorded steps beside this one make their changes first: they ended before this
-        one runs again.
+        """Waits until the concurrent steps that have a record have replayed their changes.
+
+        They ended on an earlier pass, so this step has to see their changes when it runs again.
         """
         self._decide(key)
         for _ in range(_TURNS_TO_BEGIN):
             await sleep(0)
-        # the other step may be held back until this one ends, as when the workflow is cancelled
+        # With a timeout, because the engine may hold another step back until this one ends, as when
+        # the workflow is cancelled.
         with suppress(TimeoutError):
             async with asyncio.timeout(_SECONDS_TO_BEGIN):
                 await self._all_decided.wait()
@@ -159,10 +164,9 @@ class Watch:
             self._running.remove(key)
 
     def collect(self, key: str) -> Changes | None:
-        """Returns what has changed since it was last asked, or since the first of the running steps
-        began.
-        """
-        is_alone = len(self._running) == 1  # so nobody needs another snapshot
+        """Returns the changes since the last call, or else since the first running step began."""
+        # With no other step running, an unchanged object needs no new snapshot.
+        is_alone = len(self._running) == 1
         if is_alone and self._last is not None and self._last.is_current():
             return None
         before, self._last = self._last, self._snapshot(key)
@@ -264,17 +268,17 @@ def watch_of(run: Run[Never], context: object) -> Watch | None:
 
 
 class _Changed:
-    """The objects that passes have changed in this process.
+    """Remembers which pass has first changed each object in this process.
 
-    One that a second pass meets was not made by the workflow function: it is the application's,
-    such as a cache. It has the changes already, and perhaps later ones of other workflows, which a
-    replay must not undo.
+    An object that a second pass meets was not made by the workflow function: it is the
+    application's, such as a cache. It has the changes already, and perhaps later ones of other
+    workflows, which a replay must not undo.
     """
 
     def __init__(self) -> None:
         # the first pass that changed an object, by the object's id
         self._passes: dict[int, weakref.ref[Run[Never]]] = {}
-        # lists and dicts have no weak references; this keeps their ids
+        # Lists and dicts allow no weak references, so they are held here to keep their ids unique.
         self._held: OrderedDict[int, object] = OrderedDict()
 
     def claim(self, holders: Iterable[object], run: Run[Never]) -> None:

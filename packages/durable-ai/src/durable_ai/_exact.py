@@ -39,7 +39,7 @@ METADATA = "durable:exact"
 Workers that do not know it use the plain form.
 """
 
-_MAX_DEPTH = 50  # each level takes up to three in JSON, of which the codec allows 200
+_MAX_DEPTH = 50  # Each level of a value takes up to three levels of JSON, and the codec allows 200.
 _MAX_BITS = 10_000  # the codec refuses integers of more than 4 300 digits
 
 _COLLECTIONS: dict[str, type[Any]] = {kind.__name__: kind for kind in (list, tuple, set, frozenset)}
@@ -71,7 +71,8 @@ class Forms:
     """
 
     def __init__(self) -> None:
-        self._find_class = cache(find_class)  # to find one that is in no module takes milliseconds
+        # Cached, because searching for a class that is no module attribute takes milliseconds.
+        self._find_class = cache(find_class)
 
     def form_of(self, value: Any, depth: int = _MAX_DEPTH) -> Any:
         """Returns the exact form of a value. Raises: `NoExactForm`."""
@@ -119,7 +120,7 @@ class Forms:
                 return form
 
     def value_of_other(self, tag: str, parts: list[Any]) -> Any:
-        """Returns the value of a form that contains no other."""
+        """Returns the value of a form without nested forms, such as that of a date or of bytes."""
         if tag in _FROM_TEXT:
             return _FROM_TEXT[tag](*parts)
         if tag in _BINARY:
@@ -164,7 +165,7 @@ _SIMPLE: dict[str, Callable[..., object]] = {
 def is_scalar(value: object) -> bool:
     """Returns whether it is a text, a number, a bool or `None` that every store can hold."""
     if type(value) is str:
-        # no lone surrogate
+        # The round trip fails for a lone surrogate, which no store can hold.
         return value.isascii() or value.encode(errors="replace").decode() == value
     if type(value) is int:
         return value.bit_length() < _MAX_BITS
@@ -209,7 +210,7 @@ def _arguments_of_zone(zone: ZoneInfo) -> list[object]:
     return [zone.key]
 
 
-# what the functions in `_SIMPLE` take
+# For each type, the arguments from which its function in `_SIMPLE` rebuilds a value.
 _ARGUMENTS: dict[type, Callable[[Any], Iterable[object]]] = {
     int: lambda number: [hex(number)],
     str: lambda text: [json.dumps(text)],

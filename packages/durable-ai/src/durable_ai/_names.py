@@ -58,7 +58,7 @@ class Names:
         race.
         """
         name = f"{agent}-{hashlib.sha256(asked).hexdigest()[:8]}"
-        task = cast(Task, asyncio.current_task())  # a workflow function runs in one
+        task = cast(Task, asyncio.current_task())  # a workflow function always runs in a task
         first, count = self._runs.get(name, (ref(task), 0))
         if first() is not task:
             raise Misconfigured(
@@ -69,9 +69,9 @@ class Names:
         return name if count == 0 else f"{name}.{count + 1}"
 
     def of_branch(self, name: str) -> str:
-        """Returns a name that the application gave to a run.
+        """Returns a name that the application gave to a run, unless another task has used it.
 
-        Two branches that had it would take each other's responses.
+        Two branches with one name would take each other's responses.
         """
         task = cast(Task, asyncio.current_task())
         if self._given.setdefault(name, ref(task))() is not task:
@@ -117,7 +117,7 @@ def key_of_call(call: object) -> str:
     if known == call:
         return key
     if running.get() is None:
-        return token_hex(32)  # outside a workflow nothing runs again
+        return token_hex(32)  # outside a workflow nothing is repeated, so any key will do
     missing = Misconfigured(
         "this tool has no idempotency key, because it is no step of its own: it runs in the "
         "workflow function, or its agent runs inside another step. Create a key with "

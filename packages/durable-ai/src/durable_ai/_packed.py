@@ -42,7 +42,7 @@ class DataSerializer(JsonPlusSerializer):
     def loads_typed(self, data: tuple[str, bytes]) -> Any:
         """Returns the value. Raises: `UnknownClass`."""
         kind, held = data
-        # in strict mode LangGraph has a list of its own
+        # In strict mode, LangGraph has its own list of allowed classes.
         if kind != "msgpack" or self._allowed_msgpack_modules is not True:
             return super().loads_typed(data)
         allowed = [
@@ -68,9 +68,9 @@ def _classes_in(held: bytes) -> set[tuple[str, ...]]:
 
 
 def _holds_data(module: str, name: str) -> bool:
-    """Returns whether it is one of the kinds of classes that LangGraph's serializer writes.
+    """Returns whether a named class is of a kind that LangGraph's serializer writes.
 
-    For any other it returns the fields.
+    For any other class, the serializer returns the stored fields instead of an instance.
     """
     if module not in sys.modules:
         raise UnknownClass(f"{module}:{name}")

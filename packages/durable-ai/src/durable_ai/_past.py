@@ -29,7 +29,7 @@ def was_asked(run: Run[Never], call: str, kind: Literal["approval", "result"] = 
 
 
 def record_of(run: Run[Never], step: str) -> object:
-    """Returns the recorded result of a step without taking its key, or `None`."""
+    """Returns the recorded result of a step, or `None`. This does not count as a call."""
     return history_of(run)[step] if is_recorded(run, step) else None
 
 
@@ -52,5 +52,6 @@ async def make_note(run: Run[Never], call: str, note: Note) -> None:
 
 @internal_step
 async def _nothing() -> None:
-    # Only a step without a result can be skipped where a cancelled history lacks it.
+    # A note has no result, because the engine can skip only such a step if the history of a
+    # cancelled workflow lacks it.
     return None

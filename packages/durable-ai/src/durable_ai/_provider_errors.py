@@ -72,7 +72,7 @@ def _classify(error: BaseException, from_model: bool) -> None:
         vars(error)["durable_final"] = True
     delays = [delay for delay in map(_retry_after, causes) if delay is not None]
     if delays and getattr(error, "retry_after", None) is None:
-        with suppress(AttributeError):  # it is a property
+        with suppress(AttributeError):  # `retry_after` may be a read-only property
             setattr(error, "retry_after", delays[0])  # noqa: B010 - exceptions declare no such attribute
 
 

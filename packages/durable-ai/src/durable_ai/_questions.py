@@ -17,10 +17,10 @@ from durable_flow.runtime.history.reader import Reader
 from durable_flow.runtime.hooks.attempt import internal_step
 from durable_flow.runtime.run import Run
 
-# nobody refuses a tool for the reason "yes"
+# Text answers that count as a bool. Any other text denies the call, with that text as the reason.
 _WORDS = {"yes": True, "true": True, "no": False, "false": False}
-ASKED = "/asked"  # under the key of the answer, what an agent asks
-ANSWER = "/answer"  # behind the name of a graph's step, its answer
+ASKED = "/asked"  # appended to the key of an answer: the step that records the question
+ANSWER = "/answer"  # appended to the name of a graph's step: the key of its answer
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,9 +53,9 @@ async def ask(
     tells: bool,
     waits: bool | timedelta,
 ) -> object:
-    """Returns the answer, or that the wait timed out.
+    """Records a question, and suspends the workflow until it is answered.
 
-    The workflow is suspended meanwhile.
+    After a timeout, the answer is a text that says so.
     """
     with names_of(run).step(f"{name}/{kind}") as key:
 
@@ -73,7 +73,8 @@ async def ask(
             answer = await run.awaiting(key, wanted)
         else:
             limit = cast("timedelta", waits)
-            check_duration(limit, f"the timeout of {key!r}")  # zero would deny each call in silence
+            # A timeout of zero would silently deny every call.
+            check_duration(limit, f"the timeout of {key!r}")
             answer = await run.awaiting(
                 key, wanted, timeout=limit, default=f"nobody answered within {limit}"
             )
@@ -88,7 +89,8 @@ async def together(answers: Iterable[Coroutine[Any, Any, object]]) -> list[objec
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(answer) for answer in answers]
     except BaseExceptionGroup as raised:
-        raise raised.exceptions[0] from None  # suspended: each of them says the same
+        # Usually the tasks raise `Suspended`, and one of these is enough to suspend the workflow.
+        raise raised.exceptions[0] from None
     return [task.result() for task in tasks]
 
 
@@ -124,7 +126,7 @@ def _question(key: str, records: Mapping[str, Any]) -> Question | None:
         case {"interrupt": parts, **rest}:
             from durable_ai._classes import UnknownClass
 
-            # only a graph asks so, and its process has LangGraph
+            # Imported here, because it needs LangGraph, and only a graph asks in this form.
             from durable_ai._packed import unpacked
 
             try:

@@ -20,8 +20,9 @@ from durable_ai._classes import (
 )
 from durable_ai._exact import NoExactForm, form_of, is_same_form, is_scalar, value_of
 
-MAX_ENTRIES = 10_000  # of one container; a longer one is taken for a cache or a catalog
-MAX_PARTS = 100_000  # of a whole snapshot
+# The most entries in one watched container. A longer one is taken for a cache or a catalog.
+MAX_ENTRIES = 10_000
+MAX_PARTS = 100_000  # the most objects in a whole snapshot
 _MAX_DEPTH = 30
 _FRAMEWORKS = frozenset(
     {"agents", "openai", "pydantic", "pydantic_ai", "langgraph", "langchain_core"}
@@ -34,8 +35,8 @@ class Change(TypedDict):
     """One change, as it is recorded."""
 
     do: Literal["set", "delete", "move to end", "extend", "fill"]
-    at: list[Any]  # the forms of the keys, indexes and names of attributes that lead there
-    value: NotRequired[Any]  # an exact form
+    at: list[Any]  # The path to the change: the exact forms of keys, indexes and attribute names.
+    value: NotRequired[Any]  # the new value, in its exact form
     index: NotRequired[int]  # where "extend" begins
     was: NotRequired[str]  # the digest of what "set" or "fill" replaces
 
@@ -82,7 +83,8 @@ def snapshot_of(root: object) -> Snapshot:
     """
     count = 0
     around: set[int] = set()
-    shapes: dict[int, Shape] = {}  # by the id of the class, which alone decides
+    # A cache by the `id` of the class, because the shape depends only on the class.
+    shapes: dict[int, Shape] = {}
 
     def take(value: Any) -> Snapshot:
         nonlocal count
@@ -200,7 +202,8 @@ class Differences:
                 self._add(Change(do="delete", at=[*path, key]))
         old_order = iter(before.parts)
         for key, part in after.parts.items():
-            is_in_place = key in old_order  # which uses up the keys before it, or all
+            # `in` consumes the iterator up to the key, so this is true while keys keep their order.
+            is_in_place = key in old_order
             old = before.parts.get(key)
             if old is None:
                 self._add(Change(do="set", at=[*path, key], value=part.value, was=""))
@@ -286,9 +289,10 @@ def make_change(holder: Any, change: Change) -> None:
 
 
 def _insert(items: list[object], index: int, new: list[object]) -> None:
-    """Inserts items into a list.
+    """Inserts the items that a step has appended, at their recorded index.
 
-    A hook may have added some while the step ran: those are there already, and stay single.
+    Items that a hook added while the step ran are recorded too. The hook adds them again on a
+    replay, so they are not duplicated here.
     """
     later = items[index:]
     for item in new:

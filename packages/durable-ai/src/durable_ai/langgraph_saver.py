@@ -29,9 +29,10 @@ from durable_core.errors import DurableError, Misconfigured
 __all__ = ["DurableSaver", "Overtaken"]
 
 
-# in a config: a checkpoint, and how many others had it as their parent when it was read
+# A key in a config. Its value is a checkpoint's id, and how many children that had when it was
+# read.
 _SEEN = "__durable_seen"
-# the caller's writes, which are complete each time
+# LangGraph's task id for the caller's own writes. They may be saved repeatedly, each time in full.
 _NO_TASK = "00000000-0000-0000-0000-000000000000"
 
 
@@ -110,7 +111,8 @@ class DurableSaver[E](BaseCheckpointSaver[str]):
             },
         }
         if parent is None and metadata.get("step") != -1:
-            # several may stand alone; of first ones, as a run has it, there is one
+            # A checkpoint without a parent conflicts with no other, unless it is a run's first
+            # (step -1).
             turn = checkpoint["id"]
         else:
             seen, count = place.get(_SEEN, ("", 0))
@@ -200,7 +202,7 @@ class _Thread:
         self._finished: set[tuple[str, ...]] = set()
 
     def add(self, config: RunnableConfig, record: dict[str, Any]) -> None:
-        """Takes the next record."""
+        """Adds the thread's next record: a checkpoint, or the writes of a task."""
         space = record["space"]
         place = {"thread_id": config["configurable"]["thread_id"], "checkpoint_ns": space}
         if "writes" in record:
@@ -210,7 +212,7 @@ class _Thread:
                 and record["task"] != _NO_TASK
             ):
                 if task in self._finished:
-                    return  # two runs did the same: what they wrote is never mixed
+                    return  # two runs saved the same task: keep only the first one's writes
                 self._finished.add(task)
             writes = [(channel, _typed(parts)) for channel, *parts in record["writes"]]
             at = RunnableConfig(configurable={**place, "checkpoint_id": record["of"]})
@@ -218,7 +220,7 @@ class _Thread:
             return
         parent, checkpoint = record["parent"], unpacked(record["checkpoint"], self._serde)
         if parent is not None and parent not in self.saver.storage[place["thread_id"]][space]:
-            return  # by a run that continued after the thread was deleted
+            return  # saved by a run that continued after the thread was deleted
         checkpoint["channel_values"] = {
             channel: _typed(parts) for channel, parts in record["values"].items()
         }

@@ -86,7 +86,7 @@ class _Runner(AgentRunner):
     async def run(self, starting_agent: Agent[Any], input: Any, **options: Any) -> RunResult:
         if (run := current_run()) is None:
             keep_outer_answer()
-            with classified():  # it may be inside a step
+            with classified():  # an agent inside a step needs its errors classified too
                 return await self._sdk.run(starting_agent, input, **options)
         given = options.get("run_config")
         begun = begin(run, starting_agent, input, options, can_wait=True)
@@ -104,7 +104,9 @@ class _Runner(AgentRunner):
                 return result
             finally:
                 begun.end()
-                if given is None:  # the SDK closes only what it made itself
+                # The SDK closes the provider only of a config that it made itself, and we made this
+                # one.
+                if given is None:
                     await begun.config.model_provider.aclose()
 
     def run_sync(self, starting_agent: Agent[Any], input: Any, **options: Any) -> RunResult:

@@ -10,11 +10,12 @@ from durable_ai._exact import METADATA
 from durable_ai._past import record_of
 from durable_flow.runtime.run import Run
 
-# Among the writes in the record of a graph's input. With two items it would be read as changes.
+# The mark is an extra entry among the writes in the record of a graph's input. It has three items,
+# because an entry with two would be read as recorded changes.
 GRAPH_MARK = [METADATA, "hits", "recorded"]
 
 
 def is_marked(run: Run[Never], graph: str) -> bool:
-    """Returns whether the graph of this name has had no hit without a record."""
+    """Returns whether the history of this graph has the mark, and so records each cache hit."""
     writes = record_of(run, f"{graph}/input")
     return isinstance(writes, list) and GRAPH_MARK in writes

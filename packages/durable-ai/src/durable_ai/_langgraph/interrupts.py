@@ -7,7 +7,7 @@ is compared with the recorded questions, and one that has no answer is asked.
 Tests: `test_approvals_of_graphs.py`.
 """
 
-# What LangGraph exports is typed in part.
+# LangGraph's type annotations are incomplete.
 # pyright: reportMissingTypeStubs=false, reportTypedDictNotRequiredAccess=false, reportUnknownMemberType=false
 
 import inspect
@@ -39,7 +39,8 @@ _LIBRARIES = ("langchain", "langgraph", "durable_ai", "functools", "contextlib")
 _RUNNERS = ("asyncio", "concurrent", "threading")
 _RANDOM_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}|[0-9a-f]{16}")
 
-# What was asked without an answer, and in which branch, by the number of answers taken until then.
+# The unanswered questions of earlier runs of a node, each with the arguments of the task that
+# asked. The key is how many answers the run had taken by then.
 type Observed = dict[int, tuple[Shape, Shape]]
 
 
@@ -57,8 +58,9 @@ class Unanswered(GraphInterrupt):
 
     Attributes:
         call: The call of a `ToolNode` that asks, if any.
-        is_changed: It stands in the place of the question that was answered last.
-        needs_another_run: That run may show that it differs from an answered one only by chance.
+        is_changed: Whether this question replaces the one that was answered last.
+        needs_another_run: Whether to run the node again, to see if the question differs from an
+            answered one only in parts that change each time, such as a random id.
         refused: The step whose answer to this question has missed the `response_schema`, if any.
     """
 
@@ -114,7 +116,8 @@ class Interrupts:
         self._taken = {number for call in self.finished.values() for number in call["taken"]}
         refused = {one.record.get("refused") for one in answered}
         self._taken |= {number for number, one in enumerate(answered) if one.key in refused}
-        self._if_refused: dict[FrameType, Unanswered] = {}  # by the frame of `interrupt`
+        # By the frame of an `interrupt` call: the question to ask again if its answer is invalid.
+        self._if_refused: dict[FrameType, Unanswered] = {}
         self._node: _Asker | None = None
         self._lock = threading.Lock()  # synchronous tools ask from threads
 
@@ -126,7 +129,8 @@ class Interrupts:
     def question_behind(self, error: BaseException) -> Unanswered | None:
         """Returns the question to ask again, if `interrupt` has raised the error for its answer."""
         if isinstance(error, BaseExceptionGroup):
-            members = cast("BaseExceptionGroup[BaseException]", error).exceptions  # any group
+            # The cast only supplies the group's type argument.
+            members = cast("BaseExceptionGroup[BaseException]", error).exceptions
             found = map(self.question_behind, members)
         elif isinstance(error, ValidationError):
             frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
@@ -136,7 +140,7 @@ class Interrupts:
         return next(filter(None, found), None)
 
     def config_for(self, config: RunnableConfig) -> RunnableConfig:
-        """Returns the configuration under which `interrupt` comes here for its answer."""
+        """Returns a configuration with which `interrupt` gets its answers from this object."""
         scratchpad = replace(
             config["configurable"][CONFIG_KEY_SCRATCHPAD],
             interrupt_counter=self._number_of_answer,
@@ -167,7 +171,7 @@ class Interrupts:
 
     @contextmanager
     def running(self, observed: Observed, call: str | None = None) -> Generator[list[int]]:
-        """Gives answers for as long as one run lasts, and yields their numbers."""
+        """Serves answers to `interrupt` during one run of a node, and yields the numbers taken."""
         asker = _Asker(self, call, observed)
         if call is None:
             self._node = asker
@@ -176,7 +180,8 @@ class Interrupts:
             yield asker.taken
         finally:
             _asker.reset(outer)
-            asker.is_over = True  # `gather` lets the other branches go on
+            # Other branches of a failed `gather` may still be running, and must take no answer.
+            asker.is_over = True
 
     def unread(self) -> list[Answered]:
         """Returns the answers that no `interrupt` has taken, and no changed question replaces."""
@@ -210,7 +215,8 @@ class Interrupts:
         asking = frame.f_back if frame is not None else None
         asker = _asker.get()
         if asker is None or asker.interrupts is not self:
-            asker = self._node  # a thread that was given only the configuration
+            # The caller is a thread that got the configuration, but not the context variables.
+            asker = self._node
         assert asking is not None
         assert asker is not None
         with self._lock:
@@ -277,9 +283,9 @@ class Interrupts:
                 arguments = [frame.f_locals.get(name) for name in names]
             frame = frame.f_back
         if any(one is self._given for one in arguments):
-            return []  # the node itself, which may have changed its state
+            return []  # the node itself asks, and its state may have changed since it began
         if is_called_by_tool and asker.call is not None:
-            return []  # the call itself, which may have assigned to a parameter
+            return []  # the tool itself asks, and may have reassigned a parameter
         return shape_of([one for one in arguments if is_plain(one) and not self._is_new_id(one)])
 
     def _is_new_id(self, argument: object) -> bool:

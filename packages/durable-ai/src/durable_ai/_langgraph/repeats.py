@@ -27,11 +27,15 @@ from durable_core.errors import DurableError
 type Form = list[Form] | dict[str, Form] | str | float | None
 type Write = list[Form]  # the channel, and then what `packed` returns
 
-_PATCH = "patch of an earlier write"  # a tag for which a release without patches raises an error
+# The tag of a patch. A worker that cannot read patches raises an error for this unknown tag.
+_PATCH = "patch of an earlier write"
 _LEAST_SAVED = 8_000  # characters; a write that repeats less is stored whole
 _LEAST_SHARED = 40  # characters; a reference to a shorter item alone would save nothing
-_LONG_LIST = 40  # items; here even a short item is likely to begin a series of repeated ones
-_MAX_DEPTH = 20  # of patches in a patch; each adds two levels of JSON to the form's 150 at most
+# In a list with this many items, even a short repeated item gets a reference, as more are likely to
+# follow it.
+_LONG_LIST = 40
+# How deep patches may nest. Each adds two levels of JSON to the form's 150 at most.
+_MAX_DEPTH = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,19 +51,21 @@ class Repeats:
     A patch refers only to a write from an earlier step of LangGraph. Any replay has read that
     before, whereas the nodes of one step return in any order.
 
-    `may_patch` is asked only for a write that is worth a patch. A worker of 0.16 would raise an
-    error at a patch, which the workflow may catch.
+    `may_patch` is asked only for a write that is worth a patch. It has to rule out older workers:
+    one that cannot read patches would raise an error, which the workflow may catch.
     """
 
     def __init__(self, may_patch: Callable[[], bool]) -> None:
         self._may_patch = may_patch
-        self._forms: dict[str, list[Form]] = {}  # by digest; a patched one shares its base's items
-        self._bases = defaultdict[str, dict[str, _Base]](dict)  # the last, by channel and by node
+        # The forms of earlier writes, by digest. A patched form shares items with its base.
+        self._forms: dict[str, list[Form]] = {}
+        # The last large write, by channel and by node.
+        self._bases = defaultdict[str, dict[str, _Base]](dict)
         self._step: int | None = None
         self._of_step: dict[tuple[str, str], _Base] = {}
 
     def for_subgraph(self) -> Repeats:
-        """Returns those of a subgraph that begins now, which can refer to this graph's writes."""
+        """Returns the `Repeats` of a new subgraph, which can refer to this graph's writes."""
         inner = Repeats(self._may_patch)
         inner._forms = self._forms
         inner._bases.update((channel, dict(bases)) for channel, bases in self._bases.items())
@@ -83,7 +89,9 @@ class Repeats:
             if (form := _form_in(write)) is not None:
                 text = json.dumps(form)
                 base = _Base(hashlib.sha256(text.encode()).hexdigest()[:32], form, len(text))
-                self._forms[base.digest] = form  # of any size, so that `_LEAST_SAVED` can change
+                # Keep forms of any size, so that stored patches stay readable if `_LEAST_SAVED`
+                # changes.
+                self._forms[base.digest] = form
                 if base.size >= _LEAST_SAVED:
                     self._of_step[str(write[0]), node] = base
         return writes
@@ -128,7 +136,7 @@ def _form_in(write: Write) -> list[Form] | None:
             form = exact
         case _:
             return None
-    return [form]  # so that a text too is an item, to which a patch can refer
+    return [form]  # In a list, so that a patch can also refer to a value that is one long text.
 
 
 def _size_of(form: Form) -> int:
@@ -136,11 +144,11 @@ def _size_of(form: Form) -> int:
 
 
 def _patch_of(items: list[Form], base: list[Form], depth: int) -> list[Form]:
-    """Compares items by their JSON, because `True == 1`."""
+    """Returns the patch that makes `items` from `base`. It compares JSON, because `True == 1`."""
     old_texts = [json.dumps(item) for item in base]
     positions = {text: index for index, text in reversed(list(enumerate(old_texts)))}
     patch: list[Form] = []
-    start = stop = 0  # of the items of the base that the patch's last entry repeats
+    start = stop = 0  # the range of the base's items that the patch's last entry repeats
     for index, item in enumerate(items):
         text = json.dumps(item)
         is_long = len(text) >= _LEAST_SHARED
@@ -174,6 +182,7 @@ def _items_of(entry: Form, base: list[Form]) -> Iterator[Form]:
         case {"same": [int(start), int(stop)]}:
             yield from base[start:stop]
         case {"patched": [int(index), list(patch)]}:
-            yield _apply(patch, cast("list[Form]", base[index]))  # as `_changed_item` has checked
+            # `_changed_item` patches only an item that is a list.
+            yield _apply(patch, cast("list[Form]", base[index]))
         case _:
             yield entry

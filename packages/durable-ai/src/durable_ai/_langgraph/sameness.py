@@ -32,15 +32,16 @@ _CLOCK_FORMATS = (
     r"(?:{t:%H}|{t:%I})[:_-]?{t:%M}(?:[:_-]?\d\d)?(?: ?{t:%p})?",
     r"(?:{t.hour}|{hour}):{t:%M}(?::\d\d)?(?: ?{t:%p})?",
 )
-_SLACK = 120  # seconds: a time may have none, and be taken a while before `interrupt`
+# Seconds of tolerance: a time may be shown without seconds, and be read a while before `interrupt`.
+_SLACK = 120
 _DAY = 86_400
 _YEAR = 365 * _DAY
 _DEEPEST = 30
 
 
 def shape_of(value: object, depth: int = 0) -> Shape:
-    """Returns what is compared of a question."""
-    if depth > _DEEPEST:  # it refers to itself
+    """Returns the form in which a question is compared: nested lists and dicts of texts."""
+    if depth > _DEEPEST:  # the value probably contains itself
         return ""
     if isinstance(value, Mapping):
         fields = cast("Mapping[object, object]", value)
@@ -56,11 +57,11 @@ def shape_of(value: object, depth: int = 0) -> Shape:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """Compares a question with one that was shown.
+    """Compares the question that is asked now with one that was shown earlier.
 
     Attributes:
-        shown_at: When that one was asked, in seconds since the epoch. A record may lack it.
-        now: The same for this one.
+        shown_at: When the earlier one was asked, in seconds since the epoch. A record may lack it.
+        now: The present time, in seconds since the epoch.
     """
 
     shown_at: float | None
@@ -89,7 +90,8 @@ class Comparison:
     ) -> bool:
         if shown.keys() == asked.keys() == before.keys():
             return all(self.is_same(shown[name], asked[name], before[name]) for name in asked)
-        return self.is_same(_pairs(shown), _pairs(asked), _pairs(before))  # a key may be an id
+        # The keys differ, and may be random ids, so compare the entries by position.
+        return self.is_same(_pairs(shown), _pairs(asked), _pairs(before))
 
     def _is_same_text(self, shown: str, asked: str, before: str) -> bool:
         if self._has_same_words(shown, asked, before):
@@ -111,7 +113,8 @@ class Comparison:
     def _is_same_word(self, shown: str, asked: str, before: str) -> bool:
         if shown == asked or asked != before:
             return True
-        with suppress(ValueError, TypeError):  # it is no time, or only one has a time zone
+        # The words may be no times, or only one of them may have a time zone.
+        with suppress(ValueError, TypeError):
             return self._has_moved_with_clock(shown, asked)
         return False
 
@@ -139,7 +142,7 @@ class Comparison:
         return abs(self.now - self.shown_at - seconds) <= _SLACK
 
     def _midnights(self, since: float) -> set[int]:
-        """Returns how many have passed, in UTC and in the worker's time zone."""
+        """Returns the numbers of midnights since a time, in UTC and in the worker's time zone."""
         then, now = (datetime.fromtimestamp(moment, UTC) for moment in (since, self.now))
         return {
             (now.astimezone(zone).date() - then.astimezone(zone).date()).days
@@ -148,7 +151,7 @@ class Comparison:
 
 
 def _without_clock(text: str, moment: float) -> str:
-    """Returns a text with one word for whatever shows that moment, in UTC or the worker's zone."""
+    """Replaces each spelling of a moment in a text with "clock", in UTC or the worker's zone."""
     moments = [
         datetime.fromtimestamp(moment - earlier, zone)
         for earlier in range(0, _SLACK + 1, 60)

@@ -32,11 +32,11 @@ def with_separate_calls(node: Runnable[Any, Any], interrupts: Interrupts) -> Run
 def _separated(node: ToolNode, interrupts: Interrupts) -> ToolNode:
     """Returns a copy of the node that lets all calls end, and then raises the first question."""
     made, positions = copy.copy(node), count()
-    kind = cast(Any, type(node))  # LangGraph types its methods in part
+    kind = cast(Any, type(node))  # LangGraph's type annotations are incomplete
     ended: dict[str, tuple[object, list[int]]] = {}
 
     def start(*args: Any, **options: Any) -> Awaitable[object]:
-        # the position, because some providers give the calls of a response one id
+        # A call is identified by its position, because some providers give all calls one id.
         return run_call(str(next(positions)), partial(kind._arun_one, made, *args, **options))
 
     async def run_call(call: str, work: Callable[[], Awaitable[object]]) -> object:

@@ -1,8 +1,8 @@
 """How the results of tools and guardrails are recorded.
 
-A record is the plain form that every release reads. Where that loses information, it carries
-metadata in a place where the SDK ignores it: the exact form of the result, and what the step has
-changed in the context.
+A record is the result's plain form, which any worker can read. Where that loses information, it
+carries metadata in a place where the SDK ignores it: the exact form of the result, and what the
+step has changed in the context.
 """
 
 import json
@@ -63,7 +63,7 @@ def read_tool_result(record: Any) -> ToolResult:
         return ToolResult(metadata["plain"])
     try:
         return ToolResult(value_of(metadata["value"]), metadata["is_error"])
-    except UnknownClass as unknown:  # the model receives the same either way
+    except UnknownClass as unknown:  # the model gets the same text with or without the class
         log.warning("the result of a tool is replayed as text: %s", unknown)
         return ToolResult(_text_in(record))
 
@@ -118,7 +118,7 @@ def _metadata(value: object, changes: AllChanges) -> dict[str, object]:
 def _metadata_in(record: Any) -> dict[str, Any]:
     match record:
         case [{"durable:exact": metadata}, *_] | {"durable:exact": metadata}:
-            # a pattern cannot name `METADATA`
+            # The pattern spells out `METADATA`, because it cannot use a plain name as a key.
             return cast("dict[str, Any]", metadata or {"changes": {}})
         case _:
             return {}

@@ -91,7 +91,7 @@ async def stream(
     async for event in model.stream_response(**request):
         if isinstance(event, ResponseTextDeltaEvent):
             tell({"text": event.delta})
-        # the SDK's adapters keep changing items that they have sent
+        # Copy the event, because the SDK's adapters keep changing items that they have yielded.
         events.append(event.model_copy(deep=True))
     if not any(isinstance(event, _LAST_EVENTS) for event in events):
         raise ConnectionError("the model's response was interrupted")
@@ -99,7 +99,7 @@ async def stream(
 
 
 def _requiring_finish_reason(model: OpenAIChatCompletionsModel) -> Model:
-    """Returns a copy that raises `CutOff`.
+    """Returns a copy of a model that raises `CutOff` if its stream has no finish reason.
 
     The SDK checks that only for OpenAI's own servers, and its events do not show it.
     """
@@ -122,7 +122,8 @@ class _CheckedChunks:
         self._has_ended = False
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(object.__getattribute__(self, "_chunks"), name)  # a new copy has none
+        # `self._chunks` would recurse while `copy` builds an instance that lacks it.
+        return getattr(object.__getattribute__(self, "_chunks"), name)
 
     def __aiter__(self) -> _CheckedChunks:
         return self
@@ -149,7 +150,7 @@ def response_of(events: list[TResponseStreamEvent]) -> ModelResponse:
         [], Usage(requests=1, **counts), response_id, getattr(whole, "_request_id", None)
     )
     response.output = whole.output or done  # some providers leave the last event empty
-    # From 0.30 on, a model can ask for another turn, or for a pause.
+    # Since version 0.30 of the SDK, a model can ask for another turn, or for a pause.
     if (decision := getattr(last, "_agents_control", None)) is not None:
         response.end_turn = decision.end_turn
         response.checkpoint_reason = decision.checkpoint_reason
@@ -177,7 +178,8 @@ def write_events(events: list[TResponseStreamEvent]) -> dict[str, object]:
             entries.append({"event": fields})
         previous = fields
     metadata: dict[str, object] = {"events": entries}
-    # the SDK counts usage by its private attributes, and reads the model's decision from them
+    # Record the last event in its exact form: the SDK reads usage and the model's decision from its
+    # private attributes.
     if isinstance(events[-1], _LAST_EVENTS):
         with suppress(NoExactForm):
             metadata["last"] = form_of(events[-1])

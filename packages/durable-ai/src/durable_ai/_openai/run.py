@@ -88,14 +88,14 @@ from durable_flow.runtime.run.current import current_run
 def begin(
     run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any], *, can_wait: bool
 ) -> AgentRun:
-    """Returns the run that begins, and has its options record what they do."""
+    """Begins an agent's run, and replaces the config and session in `options` to record steps."""
     config = durability_of(options.get("run_config") or {}, run.workflow)
     config = original_of(config)  # an agent that runs as a tool is given that of the outer run
     if config.sandbox is not None:
         raise Misconfigured(
             "an agent with a sandbox cannot run in a workflow function: run it in a step"
         )
-    if getattr(config, "input_queue", None) is not None:  # from 0.30 on
+    if getattr(config, "input_queue", None) is not None:  # an option since version 0.30 of the SDK
         raise Misconfigured(
             f"workflow {run.workflow!r}: a replay would lack the messages of an `input_queue`: "
             "receive them in the workflow function, and pass them to the next `Runner.run`"
@@ -103,7 +103,8 @@ def begin(
 
     outer = _current.get()
     if outer is not None and outer.run is not run:
-        outer = None  # a tool of another workflow has started the worker that runs this one
+        # The outer agent belongs to another workflow, whose tool has started this worker.
+        outer = None
     if config.name is not None and outer is None:
         name = names_of(run).of_branch(config.name)
     else:
@@ -148,15 +149,21 @@ class AgentRun:
         self, run: Run[Never], name: str, config: Durability, outer: AgentRun | None, *, waits: bool
     ) -> None:
         self.run, self.name, self.config = run, name, config
-        self.waits = waits  # for approvals; otherwise the application gets them as interruptions
-        self.place = name  # and the turn or the call of a tool, in which another agent may run
+        # Whether the run waits for approvals. If not, the application gets them as interruptions.
+        self.waits = waits
+        # The run's name, and later its turn or tool call. An agent that runs inside is named after
+        # it.
+        self.place = name
         self.answers = Answers(run)
-        self.first_agent: Agent[Any] | None = None  # unless `steps` is that of an earlier run
+        # The agent against whose tools `steps=` is checked. `None` if an earlier run had that
+        # `steps=`.
+        self.first_agent: Agent[Any] | None = None
         self._context: Watch | None = None
         self._turn = 0
         self._guardrails: Counter[str] = Counter()
         self._agents: dict[int, Agent[Any]] = {}
-        self._without_policy: dict[str, FunctionTool] = {}  # the latest copies, by name
+        # The latest copies of the tools that need no approval, by name.
+        self._without_policy: dict[str, FunctionTool] = {}
         self._outer_trace: Trace | None = outer.trace if outer else get_current_trace()
         self.trace: Trace = self._outer_trace or get_trace_provider().create_trace(
             config.workflow_name,
@@ -232,7 +239,8 @@ class AgentRun:
         """Calls the model for the next turn, and returns the record of its response."""
 
         async def ask_model() -> object:
-            if self._turn == 0 and self.first_agent is not None:  # in the step, so not in a replay
+            # Checked inside the step, so that it cannot fail a replay.
+            if self._turn == 0 and self.first_agent is not None:
                 check_tool_names(self.run, self.first_agent, self.config.steps)
             with classified(from_model=True):
                 return await step_function()
@@ -253,9 +261,9 @@ class AgentRun:
     async def _traced[T](
         self, key: str, step_function: Callable[[], Awaitable[T]], call: object = None
     ) -> T:
-        """Runs a step function.
+        """Runs a step function under the run's trace.
 
-        Only that emits spans: the SDK would make its own again on each pass.
+        Only step functions emit spans, because the SDK would repeat its own on each replay.
         """
         calls_tool(call, self.run.idempotency_key(key))
         self.trace.start()
@@ -272,7 +280,7 @@ class AgentRun:
         with classified(), self.answers.rejected_on(ModelBehaviorError, ModelRefusalError):
             yield
 
-    # What the SDK is handed
+    # The copies that the SDK gets in place of the application's objects
 
     def recording_config(self) -> RunConfig:
         """Returns the options of the run, with steps for what they do."""
@@ -318,7 +326,7 @@ class AgentRun:
             return [self._tool(tool) for tool in tools]
 
         def clone(made: Agent[Any], **changes: Any) -> Agent[Any]:
-            """Keeps the steps. Sentry runs a clone in place of the agent that it is given."""
+            """Clones the copy with its steps. Sentry runs a clone in place of the given agent."""
             if changes:
                 without_steps = {name: getattr(original, name) for name in _WITH_STEPS}
                 kept = {
@@ -332,7 +340,7 @@ class AgentRun:
             return twin
 
         def deep_copy(made: Agent[Any], memo: dict[int, Any]) -> Agent[Any]:
-            """Shares what belongs to the run, which cannot be copied."""
+            """Deep-copies the agent, but shares the parts that refer to the workflow's run."""
             twin = clone(made)
             for one in fields(made):
                 if one.init and one.name not in _WITH_STEPS:
@@ -343,7 +351,8 @@ class AgentRun:
         # The SDK files approvals under the public agent, so they hold for the original and for
         # each copy.
         vars(made).update(_original=original, _agents_public_agent=original, _answers=self.answers)
-        vars(made)["_made"] = made  # a plain copy of it finds there what was not assigned to it
+        # With this, `own_agent` can tell what was assigned to a `copy.copy` of the agent.
+        vars(made)["_made"] = made
         replace_methods(
             made,
             get_all_tools=partial(get_all_tools, made),
@@ -425,12 +434,14 @@ class AgentRun:
                 "crash: wrap it in a function tool"
             )
         if not isinstance(tool, FunctionTool):
-            return tool  # the provider runs it
+            return tool  # a hosted tool, which the provider runs
         made = copy.copy(tool)
-        made.timeout_seconds = None  # it is for the step function, not for the record
+        # The timeout applies inside the step, and must not include waiting for the store.
+        made.timeout_seconds = None
         made.on_invoke_tool = partial(self._call, tool)
         if tool.needs_approval is False:
-            # With a function here, the SDK would ask a person about arguments that are no JSON.
+            # Leave `needs_approval` false: with a function there, the SDK would ask a person about
+            # arguments that are not valid JSON.
             self._without_policy[tool.qualified_name] = made
         elif tool.needs_approval is True or callable(tool.needs_approval):
             made.needs_approval = partial(self._needs_approval, tool)
@@ -461,8 +472,8 @@ class AgentRun:
 
         origin = get_function_tool_origin(tool)
         if origin is not None and origin.type is ToolOriginType.AGENT_AS_TOOL:
-            # Its agent has steps of its own. What it said is recorded as well: it may have been
-            # that something failed.
+            # The inner agent has steps of its own. Its reply is recorded too, because that may be
+            # the SDK's text for a failure, which a replay might not repeat.
             inner = copy.copy(self)
             inner.place = f"{self.name}/{name}"
             self.answers.acts_on(name)
@@ -483,7 +494,8 @@ class AgentRun:
         invoke, target = handoff.on_invoke_handoff, getattr(handoff, "_agent_ref", None)
 
         async def on_invoke_handoff(context: Any, arguments: str) -> Agent[Any]:
-            if target is None:  # made by hand, and only `invoke` knows which agent it is
+            # For a `Handoff` that was built directly, only calling it reveals the target agent.
+            if target is None:
                 return self.agent(await invoke(context, arguments))
 
             async def step_function() -> None:
@@ -508,7 +520,7 @@ class AgentRun:
                     span.span_data.triggered = output.tripwire_triggered
                 return cast("GuardrailFunctionOutput", output)
 
-            # Several run concurrently, and begin in their order.
+            # Guardrails run concurrently but start in a fixed order, so these numbers are stable.
             name = f"guardrail {guardrail.get_name()}"
             self._guardrails[name] += 1
             count = self._guardrails[name]
@@ -537,7 +549,7 @@ class AgentRun:
     def recording_session(self, session: Session) -> Session:
         """Returns a session whose reads and writes are steps.
 
-        A write that is repeated after a crash finds out what is there.
+        A write first checks whether its items are already there, in case a crash repeats it.
         """
         if is_openai_responses_compaction_aware_session(session):
             raise Misconfigured(
@@ -571,7 +583,10 @@ class AgentRun:
     # Approvals
 
     def _restore_approvals(self, output: Iterable[TResponseOutputItem]) -> None:
-        """Gives a policy to each tool of a response whose approval a deploy has removed."""
+        """Makes a tool ask for approval again if the history has a question about its call.
+
+        That matters after a deploy has removed the tool's `needs_approval`.
+        """
         for item in output:
             if item.type != "function_call":
                 continue
@@ -597,7 +612,9 @@ class AgentRun:
         elif self.waits:
             return verdict and not has_run_unasked
         elif has_run_unasked:
-            return verdict  # in a history without notes, the application may have approved it
+            # The call has run, but the history does not say why: the application may have approved
+            # it.
+            return verdict
         if current_run() is not None:
             note: Note = "needed" if verdict else "waived"
             await make_note(run, call, note)
@@ -617,7 +634,9 @@ class AgentRun:
         call = f"{self.name}/{self._name_of_call(item.name, item.call_id)}"
         step = names_of(self.run).next_key(call)
         if has_run(self.run, step) and not was_asked(self.run, call):
-            return True  # the SDK asks no policy about arguments that are no JSON
+            # The call has already run without approval. For arguments that are not valid JSON, the
+            # SDK interrupts without asking `_needs_approval`.
+            return True
         return await ask(
             self.run,
             call,

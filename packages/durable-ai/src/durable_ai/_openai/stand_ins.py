@@ -59,7 +59,8 @@ def arguments_of(agent: Agent[Any]) -> dict[str, object]:
 def own_agent(agent: Agent[Any]) -> Agent[Any]:
     """Returns the application's agent for a copy, with what was assigned to it if it is a clone."""
     cloned: dict[str, object] = getattr(agent, "_as_cloned", {})
-    if not cloned and (source := getattr(agent, "_made", agent)) is not agent:  # by `copy.copy`
+    # An agent whose `_made` is another object comes from `copy.copy` of that one.
+    if not cloned and (source := getattr(agent, "_made", agent)) is not agent:
         cloned = arguments_of(source)
     changes = {
         name: getattr(agent, name)
@@ -70,7 +71,7 @@ def own_agent(agent: Agent[Any]) -> Agent[Any]:
 
 
 def with_original_agent(event: StreamEvent) -> StreamEvent:
-    """Returns the event as it is outside a workflow."""
+    """Returns the event with the application's own agent in place of our copy."""
     return (
         replace(event, new_agent=original_of(event.new_agent))
         if isinstance(event, AgentUpdatedStreamEvent)

@@ -43,7 +43,7 @@ def check_tool_names(run: Run[Never], agent: Agent[Any], names: Collection[str])
 def _tools_of_modules() -> Iterator[str]:
     """Yields the names of the tools that a module has, itself or in one of its agents."""
     for module in list(sys.modules.values()):
-        if type(module) is not ModuleType:  # a lazy one would load
+        if type(module) is not ModuleType:  # reading a lazy module would import it
             continue
         for value in list(vars(module).values()):
             if issubclass(type(value), Agent):  # `isinstance` would evaluate a lazy object
@@ -53,10 +53,13 @@ def _tools_of_modules() -> Iterator[str]:
 
 
 def _step_tools(first: Agent[Any]) -> set[str] | None:
-    """Returns the tools of an agent and of those that it reaches, or `None` if some come later."""
+    """Returns the tool names of an agent and of all agents that it can reach.
+
+    Returns `None` if some tools are known only at run time, as with an MCP server.
+    """
     names: set[str] = set()
     unread: list[Agent[Any] | None] = [first]
-    seen: dict[int, Agent[Any]] = {}  # which keeps each id in use
+    seen: dict[int, Agent[Any]] = {}  # holds the agents, so that no `id` is reused
     while unread:
         if (one := unread.pop()) is None:
             return None
@@ -86,7 +89,7 @@ def _finds_own_tools(kind: type[Agent[Any]]) -> bool:
 
 
 def _target_of(handoff: Agent[Any] | Handoff[Any, Any]) -> Agent[Any] | None:
-    """Returns `None` for a handoff that is made by hand."""
+    """Returns the agent that a handoff leads to, or `None` for a `Handoff` built directly."""
     if not isinstance(handoff, Handoff):
         return handoff
     target = getattr(handoff, "_agent_ref", None)

@@ -31,7 +31,8 @@ from durable_flow.runtime.run.current import history_of
 type Handlers = Callable[[DeferredToolRequests], Awaitable[DeferredToolResults | None]]
 type Kind = Literal["approval", "result"]
 
-UNASKED = "unasked"  # in the metadata of a tool's record: no handler was asked about the call
+# A key in the metadata of a tool's record: the call ran without asking any approval handler.
+UNASKED = "unasked"
 
 
 class Approvals:
@@ -83,7 +84,7 @@ class Approvals:
                 continue
             if event.what not in ("began", "returned", "failed"):
                 continue
-            # this pass may have replayed a deferral
+            # The key gets a number if this pass has already replayed a deferral of the call.
             step = names_of(self._run).next_key(event.call)
             record = record_of(self._run, step)
             is_result = _kind_of(record) is not None and not is_deferral(record)
@@ -95,7 +96,8 @@ class Approvals:
         step = None if self._was_deferred(ctx, call) else self._step_of(ctx, call)
         if step is None or not self.has_handlers:
             return step is not None
-        # in a history without notes a handler may have approved it, and has to replay its waits
+        # Without the `UNASKED` mark, a handler may have approved the call, and has to replay its
+        # waits.
         record = cast("dict[str, dict[str, object]]", record_of(self._run, step) or {})
         return UNASKED in record.get(METADATA, {})
 
@@ -129,7 +131,9 @@ class Approvals:
     def _taken_from_person(
         self, ctx: RunContext[Any], requests: DeferredToolRequests
     ) -> list[tuple[Kind, ToolCallPart]]:
-        """Returns the calls that have a question, and that a handler has now decided itself."""
+        """Returns the calls that a person was asked about, but that a handler has decided this
+        time.
+        """
         return [
             (kind, call)
             for kind, call in _calls_of(requests)
@@ -139,7 +143,7 @@ class Approvals:
     async def _keep_decision(
         self, ctx: RunContext[Any], call: ToolCallPart, results: DeferredToolResults
     ) -> None:
-        """Holds a handler to what it decided on an earlier pass."""
+        """Overrides a handler's decision that contradicts an earlier pass. Records a denial."""
         name, decision = self._name_of(ctx, call), results.approvals.get(call.tool_call_id)
         is_denied = decision is False or isinstance(decision, ToolDenied)
         if has_note(self._run, name, "denied"):
@@ -186,7 +190,8 @@ class Approvals:
     async def _ask(self, ctx: RunContext[Any], kind: Kind, call: ToolCallPart) -> object:
         name = self._name_of(ctx, call)
         self._answered.add(name)
-        waits = True if self.waits is False else self.waits  # a question is older than that option
+        # With `waits=False`, a question comes from before that option was set, so wait for it.
+        waits = True if self.waits is False else self.waits
         return await ask(
             self._run,
             name,

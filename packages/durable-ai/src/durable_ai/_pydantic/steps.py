@@ -66,7 +66,7 @@ _agent_runs: WeakValueDictionary[tuple[int, str | None], AgentRun] = WeakValueDi
 
 
 def agent_run_of(run: Run[Never], ctx: RunContext[Any]) -> AgentRun:
-    """Returns the same object for as long as somebody keeps it."""
+    """Returns the shared state of an agent's run. It is the same object while anyone holds it."""
     return _agent_runs.setdefault((id(run), ctx.run_id), AgentRun(run, ctx))
 
 
@@ -88,7 +88,7 @@ def call_of(ctx: RunContext[Any]) -> object:
 
 
 class _Whole:
-    """Hands `execute` the parameters of an operation, which say whose it is."""
+    """A cache identity that is the operation's whole parameters, so that `execute` gets them."""
 
     def project(self, params: object) -> tuple[object, ...]:
         return (params,)
@@ -135,7 +135,9 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
     ) -> object:
         """Returns the record of the operation's step."""
         if self._tells and isinstance(operation_id, EventStreamHandlerId):
-            return None  # only text is published, and a step would be recorded for each other event
+            # With `tells`, only text is published. Skip the handler, or each other event would be a
+            # step.
+            return None
         run, params = required_run(), cast(Any, cache_key[0])
         ctx: RunContext[Any] = params.ctx if hasattr(params, "ctx") else params.run_context
         agent_run = agent_run_of(run, ctx)
@@ -177,7 +179,7 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
 
         What an agent inside it adds to `ctx.usage` is recorded, and added on every pass.
         """
-        ctx: RunContext[Any] = params.ctx  # each call has its own
+        ctx: RunContext[Any] = params.ctx  # each tool call has its own context
         calls_tool(call_of(ctx), idempotency_key)
         if self._tells:
             tell({"tool": params.name, "arguments": params.tool_args})
@@ -248,7 +250,8 @@ class _ExactCodec[ResultT]:
         for name, form in metadata.get("fields", {}).items():
             try:
                 value = replace(value, **{name: value_of(form)})
-            except UnknownClass as unknown:  # the model receives the same either way
+            # the model gets the same JSON with or without the class
+            except UnknownClass as unknown:
                 log.warning(
                     "the %s of an agent's step is replayed as plain JSON: %s", name, unknown
                 )
@@ -256,7 +259,10 @@ class _ExactCodec[ResultT]:
 
 
 def _defer_again(run: Run[Never], ctx: RunContext[Any], key: str) -> None:
-    """Defers a call whose policy no longer does, unless the record of its step will."""
+    """Defers a tool call that an earlier pass has deferred, even if its policy now allows it.
+
+    If the record of its step is itself a deferral, replaying the step does that.
+    """
     call = executing.get()
     if call is not None and not is_deferral(record_of(run, key)):
         agent_run_of(run, ctx).approvals.defer_again(ctx, call)
@@ -284,7 +290,7 @@ def _what(
 ) -> str:
     """Returns what a step does, as it appears in the workflow's history."""
     match operation:
-        case ModelRequestId():  # for any model, streaming or not
+        case ModelRequestId():  # one name for any model, streaming or not
             return "model"
         case ToolsetCallToolId():
             return f"{params.name}/{ctx.tool_call_id}{suffix}"
