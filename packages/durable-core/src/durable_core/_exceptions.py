@@ -30,7 +30,8 @@ class WithAttributes(BaseException):
     _text: ClassVar[str]
 
     def __init_subclass__(cls) -> None:
-        # `__annotations__` evaluates them, and they may name a later class.
+        # Try `__annotate__` first: `__annotations__` evaluates the annotations, which may name a
+        # class that is defined later.
         has_own_attributes = getattr(cls, "__annotate__", None) or cls.__annotations__
         if has_own_attributes:
             dataclass(eq=False, repr=False)(cls)

@@ -60,7 +60,8 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
 
     scheme = url.partition("://")[0].lower()
     points = entry_points(group=ENTRY_POINTS, name=scheme)
-    if not points and scheme == "unix":  # redis-py's spelling of a socket
+    # redis-py writes the URL of a Unix socket with this scheme.
+    if not points and scheme == "unix":
         points = entry_points(group=ENTRY_POINTS, name="redis")
     found = {point.value: point for point in points}
     if not found:

@@ -59,7 +59,8 @@ async def start(store: Client, workflow: str, value: object = None, /) -> Record
     workflow = as_name(workflow)
     if any(capture(workflow) for capture in context_sources):
         raise Misconfigured(f"the start of {workflow!r} would lose its context: {_USE_FLOW}")
-    must_show_codec = Sealer.of(store).looks_like_json  # [RUN-CODEC-NOTE]
+    # A codec whose output looks like JSON has to be noted at the start. [RUN-CODEC-NOTE]
+    must_show_codec = Sealer.of(store).looks_like_json
     if offers(store, Starter) and (must_show_codec or starts_only_once(store)):
         note: object = {} if must_show_codec else None
         (written,) = await store.start_many([Start(workflow, value, note=note)])

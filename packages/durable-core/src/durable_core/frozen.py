@@ -21,7 +21,7 @@ def add_note(error: BaseException, note: str) -> None:
 
 
 def _frozen_behind(raised: Exception) -> BaseException | None:
-    """Returns the exception whose `__setattr__` has raised this one when `contextlib` called it."""
+    """Returns the frozen exception, if `raised` comes from `contextlib` assigning to it."""
     frozen = raised.__context__
     setter = getattr(type(frozen).__setattr__, "__code__", None)
     frames = (frame for frame, _ in walk_tb(raised.__traceback__))

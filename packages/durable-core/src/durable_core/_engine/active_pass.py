@@ -211,7 +211,8 @@ class ActivePass[E]:
         if is_direct:
             self._admit([request])
         else:
-            await sleep(0)  # an eager task starts before the function awaits its gather
+            # An eager task starts before the function awaits its gather, so yield until it has.
+            await sleep(0)
             if task is None or self._gathered.get(task) is not request:
                 self.refuse(
                     f"calls {request.key!r} in a task or a helper, not directly in a gather"

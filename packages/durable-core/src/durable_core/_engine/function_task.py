@@ -67,7 +67,7 @@ def watch_gathers[T](function: Awaitable[T], run_gather: RunGather) -> Generator
         try:
             awaited = resume()
         except StopIteration as end:
-            return cast("T", end.value)  # what the function has returned
+            return cast("T", end.value)  # the value is the function's result
         try:
             if calls := _find_calls(awaited):
                 # The cast holds because `_find_calls` finds calls only in the future of a gather.

@@ -49,7 +49,8 @@ class Progress[E]:
     def __init__(self, records: Records[E], catalog: Catalog | None) -> None:
         self._records = records
         self._catalog = catalog
-        self._unreached: dict[str, int] = {}  # the position of each record, by its key
+        # The records that the replay has not reached yet, each with its position in the history.
+        self._unreached: dict[str, int] = {}
         # Markers of the steps that ran while the workflow handled an exception of its own code.
         self._markers: list[str] = []
         self._begun: set[str] = set()
@@ -133,7 +134,7 @@ class Progress[E]:
         for key, position in list(self._unreached.items()):
             if position > self._passed and await self._is_result(key):
                 return keys.call_of(key)
-        self._is_past_results = True  # so that no later call searches again
+        self._is_past_results = True  # no result lies ahead, so later calls need not search
         return None
 
     async def has_unreached_calls(self) -> bool:

@@ -256,7 +256,7 @@ class ActiveTurn[E]:
         )
 
     async def _record_details(self, reason: str, error: BaseException) -> None:
-        """A store keeps only the reason of a failed workflow, so its details get a record."""
+        """Records the details of a permanent failure, of which the store keeps only the reason."""
         values = self._records.values
         details = store_details(self._store.checkpointer, self._workflow, error)
         if details != details_of(as_noted(values, Failed(reason))):

@@ -88,7 +88,8 @@ def entry_into_application(error: BaseException) -> str:
     """
     for frame, line in traceback.walk_tb(error.__traceback__):
         code = frame.f_code
-        is_generated = code.co_qualname.startswith("__create_fn__.")  # by `dataclasses`
+        # `dataclasses` gives this prefix to the methods that it generates.
+        is_generated = code.co_qualname.startswith("__create_fn__.")
         if not is_generated and package_of(frame) not in _BUILDING_VALUES:
             name = code.co_qualname.rpartition("<locals>.")[2]
             return f"{name}, {os.path.basename(code.co_filename)}:{line}"

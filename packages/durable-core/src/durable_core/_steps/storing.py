@@ -75,7 +75,7 @@ def store_details(checkpointer: Checkpointer, workflow: str, error: object) -> D
         why = refused.reason if isinstance(refused, NotEncodable) else type(refused).__name__
         reason = f"the details of a failure were not stored: {why}"
         details.update(refused=reason, large=isinstance(refused, TooLarge))
-        # the reason may quote a part of the details, which a codec may have to hide
+        # The log omits the reason, which may quote details that the codec is meant to encrypt.
         log.warning(
             "%s: the details of a failure were not stored (%s): `details_as` raises the reason",
             workflow,

@@ -104,7 +104,8 @@ def must_be_awaited[Method: Callable[..., Coroutine[object, object, object]]](
     @wraps(method)
     def call(run: _Run, *args: object, **options: object) -> object:
         key = args[0] if args else options.get("key")
-        if type(key) is not str and isinstance(key, str):  # [RUN-VALUE-SUBCLASS]
+        # A subclass of `str` is accepted as a name. [RUN-VALUE-SUBCLASS]
+        if type(key) is not str and isinstance(key, str):
             key = as_name(key)
             if args:
                 args = (key, *args[1:])

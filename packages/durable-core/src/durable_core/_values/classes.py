@@ -102,7 +102,7 @@ def is_typed_dict(kind: type[object]) -> bool:
 
 
 def is_stored_as_text(kind: type[object]) -> bool:
-    """Returns whether it is Decimal or UUID, without importing them."""
+    """Returns whether a class is `Decimal` or `UUID`, without importing them."""
     return (kind.__module__, kind.__name__) in (("decimal", "Decimal"), ("uuid", "UUID"))
 
 
@@ -187,7 +187,7 @@ def add_part_annotations(found: list[object], annotation: object, place: object)
         elif arguments and fields_of(kind) is None and kind is not object:
             part = arguments[-1] if issubclass(kind, Mapping) else arguments[0]
         elif kind is object:
-            part = member  # what is inside `Any` or a type variable is as undeclared as the whole
+            part = member  # the parts of `Any` or of a type variable have no declared type either
         else:
             continue
         if part not in found:

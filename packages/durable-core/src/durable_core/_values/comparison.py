@@ -310,7 +310,7 @@ def _is_equal(given: object, read: object) -> bool:
         return True  # an object without `__eq__`, such as a lock, cannot be compared
     try:
         return bool(given == read) or (given != given and read != read)
-    except Exception:  # an array compares element by element
+    except Exception:  # `==` of a NumPy array has no single truth value
         return True
 
 

@@ -19,7 +19,8 @@ from durable_core._values.notes import Noted, NotedDict, NotedList, with_metadat
 
 _DICTS: frozenset[object] = frozenset({dict, NotedDict})
 _CONTAINERS = _DICTS | {list, NotedList}
-_DEEPEST = 250  # a custom codec may decode to a value that contains itself
+# Limits the recursion, because a custom codec may decode to a value that contains itself.
+_DEEPEST = 250
 
 
 def copy_of(stored: object) -> object:

@@ -36,7 +36,7 @@ _INTEGER = re.compile("0|-?[1-9][0-9]*")
 
 
 def is_path_class(kind: type[object]) -> bool:
-    """Returns whether it is a class of `pathlib`, without importing that."""
+    """Returns whether a class is a path class of `pathlib`, without importing `pathlib`."""
     return issubclass(kind, getattr(sys.modules.get("pathlib"), "PurePath", ()))
 
 

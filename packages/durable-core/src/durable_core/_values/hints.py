@@ -12,7 +12,9 @@ from types import FunctionType, NoneType, SimpleNamespace, UnionType
 from typing import Annotated, LiteralString, NewType, Self, TypeVar, cast, get_args, get_origin
 
 ANY: object = typing.Any  # noqa: TID251 what a user's annotation may say
-DEEPEST_TYPE = 20  # a generic class may contain itself with ever longer arguments
+# Limits searches through a type, because a generic class may contain itself with ever longer
+# arguments.
+DEEPEST_TYPE = 20
 _QUALIFIERS = frozenset({"Required", "NotRequired", "ReadOnly", "Final"})
 
 
@@ -109,7 +111,7 @@ def parameter_annotation(function: object, parameter: str) -> object:
         for name, cell in zip(
             function.__code__.co_freevars, function.__closure__ or (), strict=True
         ):
-            with suppress(ValueError):  # the variable has no value yet
+            with suppress(ValueError):  # the closure's variable may have no value yet
                 if isinstance(cell.cell_contents, type):
                     local[name] = cell.cell_contents
     return evaluate(

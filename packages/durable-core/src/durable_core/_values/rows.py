@@ -35,7 +35,7 @@ class _State(Protocol):
 
 
 def is_row(kind: type[object]) -> bool:
-    """Returns whether it is a table class of SQLModel."""
+    """Returns whether a class is a table class of SQLModel."""
     return hasattr(kind, "__sqlmodel_relationships__") and hasattr(kind, "__mapper__")
 
 
@@ -82,7 +82,10 @@ def _parts_of(value: object) -> Iterable[object]:
 
 
 def note_plain_fields(row: object, dumped: object) -> None:
-    """Marks the fields that must not be converted, such as the 0 of a new row in a `Decimal`."""
+    """Marks the fields that hold a plain value despite their type, so that a read keeps it.
+
+    An example is the int 0 in a `Decimal` column of a new row.
+    """
     if type(dumped) is not dict:  # the class has a serializer of its own
         return
     parts = cast("dict[object, object]", dumped)

@@ -100,7 +100,7 @@ class Search:
         self._outcomes[id(stored)].append(refusal)
 
     def is_intact(self) -> bool:
-        """Returns whether each part still holds what it held when its union returned it."""
+        """Returns whether no constructor has changed a shared part since a union returned it."""
         for value, before in self._contents.values():
             now = _contents_of(value)
             if len(now) != len(before) or not all(map(is_, now, before, strict=True)):
@@ -108,7 +108,7 @@ class Search:
         return True
 
     def stop_sharing(self) -> None:
-        """Has each part built anew from now on, by the member that was chosen for it."""
+        """From now on, builds each part anew with the union member that was chosen for it."""
         self._is_sharing = False
 
     def start_over(self) -> None:

@@ -35,19 +35,19 @@ def function_of(effect: object) -> object:
 
 
 def is_mock(value: object) -> bool:
-    """Returns whether it is an instance of a mock class, whatever its spec pretends."""
+    """Returns whether a value is a mock, even if its `spec` pretends another class."""
     return hasattr(type(value), MOCK_MARK)
 
 
 def is_async_def(function: object) -> bool:
-    """Says whether it is a function or a method written with `async def`, faster than `inspect`."""
+    """Returns whether a function or method is an `async def`, faster than `inspect` does."""
     if type(function) is MethodType:
         function = function.__func__
     return type(function) is FunctionType and bool(function.__code__.co_flags & CO_COROUTINE)
 
 
 def is_plain_def(function: object) -> bool:
-    """Says whether it is written with `def`, has no `yield`, and no decorator has marked it."""
+    """Returns whether a function is a `def` without `yield` or attributes from a decorator."""
     if type(function) is MethodType:
         function = function.__func__
     if type(function) is not FunctionType or vars(function):

@@ -177,7 +177,7 @@ def _is_none(with_default: _Schema) -> bool:
 
 
 def _in_struct(annotation: object) -> str:
-    from msgspec import inspect as types  # the application has loaded msgspec
+    from msgspec import inspect as types  # the application has already imported msgspec
 
     def within(info: types.Type, seen: _Seen) -> str:
         if isinstance(info, types.CustomType):

@@ -92,7 +92,7 @@ def _copy_as(base: type[object], value: object) -> object:
 
 def _copy_dict(value: dict[object, object]) -> object:
     """Copies a dict subclass, unless its `items()` hides data, as that of a multi-dict does."""
-    shown = dict(value.items())  # in the order of an `OrderedDict`
+    shown = dict(value.items())  # `items()` keeps the order of an `OrderedDict`
     held = dict(dict[object, object].items(value))
     is_whole = shown.keys() == held.keys() and all(shown[key] is held[key] for key in held)
     return shown if is_whole else value

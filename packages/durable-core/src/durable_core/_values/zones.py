@@ -7,7 +7,7 @@ from durable_core._values.notes import metadata_of, with_metadata
 
 
 def is_zone_class(kind: type[object]) -> bool:
-    """Returns whether it is `ZoneInfo` or a subclass, without importing it."""
+    """Returns whether a class is `ZoneInfo` or a subclass, without importing `zoneinfo`."""
     return issubclass(kind, tzinfo) and any(
         base.__module__.startswith("zoneinfo") for base in kind.__mro__
     )

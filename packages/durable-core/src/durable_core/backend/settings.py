@@ -16,7 +16,8 @@ _VARIABLE = re.compile(
     r"|(?<![^-_/:])%[A-Z_]{3,}%"  # %NAME%, but no percent-encoding
     r"|^\S*\$[A-Z_]{2,}\S*$"  # $NAME
 )
-_UNSET = ("None", "undefined", "<nil>", "<no value>")  # as templates print a missing value
+# What templates print in place of a missing value.
+_UNSET = ("None", "undefined", "<nil>", "<no value>")
 
 
 class _BadNumber(Misconfigured, TypeError, ValueError):

@@ -41,7 +41,8 @@ class Value:
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         root = next(base for base in cls.__mro__ if Value in base.__bases__)
-        # the decorator refuses to work twice
+        # A subclass in another package may have its own `@dataclass`, which refuses to be applied
+        # twice.
         if cls.__module__.partition(".")[0] == root.__module__.partition(".")[0]:
             dataclass(frozen=True, eq=False, repr=False)(cls)
 
