@@ -71,7 +71,7 @@ def is_installed(kind: type[Any]) -> bool:
 
 
 def is_named_tuple(kind: type[Any]) -> bool:
-    """Returns whether it is a named tuple."""
+    """Returns whether a class is a named tuple."""
     return tuple in kind.__mro__ and hasattr(kind, "_fields")
 
 

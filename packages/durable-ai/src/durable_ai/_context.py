@@ -32,7 +32,8 @@ from durable_flow.runtime.run import Run
 
 # Iterations of the event loop in which the other tool calls of one response reach their steps.
 _TURNS_TO_BEGIN = 3
-_SECONDS_TO_BEGIN = 1.0  # how long those steps get to be replayed, or to begin
+# How long a step waits for the concurrent steps to be replayed, or to begin.
+_SECONDS_TO_BEGIN = 1.0
 _MAX_HELD = 1_024
 
 

@@ -163,7 +163,7 @@ _SIMPLE: dict[str, Callable[..., object]] = {
 
 
 def is_scalar(value: object) -> bool:
-    """Returns whether it is a text, a number, a bool or `None` that every store can hold."""
+    """Returns whether a value is a text, a number, a bool or `None` that every store can hold."""
     if type(value) is str:
         # The round trip fails for a lone surrogate, which no store can hold.
         return value.isascii() or value.encode(errors="replace").decode() == value

@@ -45,14 +45,14 @@ class TooLarge(Exception):
     """The object has more parts than a snapshot may have."""
 
 
-@dataclass(slots=True)  # not frozen, which is slower to make
+@dataclass(slots=True)  # not frozen, because a frozen one is slower to create
 class Snapshot:
     """An object, and which objects it held at one moment."""
 
     value: Any
     shape: Shape
     parts: dict[Any, Snapshot]
-    # the contents of a set, deque or bytearray, or the length of what is too long
+    # A copy of a set, deque or bytearray, or the length of a container that is too long to watch.
     copy: object = None
 
     def is_current(self) -> bool:

@@ -60,7 +60,7 @@ __all__ = [
     "questions",
 ]
 
-# The SDK shields its tools, but a cancellation has to stop them.
+# The SDK runs tools in `asyncio.shield`. Registering it lets a cancellation stop them anyway.
 register_framework(durable_ai, agents)
 
 NON_RETRYABLE_ERRORS = (

@@ -127,7 +127,7 @@ class Interrupts:
         return bool(self._answered)
 
     def question_behind(self, error: BaseException) -> Unanswered | None:
-        """Returns the question to ask again, if `interrupt` has raised the error for its answer."""
+        """Returns the question to ask again, if the error means that its answer was invalid."""
         if isinstance(error, BaseExceptionGroup):
             # The cast only supplies the group's type argument.
             members = cast("BaseExceptionGroup[BaseException]", error).exceptions
@@ -289,7 +289,7 @@ class Interrupts:
         return shape_of([one for one in arguments if is_plain(one) and not self._is_new_id(one)])
 
     def _is_new_id(self, argument: object) -> bool:
-        """Returns whether it looks like a random id, and is not from the node's input."""
+        """Returns whether an argument looks like a random id, and is not from the node's input."""
         if not isinstance(argument, str) or not _RANDOM_ID.search(argument):
             return False
         return argument not in str(shape_of(self._given))

@@ -23,7 +23,7 @@ type Shape = str | list[Shape] | dict[str, Shape]
 _DATE = r"\d{4}-\d\d-\d\d"
 _TIME = r"\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:?\d\d)?"
 _WORD = re.compile(rf"{_DATE}[T ]{_TIME}|{_TIME}|{_DATE}|[\w-]+(?:\.\d+)?|\S")
-# How people write the present time, as regular expressions for `str.format`.
+# The usual spellings of the present time. `str.format` turns each into a regular expression.
 _CLOCK_FORMATS = (
     r"{t:%Y}[./_]?{t:%m}[./_]?{t:%d}",
     r"(?:0?{t.day}[./-]0?{t.month}|0?{t.month}[./-]0?{t.day})[./-](?:{t:%Y}|{t:%y})",

@@ -133,7 +133,7 @@ def _text_in(record: Any) -> object:
 
 
 def _is_content(plain: object) -> bool:
-    """Returns whether the SDK sends it to the model as a text, an image or a file."""
+    """Returns whether the SDK sends a value to the model as a text, an image or a file."""
     if not isinstance(plain, dict) or "type" not in plain:
         return False
     try:

@@ -90,7 +90,8 @@ def begin(
 ) -> AgentRun:
     """Begins an agent's run, and replaces the config and session in `options` to record steps."""
     config = durability_of(options.get("run_config") or {}, run.workflow)
-    config = original_of(config)  # an agent that runs as a tool is given that of the outer run
+    # An agent that runs as a tool gets our copy of the outer run's config, so unwrap it.
+    config = original_of(config)
     if config.sandbox is not None:
         raise Misconfigured(
             "an agent with a sandbox cannot run in a workflow function: run it in a step"
