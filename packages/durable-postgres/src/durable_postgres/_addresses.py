@@ -30,17 +30,18 @@ from durable_postgres._driver import Connection, Pool, answers_of, close
 
 type _Connect = Callable[..., Awaitable[Connection]]
 
-# All in seconds. The first two apply unless the user has set `connect_timeout`.
+# These durations are in seconds. The two timeouts apply unless the user has set `connect_timeout`.
 _POOL_TIMEOUT = 30
 _OWN_TIMEOUT = 10  # for the store's own connection, and so for opening the store
-_SLOW = 5  # after which an attempt is no longer relied on
-_HEAD_START = 1.0  # of an address over the next, if only the primary accepts the connection
+_SLOW = 5  # an attempt that takes longer gets another one beside it
+# Seconds before the next address is tried too, if only the primary accepts the connection.
+_HEAD_START = 1.0
 _PAUSE = 0.5  # between two rounds of attempts
-_MEMORY = 300.0  # for which a silent address is tried last
+_MEMORY = 300.0  # how long an address that did not answer is tried last
 
-# Returns the server's process, and makes its commits wait until they are kept, unless the
-# connection's own options say otherwise. Other clients share a pooler's session, so `_risks`
-# refuses that instead.
+# Returns the server's process id, and turns on synchronous commits unless the connection's own
+# options say otherwise. Behind a pooler, other clients share the session, so the setting is left
+# alone and `_risks` refuses asynchronous commits instead.
 _FIRST_QUERY = f"""
 SELECT pg_backend_pid() WHERE CASE
     WHEN NOT {_sql.COMMITS_EARLY} OR pg_backend_pid() <> %d THEN true
@@ -78,7 +79,7 @@ class StoreConnection(AsyncConnection[TupleRow]):
     async def connect(cls, conninfo: str = "", **options: object) -> Self:
         """Connects to the first address that accepts."""
         made = await _Route.of(cls.connect_once, conninfo, options, _POOL_TIMEOUT).connect()
-        return cast("Self", made)  # by `connect_once`
+        return cast("Self", made)  # `connect_once` has made an instance of `cls`
 
     @classmethod
     async def connect_once(cls, conninfo: str, **options: object) -> Connection:
@@ -117,9 +118,9 @@ async def connect_like(pool: Pool) -> Connection:
 
 
 async def _given(setting: object) -> object:
-    """Returns a setting of the pool, which may be a function or an async function.
+    """Returns the value of a pool's setting, which may be a function or an async function.
 
-    A password, for example, may change.
+    A pool takes a function for a value that changes, such as a password.
     """
     value = setting() if callable(setting) else setting
     return await value if inspect.isawaitable(value) else value
@@ -165,7 +166,10 @@ class _Route:
 
     @property
     def _head_start(self) -> float:
-        """Is long where the order matters, because the next address may be a standby."""
+        """The seconds for which an address is tried before the next one is tried too.
+
+        It is long where the order of the addresses matters, because the next may be a standby.
+        """
         if self._needs_primary:
             return _HEAD_START
         return self.timeout if "connect_timeout" in self.settings else _SLOW

@@ -27,7 +27,7 @@ _DRIVERS = ("psycopg", "psycopg2", "asyncpg")
 class Borrowed(Protocol):
     """A driver's connection, whatever row factories and adapters the application gave it."""
 
-    is_async: ClassVar[bool]  # whether its statements suspend
+    is_async: ClassVar[bool]  # whether running a statement yields to the event loop
 
     @property
     def driver(self) -> object:
@@ -140,7 +140,7 @@ class _Psycopg:
             cursor.execute(statement.encode(), prepare=False)
 
     def close(self) -> None:
-        self.driver.pgconn.finish()  # its own `close` may only give it back to a pool
+        self.driver.pgconn.finish()  # the connection's `close` may only return it to a pool
 
 
 class _Psycopg2Column(Protocol):
@@ -187,7 +187,7 @@ class _Psycopg2:
         self.driver.close()
 
     def _cursor(self) -> _Psycopg2Cursor:
-        # `driver.cursor()` may make one that gives dicts
+        # Not `driver.cursor()`: the application may have set a cursor class that returns dicts.
         extensions = sys.modules["psycopg2.extensions"]
         plain_cursor: Callable[[object], _Psycopg2Cursor] = extensions.cursor
         return plain_cursor(self.driver)
@@ -237,8 +237,8 @@ class _Asyncpg:
         translation = self._translations.get(statement)
         if translation is None:
             translation = self._translations[statement] = await self._translate(statement.decode())
-        # Without a name: those of asyncpg's cache would collide behind a pooler, and an ORM's
-        # settings for that do not reach the cache.
+        # The statement is prepared without a name. The names in asyncpg's statement cache would
+        # collide behind a pooler, and an ORM's settings against that do not affect this cache.
         prepared = await self.driver.prepare(translation.text, name="")
         return _with_json_parsed(await prepared.fetch(*params), translation.is_json)
 

@@ -103,7 +103,7 @@ class PostgresCheckpointer:
         self.wakeups: Wakeups = Wakeups(self.connections, self.bell)
         self.footings: Footings = self.connections.footings
         self._writer = Writer(self.connections)
-        self._loads = 0  # in flight
+        self._loads = 0  # the number of loads in flight
 
     def __repr__(self) -> str:
         return f"PostgresCheckpointer({self.connections!r})"
@@ -129,7 +129,9 @@ class PostgresCheckpointer:
 
     async def _load(self, workflow: str, skip: int) -> dict[str, str]:
         """Lets short concurrent loads share a statement, and so a connection."""
-        footing = self.footings.open.get(workflow)  # not that of a claim which comes meanwhile
+        # Looked up before the read, so that a claim which is made during the read is not given its
+        # result.
+        footing = self.footings.open.get(workflow)
         if self._loads > 1:
             statement = _sql.LOAD_SHORT if footing is None else _sql.LOAD_SHORT_STAMPED
             ((keys, values, *stamp),) = await self.connections.call(statement, (workflow, skip))
@@ -138,7 +140,7 @@ class PostgresCheckpointer:
                 if footing is not None and found:
                     footing.loaded(next(reversed(found)), text(*stamp))
                 return found
-        # the types of its columns
+        # The cast names the column types of `_sql.LOAD`.
         rows = cast("list[tuple[str, str, str, int]]", await self._read(_sql.LOAD, workflow, skip))
         if footing is not None and rows:
             last_key, _, last_stamp, _ = rows[-1]
@@ -210,7 +212,8 @@ class PostgresCheckpointer:
 
     async def _read_keys(self, workflow: str, keys: list[str]) -> dict[str, str]:
         """Lets concurrent reads of short records share a statement, and so a connection."""
-        if keys and self.connections.is_plain:  # the statement divides by their number
+        # `EXCERPT_SHORT` divides by the number of keys, so there must be at least one.
+        if keys and self.connections.is_plain:
             params = workflow, json.dumps(keys)
             ((found, values),) = await self.connections.call(_sql.EXCERPT_SHORT, params)
             short = by_key(found or [], values)
@@ -236,7 +239,7 @@ class PostgresCheckpointer:
             raise
         if reply == "!":
             raise Fenced(workflow, holder.token, key)
-        if reply is not None:  # the writer notes a new record
+        if reply is not None:  # the key had a record already; `Writer` notes a new one itself
             note_found(footing, key, stored if reply == "=" else reply[1:])
         return self._written(workflow, key, value, reply)
 
@@ -300,8 +303,9 @@ class PostgresCheckpointer:
         check_duration(alive, "alive")
         worker = storable(worker)
         if budget == timedelta.resolution:
-            # Such a claim has expired before its commit. But a list compares it with the start of
-            # the list's own transaction, and would show it as running.
+            # A claim with this budget has expired before its commit. But a listing compares the
+            # expiry with the start of its own transaction, and could show the workflow as running.
+            # So the expiry is put far into the past.
             budget = -timedelta(days=1)
         await self.codec_note.write_for_half()
         params = workflow, span(budget), span(alive), worker
@@ -378,8 +382,8 @@ class PostgresCheckpointer:
             text(key): Written(
                 self.coding.decode(workflow, text(key), text(stored)),
                 instant(at),
-                cast("timedelta | None", took),  # an interval
-                cast("int | None", token),  # a bigint
+                cast("timedelta | None", took),  # the column is an interval
+                cast("int | None", token),  # the column is a bigint
                 text(worker),
             )
             for key, stored, at, took, token, worker, _ in rows
@@ -432,7 +436,8 @@ class PostgresCheckpointer:
         """Returns entries of the stream, waiting for the first. Raises: `NotParsed`. [STR-READ]"""
         check_workflow(workflow)
         check_limit(limit)
-        loop = asyncio.get_running_loop()  # whose clock freezegun can leave running
+        # Time is measured by the event loop, whose clock freezegun can leave running.
+        loop = asyncio.get_running_loop()
         deadline = loop.time() + check_wait(wait).total_seconds()
         with self.bell.topic(stream_of(workflow)) as topic:
             while True:
@@ -476,7 +481,7 @@ class PostgresCheckpointer:
         ((fenced, again),) = await self.connections.call(_sql.ENTER, params)
         if fenced:
             raise Fenced(holder.workflow, holder.token, step)
-        return cast("timedelta | None", again)  # an interval
+        return cast("timedelta | None", again)  # the column is an interval
 
     async def leave(self, holder: Pass, name: str, step: str, /) -> None:
         """Releases a slot, unless it was taken with `keep`. [PLC-END]"""
@@ -514,7 +519,7 @@ class PostgresCheckpointer:
         return self.coding.recorded(workflow, key, value, None if other is None else text(other))
 
     def added(self, workflow: str, key: str | None, rows: Rows) -> tuple[str, object]:
-        """Returns key and other value of what was added from outside.
+        """Returns the key that `_sql.ADD` wrote, and the value that was there instead, if any.
 
         Raises: `NotAsked`, `ValueError` for a full inbox.
         """

@@ -1,7 +1,7 @@
-"""Tells the schema which codec its programs have, so that SQL never writes beside a codec.
+"""Records in the schema which codec its programs use, so that SQL functions respect it.
 
 The functions `durable_start` and so on can write only plain JSON. They refuse until a program has
-noted the default codec, and permanently once a program has noted another codec.
+recorded the default codec, and permanently once a program has recorded another codec.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from durable_postgres._tasks import shielded
 
 
 class CodecNote:
-    """The note of one store."""
+    """Records in the schema whether this store uses the default codec."""
 
     def __init__(self, connections: Connections, *, is_json: bool) -> None:
         self._connections = connections
@@ -23,7 +23,7 @@ class CodecNote:
         self.is_written: bool = False
 
     async def write_on_opening(self, *, create: bool) -> None:
-        """Writes it, unless the program may just lack the codec.
+        """Records the codec, unless this program may have opened the store without its codec.
 
         The CLI opens an encrypted store without its codec, and with `create=False`. An application
         with those options writes the note when it first sends a value or asks for work.
@@ -32,17 +32,18 @@ class CodecNote:
             await self.write()
 
     async def write_for_half(self) -> None:
-        """Writes it for a checkpointer, which nobody opens, if that has a codec.
+        """Records a custom codec for a checkpointer that is used alone, and so is never opened.
 
-        The default codec is not noted, because the functions cannot wake a split store's workflow.
+        The default codec is not recorded, because the SQL functions cannot wake a workflow of a
+        split store.
         """
         if not self.is_written and not self._is_json:
             await self.write()
 
     async def write(self) -> None:
-        """Writes it, unless the server takes no writes.
+        """Records the codec, unless the server is read-only.
 
-        Concurrent callers share one statement, and so go on in the order in which they came.
+        Concurrent callers share one statement, and so resume in the order in which they called.
         """
         self._connections.home.check()
         if self._writing is None or self._writing.done():

@@ -45,5 +45,5 @@ def instant(value: object) -> datetime:
 
 
 def moment(value: object) -> datetime | None:
-    """Returns such an instant, where there is one."""
+    """Converts a timestamp column as `instant` does, and NULL to `None`."""
     return None if value is None else instant(value)

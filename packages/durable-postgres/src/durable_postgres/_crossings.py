@@ -1,4 +1,8 @@
-"""Guards what a pass writes to another workflow: see `migrations/0016_crossings.sql`."""
+"""Guards a *crossing*, a write that a pass makes to another workflow.
+
+The guard checks in the same commit that the pass still holds its claim, and that the server has
+lost none of its records. See `migrations/0016_crossings.sql`.
+"""
 
 import json
 from collections.abc import Iterable
@@ -8,12 +12,18 @@ from durable_postgres import _sql
 from durable_postgres._marks import marks_as_json
 from durable_postgres._statements import Call
 
-ADDED_IN = 16  # the migration
-COMPLETED_IN = 18  # until this one, the end of a pass hides the loss of its last crossing
+ADDED_IN = 16  # the migration that adds the guard
+# Before this migration, the end of a pass can hide that its last write to another workflow was
+# lost.
+COMPLETED_IN = 18
 
 
 class Crossing:
-    """One call on behalf of a pass. `sent` has the stamp and the marks of its latest attempt."""
+    """One call in which a pass writes to another workflow.
+
+    `sent` has what its latest attempt sent: the stamp that identifies the write, and the records
+    that the server must still have.
+    """
 
     __slots__ = ("footing", "has_ended", "sent")
 
@@ -31,7 +41,7 @@ def with_guards(text: str, params: Call, crossings: Iterable[Crossing]) -> tuple
         crossing.sent = crossing.footing.begin_crossing() if first is crossing else first.sent
     if not firsts:
         return text, params
-    # so that two statements lock the claims in the same order
+    # Sorted by workflow, so that two statements lock the claims in the same order.
     ordered = sorted(firsts.values(), key=lambda crossing: crossing.footing.holder.workflow)
     return _sql.GUARDED[text], (*params, f"[{','.join(map(_guard_as_json, ordered))}]")
 

@@ -73,12 +73,12 @@ class Durability:
 
     @property
     def survives_power_cut(self) -> bool:
-        """Whether it is also flushed."""
+        """Whether a commit is flushed to disk before it is acknowledged."""
         return self.survives_kill and self.fsync == "on" and self.full_page_writes == "on"
 
     @property
     def awaits_standby(self) -> bool:
-        """Whether it is also on a standby."""
+        """Whether a commit reaches a standby before it is acknowledged."""
         return self.has_standbys and self.synchronous_commit not in ("off", "local")
 
 

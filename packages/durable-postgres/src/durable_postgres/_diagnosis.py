@@ -11,8 +11,8 @@ from durable_postgres._risks import Risks
 from durable_postgres._roles import check_roles
 from durable_postgres._snapshots import check_snapshots
 
-_IDS_PAGED_IN = 19  # the migration
-_IDS_KEPT_LONGER_IN = 20  # the migration
+_IDS_PAGED_IN = 19  # the migration after which a restart no longer reads all message ids
+_IDS_KEPT_LONGER_IN = 20  # the migration that keeps message ids for longer than a day
 
 
 async def diagnose(connections: Connections) -> list[Finding]:

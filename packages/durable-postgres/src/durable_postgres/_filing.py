@@ -92,7 +92,7 @@ class Filing:
         others = filing.encode_finished(workflow, finished, self._encoded)
         rows = [
             (other, position, *record)
-            for other in sorted(others)  # so that two calls wait for each other in one order
+            for other in sorted(others)  # sorted, so that two calls take locks in one order
             for position, record in enumerate(others[other].items(), 1)
         ]
         batch = json.dumps(list(own.items())), json.dumps(rows)

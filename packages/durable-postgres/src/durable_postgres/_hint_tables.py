@@ -1,6 +1,7 @@
-"""The tables that hold only hints, and that the schema command therefore restores.
+"""The tables that say which worker has a workflow cached. They hold only hints.
 
-Alembic's autogenerate drops them, unless its filter names them.
+Alembic's autogenerate drops them, unless its filter names them. The schema command restores them,
+since nothing is lost with their rows.
 """
 
 import re
@@ -26,7 +27,7 @@ def _definition(name: str, migration: str) -> str:
 
 
 def remedy(schema: str) -> str:
-    """Returns the sentences for an error about a missing one."""
+    """Returns the advice for an error about a missing hint table."""
     return (
         f"{' and '.join(NAMES)} hold only hints. To restore them, run as their owner "
         f"`python -m durable_postgres schema {shlex.quote(schema)} | psql -v ON_ERROR_STOP=1 -d "
@@ -35,7 +36,10 @@ def remedy(schema: str) -> str:
 
 
 def with_remedy(error: Error, schema: str) -> Error:
-    """Adds the remedy if it applies. The class stays, so that a worker polls until the repair."""
+    """Adds advice to an error about a missing hint table.
+
+    The error keeps its class, so that a worker keeps polling until the table is restored.
+    """
     message = error.diag.message_primary or ""  # no other field names the table
     if any(name in message for name in NAMES):
         return type(error)(f"{message}. {remedy(schema)}")

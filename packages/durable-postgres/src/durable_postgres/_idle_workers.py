@@ -1,21 +1,22 @@
 """Decides which of the idle processes of a queue polls, so that one wakeup costs one poll.
 
-The processes poll in rotation. The first one polls after a hint or when a wakeup is due, broadcasts
-that it has done so, and goes to the end. One that can take no more work leaves. Each keeps a copy
-of the rotation, which it can because notifications reach all processes in the same order.
+A *hint* is a notification that a wakeup may be due. The processes poll in rotation. The first one
+polls after a hint or when a wakeup is due, broadcasts that it has done so, and goes to the end. One
+that can take no more work leaves. Each keeps a copy of the rotation, which it can because
+notifications reach all processes in the same order.
 
-A first one that has found nothing stays in front. Otherwise the hint of a postponed workflow would
-use up its turn, and of two processes the same one would get that workflow every time.
+A first process that has found nothing stays in front. Otherwise the hint of a postponed workflow
+would use up its turn, and of two processes the same one would get that workflow every time.
 
-Nothing depends on the first one: each further one polls `_PATIENCE` later, unless it was notified
-of a poll by then, and removes those ahead of it. A process that is not in its own copy of the
-rotation always polls. So copies that differ cost a poll or a delay, and never a wakeup.
+Nothing depends on the first process: each further one polls `_PATIENCE` later, unless it was
+notified of a poll by then, and removes those ahead of it. A process that is not in its own copy of
+the rotation always polls. So copies that differ cost a poll or a delay, and never a wakeup.
 
 Where polls are slow, as on a busy server or over many shards, the first process gets the time of
 several polls. Otherwise all would poll, and slow the server further. Those behind it still follow
 each other quickly, so dead processes delay a wakeup by that time only once.
 
-For the wakeup of a cached workflow, its keeper moves to the front. [AFF-FIRST]
+For the wakeup of a cached workflow, the process that has it cached moves to the front. [AFF-FIRST]
 """
 
 import hashlib
@@ -27,18 +28,22 @@ from itertools import islice
 from typing import NamedTuple
 
 _PATIENCE = 0.05  # seconds that each process ahead has for its poll
-# The first has the time of so many polls, up to so many seconds. It may be in an earlier poll,
-# or fill up and leave the hint to the second. Each of those costs a poll and a notification.
+# The first process of the rotation gets the time of so many polls, up to so many seconds, before
+# the second polls too. It may be busy with an earlier poll, or run out of slots and leave the work
+# to the second. Each of those costs a poll and a notification.
 _POLLS_OF_FIRST, _MOST_FOR_FIRST = 5, 2.0
 _TIMED_POLLS = 5
-_MOST_AHEAD = 10  # processes that are waited for
-_MOST_HINTS = 256  # with so many unanswered hints a process polls, wherever it stands
+_MOST_AHEAD = 10  # a process waits for at most so many processes ahead of it
+_MOST_HINTS = 256  # with so many unanswered hints, a process polls out of turn
 
-# The words of a notification that concern a rotation. Each is followed by `:` and its name.
+# The messages about a rotation that a notification may hold. Each is followed by `:` and the
+# rotation's name.
 DUE = "due"  # a wakeup may be due, or due earlier
-IDLE = "idle"  # the sender has polled, with the last hint before that, and the next due time
+# The sender has polled. The details are the last hint before its poll, and the next due time.
+IDLE = "idle"
 GONE = "gone"  # the process that is named leaves the rotation
-KEPT = "kept"  # the process that is named goes to the front, and is called if another says so
+# The named process moves to the front. If another process sent this, it also polls immediately.
+KEPT = "kept"
 EVERY_QUEUE = "*"
 
 
@@ -61,18 +66,20 @@ class PollRotation:
     def __init__(self, name: str, me: str, broadcast: Callable[[str], None]) -> None:
         self._name, self._me, self._broadcast = name, me, broadcast
         self._order: dict[str, None] = {}  # an ordered set
-        self._hints: deque[_Hint] = deque(maxlen=_MOST_HINTS)  # that nobody has polled for
+        # hints that no process has polled for
+        self._hints: deque[_Hint] = deque(maxlen=_MOST_HINTS)
         self._due = math.inf  # when the next wakeup is due, by `time.monotonic`
         self._polled_at = -math.inf  # when its own last poll began
         self._answered = ""  # the last hint that this process has polled for
         self._owes_answer = False
-        self._is_called = False  # as a keeper
-        self._has_turn = False  # in its last poll
-        self._has_taken = False  # since it last reached the end of the rotation
+        self._is_called = False  # another process asked it to poll for a cached workflow
+        self._has_turn = False  # whether it was this process's turn at its last poll
+        # Whether this process has taken work since it last went to the end of the rotation.
+        self._has_taken = False
         self._has_joined = False
         self._has_met_others = False
         self._poll_times: deque[float] = deque(maxlen=_TIMED_POLLS)
-        self.poll_time: float = 0.0  # their median, in seconds
+        self.poll_time: float = 0.0  # the median of `_poll_times`, in seconds
         self.other_polled_at: float = -math.inf  # when another process last left nothing to take
 
     def __repr__(self) -> str:
@@ -147,7 +154,7 @@ class PollRotation:
         self._has_joined, self._owes_answer = True, False
 
     def leave(self) -> None:
-        """Leaves the rotation, and with it the unanswered hints, to the next process."""
+        """Leaves the rotation, so that the next process polls for the unanswered hints."""
         if self._has_joined and self._has_met_others:
             self._has_joined = False
             self._broadcast(f"{GONE}:{self._name}:{self._me}")
@@ -155,7 +162,7 @@ class PollRotation:
     # ----------------------------------------------------------------------------- what it receives
 
     def receive(self, sender: str, notification: str, word: str, details: Sequence[str]) -> None:
-        """Takes in a word of a notification, which may be this process's own."""
+        """Handles one message of a notification, which this process may have sent itself."""
         if word == DUE:
             # a process polls for its own changes without a hint
             if sender != self._me or self._has_others:
@@ -186,8 +193,8 @@ class PollRotation:
                 pass
         if self._due <= time.monotonic():
             self._due = math.inf
-        # Its own poll has covered an earlier time. Processes whose polls overlap would otherwise
-        # pass that time back and forth, and poll without end.
+        # Ignore a due time from before this process's last poll, which has covered it. Processes
+        # whose polls overlap would otherwise send that time back and forth, and poll without end.
         if due and time.monotonic() + float(due) > self._polled_at:
             self.expect(float(due))
 

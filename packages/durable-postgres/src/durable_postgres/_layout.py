@@ -1,4 +1,4 @@
-"""How a store's tables are laid out on Citus, as the catalogs tell it, and what is wrong there."""
+"""Reads from the catalogs how a store's tables are laid out on Citus, and checks that layout."""
 
 import re
 import shlex
@@ -24,7 +24,9 @@ SELECT to_regclass('pg_catalog.pg_dist_partition') IS NOT NULL, EXISTS (
 _IS_KEYWORD = "SELECT EXISTS (SELECT FROM pg_get_keywords() WHERE word = %s AND catcode <> 'U')"
 _HAS_LISTING = "SELECT to_regproc(%s) IS NOT NULL"
 _IS_WORKER = "SELECT groupid <> 0 FROM pg_dist_local_group"
-# Whether the cluster has any node, whether it has a worker node, and whether the anchor is missing.
+# Returns whether the cluster has any node, whether it has a worker node, and whether the schema
+# lacks its *anchor*: the table `workflow_anchor`, which makes a commit atomic that writes on both
+# the coordinator and a worker node.
 _ANCHOR = """
 SELECT EXISTS (SELECT FROM pg_dist_node), EXISTS (SELECT FROM pg_dist_node WHERE groupid <> 0),
 NOT EXISTS (
@@ -73,7 +75,7 @@ class Layout:
 
     @classmethod
     async def read(cls, fetch: Fetch, schema: str) -> Layout:
-        """Reads it from the catalogs. That needs no privileges on the schema.
+        """Reads the layout from the catalogs, which needs no privileges on the schema.
 
         Raises: `SchemaMismatch` on a worker node of Citus.
         """
@@ -82,7 +84,7 @@ class Layout:
 
     @classmethod
     async def of_kind(cls, fetch: Fetch, schema: str, kind: Sequence[object]) -> Layout:
-        """Is `read` for a caller that has the row of `KIND`. Only Citus needs more."""
+        """Like `read`, for a caller that has already run `KIND`. Only Citus needs more queries."""
         has_citus, is_distributed = kind
         if not has_citus or is_distributed:
             return cls(schema, bool(has_citus), bool(is_distributed), is_exposed=False)
@@ -118,7 +120,7 @@ class Layout:
 
     @property
     def exposure(self) -> str:
-        """What `is_exposed` means, and its remedy."""
+        """The error message, with its remedy, for a schema that `is_exposed`."""
         return (
             f"schema {self.schema!r} is on a Citus coordinator, where a crash could commit the "
             "rows of a distributed table without the workflow's record, so transactional steps "
@@ -132,7 +134,7 @@ class Layout:
             raise Misconfigured(self.exposure)
 
     async def check_effects_again(self, fetch: Fetch) -> None:
-        """Is `check_effects` inside a transaction: a worker node may have been added since."""
+        """Repeats `check_effects` inside a transaction, in case a worker node has been added."""
         if self.lacks_anchor:
             ((_, has_workers, lacks_anchor),) = await fetch(_ANCHOR, (self.schema,))
             if has_workers and lacks_anchor:

@@ -51,20 +51,20 @@ class Watchdog:
 class Answers:
     """Reads the replies of one connection.
 
-    It listens between them too: call `stop` before anything else uses it.
-
-    `when_silent` is called when a reply takes longer than `patience` seconds, and has to
-    disconnect.
+    It keeps watching the socket between replies, so call `stop` before anything else uses the
+    connection. `when_silent` is called when a reply takes longer than `patience` seconds, and has
+    to disconnect.
     """
 
     def __init__(self, wire: PGconn, patience: float, when_silent: Callable[[], object]) -> None:
         self._wire, self._patience, self._when_silent = wire, patience, when_silent
         self._loop, self._socket = asyncio.get_running_loop(), wire.socket
-        self._timer: asyncio.TimerHandle | None = None  # while it listens
+        self._timer: asyncio.TimerHandle | None = None  # set while the socket is watched
         self._done: asyncio.Future[None] | None = None
         self._results: list[PGresult] = []
         self._is_sending = False
-        self._graces_left = _MOST_GRACES  # as in `Watchdog`
+        # How often the deadline may still be extended because the event loop was blocked.
+        self._graces_left = _MOST_GRACES
         self.deadline: float = math.inf
 
     async def next(self) -> bytes | None:
@@ -131,13 +131,13 @@ class Answers:
                 self._results.append(result)
             self._listen_anew()
         except Exception as error:
-            # why the server disconnected
+            # Prefer the server's own error, which says why it disconnected.
             failures = [
                 result for result in self._results if result.status == ExecStatus.FATAL_ERROR
             ]
             self._done.set_exception(errors.error_from_result(failures[0]) if failures else error)
-            # immediately: libpq has closed the socket, and the next one that is opened may get its
-            # number
+            # Stop watching immediately: libpq has closed the socket, and the next socket that is
+            # opened may get the same descriptor.
             self.stop()
 
     def _listen_anew(self) -> None:
@@ -152,7 +152,10 @@ class Answers:
         self._loop.add_reader(self._socket, self._advance)
 
     def _check_deadline(self) -> None:
-        """One timer serves many statements: to set one for each takes too long."""
+        """Calls `when_silent` if a reply is overdue, or else sets the timer for its deadline.
+
+        One timer serves many statements, because setting one for each is too slow.
+        """
         if self._done is None or self._done.done():
             self.stop()
         elif self._loop.time() < self.deadline:

@@ -23,15 +23,17 @@ from durable_postgres._driver import Rows
 from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, Call, held, together
 
 _GROUP = 32  # calls in one commit at most: other processes wait for the limit's lock meanwhile
-_UNORDERED = 4  # statements in flight, of calls whose order does not matter
-_CYCLE = 5  # round trips for which a short step has its slot, about
-_MOST_PACED = 64  # calls in a lane; a longer line goes in full groups
-_LONGEST_WAIT = 5.0  # seconds; in an outage the calls must not time out one after the other
-_MOST_WAITERS = 10_000  # a burst may never end
+_UNORDERED = 4  # statements in flight at once, for calls whose order does not matter
+_CYCLE = 5  # a short step holds its slot for about so many round trips
+_MOST_PACED = 64  # with more calls waiting, groups are full and `_pace_of` is ignored
+# Seconds that calls wait behind one statement. After that each is sent alone, so that in an outage
+# they do not time out one after the other.
+_LONGEST_WAIT = 5.0
+_MOST_WAITERS = 10_000  # bounds the set of known waiters, since a burst may never end
 
 
 def _pace_of(slots: Sequence[Slot]) -> int:
-    """Returns how many newcomers go in one group: about as many as short steps make room for.
+    """Returns how many new callers go in one group: about as many as short steps free slots.
 
     Any more would be suspended, and each slot would then be idle while its next waiter is woken.
     """
@@ -40,17 +42,20 @@ def _pace_of(slots: Sequence[Slot]) -> int:
 
 
 class _Lane:
-    """Calls of one statement in their order, of which at most `width` groups are in flight."""
+    """A queue of calls of one statement. At most `width` groups of them are in flight."""
 
     def __init__(self, text: str, *, width: int) -> None:
         self.text = text
         self.width = width
-        self.pace = _GROUP  # see `_pace_of`
+        self.pace = _GROUP  # the size of a group while few calls wait: see `_pace_of`
         self.waiting: deque[QueuedCall] = deque()
         self.senders: set[object] = set()  # a token for each task that sends groups
 
     def is_wanted(self, call: QueuedCall) -> bool:
-        """A caller that has left may have given its slot back already, and would keep a new one."""
+        """Returns whether to send a call: a release always, others only while the caller waits.
+
+        A cancelled caller may have released its slot already, and would never release a new one.
+        """
         return self.text == _sql.VACATE or not call.caller.reply.cancelled()
 
     def take(self, size: int) -> list[QueuedCall]:
@@ -66,10 +71,10 @@ class _Lane:
 
 
 class LimitCalls:
-    """The calls of one process for one limit. The first parameter of each is its workflow.
+    """Sends one process's calls for one limit. The first parameter of each is its workflow.
 
-    Only newcomers wait for each other. A slot would be idle while its release, or the call of the
-    waiter that gets it next, stood behind a burst.
+    Only workflows that are not yet on the wait list queue behind each other. If a release, or the
+    call of the next waiter, queued behind a burst, its slot would be idle meanwhile.
     """
 
     def __init__(self, connections: Connections) -> None:
@@ -77,12 +82,12 @@ class LimitCalls:
         self._newcomers = _Lane(_sql.ACQUIRE, width=1)
         self._returning = _Lane(_sql.ACQUIRE, width=_UNORDERED)
         self._leaving = _Lane(_sql.VACATE, width=_UNORDERED)
-        self._waiters: set[object] = set()  # workflows that have their position in the list
-        # the groups in flight that may take slots, by the end of each
+        self._waiters: set[object] = set()  # the workflows that are on the wait list
+        # The groups of `acquire` calls in flight, each under a future that is done when it ends.
         self._acquiring: dict[asyncio.Future[None], Sequence[QueuedCall]] = {}
 
     async def acquire(self, slots: Sequence[Slot], params: Call) -> Call:
-        """Returns the row of `_sql.ACQUIRE`. Once it is cancelled, it is not sent any more."""
+        """Returns the row of `_sql.ACQUIRE`. A call that is cancelled in the queue is not sent."""
         self._newcomers.pace = _pace_of(slots)
         workflow = params[0]
         lane = self._returning if workflow in self._waiters else self._newcomers
@@ -105,14 +110,14 @@ class LimitCalls:
         if len(lane.senders) < lane.width:
             sender = object()
             lane.senders.add(sender)
-            # In its caller's context the task would be part of that pass, which would run it before
-            # any other pass could add a call.
+            # The task gets an empty context. In its caller's context it would belong to that pass,
+            # which would run it before any other pass could add a call to the group.
             _ = Context().run(self._connections.spawn, self._send_all(lane, sender))
         return call.caller.reply
 
     @property
     def _can_group(self) -> bool:
-        """In the Citus layout no commit is for two workflows. The first call reads the layout."""
+        """Whether calls may share a commit: not on Citus, nor before the layout has been read."""
         layout = self._connections.layout
         return layout is not None and not layout.is_distributed
 
@@ -133,7 +138,7 @@ class LimitCalls:
                 else:
                     lane.waiting.extendleft(reversed(group))
                     size = len(group) // 2
-        except asyncio.CancelledError:  # with its event loop
+        except asyncio.CancelledError:  # the event loop is shutting down
             for call in (*group, *lane.waiting):
                 call.caller.reply.cancel()
             lane.waiting.clear()
@@ -142,7 +147,7 @@ class LimitCalls:
             lane.senders.discard(sender)
 
     def _bypass(self, lane: _Lane, sender: object) -> None:
-        """Lets no call wait any longer for a sender that is stuck."""
+        """Sends each waiting call alone, because the statement ahead of them is stuck."""
         lane.senders.discard(sender)
         while lane.waiting:
             _ = self._connections.spawn(self._send_alone(lane, lane.waiting.popleft()))
@@ -170,7 +175,7 @@ class LimitCalls:
         except Exception as error:
             call.fail(error)
         finally:
-            call.caller.reply.cancel()  # only if this task is cancelled
+            call.caller.reply.cancel()  # has an effect only if this task was cancelled
 
     async def _retry_while_locked(self, lane: _Lane, call: QueuedCall) -> None:
         until = time.monotonic() + call.patience

@@ -25,7 +25,7 @@ def _choose_layout(in_url: str | None, option: LayoutName | None) -> LayoutName 
         return option
     if option not in (None, in_url):
         raise Misconfigured(f"the URL has layout={in_url}, and the option says {option!r}")
-    return cast("LayoutName", in_url)  # the store checks it
+    return cast("LayoutName", in_url)  # the store's constructor validates the name
 
 
 def _choose_single_node(in_url: str | None, option: bool) -> bool:
@@ -38,9 +38,10 @@ def _choose_single_node(in_url: str | None, option: bool) -> bool:
 
 
 async def _check_password_is_whole(url: str) -> None:
-    """Connects once if the URL has two readings, as `…:a@b/c@d` has, and hides the driver's error.
+    """Connects once if a URL's password is ambiguous, as in `…:a@b/c@d`, and hides any error.
 
-    If the server accepts libpq's reading, its hosts and its database are no part of a password.
+    The driver's error could show a part of the password as a host or a database. If the connection
+    succeeds, libpq has split the URL correctly, and later errors are safe to show.
 
     Raises: `psycopg.OperationalError`.
     """

@@ -15,7 +15,7 @@ from durable_postgres._driver import Connection
 
 
 class _Deallocations(deque[bytes | None]):
-    """The names that the driver is to deallocate. `None` stands for all, and so for `ours` too."""
+    """psycopg's queue of statements to deallocate. `None` means all, so it also clears `ours`."""
 
     def __init__(self, queued: Iterable[bytes | None]) -> None:
         super().__init__(queued)
@@ -29,7 +29,10 @@ class _Deallocations(deque[bytes | None]):
 
 
 def prepared_names(connection: Connection) -> set[bytes]:
-    """Returns a set for the caller to fill, which is emptied when the driver drops them all."""
+    """Returns the names of the store's prepared statements on a connection.
+
+    The caller adds to the set. It is emptied when the driver sends DEALLOCATE ALL.
+    """
     manager = connection._prepared
     if not isinstance(manager._to_flush, _Deallocations):
         manager._to_flush = _Deallocations(manager._to_flush)

@@ -5,13 +5,14 @@ from datetime import datetime
 
 from durable_core.contract import Pass
 
-_MOST = 100_000  # a pass that has lost its claim may never be ended
+_MOST = 100_000  # bounds the memory: a pass that has lost its claim may never be removed
 
 
 class Ranks:
-    """The `due` of each turn's wakeup, which the server overwrites when it hands the turn out.
+    """The due time of each turn's wakeup, its *rank*, which the server overwrites on delivery.
 
-    A pass that joins a wait list leaves it there, to get that position back. [LIM-WAKE]
+    A pass that joins a wait list stores its rank there, to get its queue position back later.
+    [LIM-WAKE]
     """
 
     def __init__(self) -> None:

@@ -35,7 +35,7 @@ class Results:
         return None if reason is None else Failed(text(reason))
 
     def finished(self, workflow: str, outcome: str) -> Finished[object]:
-        """Decodes an outcome, for each caller anew."""
+        """Decodes an outcome. Each caller gets its own copy of the value."""
         return Finished(self._coding.decode(workflow, OUTCOME, outcome))
 
 

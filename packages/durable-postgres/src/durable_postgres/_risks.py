@@ -118,10 +118,10 @@ WHERE n.nspname = %s AND p.proname IN ('workflow_record_v1', 'workflow_record_v2
 class Risks(NamedTuple):
     """What a session's settings and the catalogs say. Reading it takes no privileges."""
 
-    early_commits: str | None  # with its remedy
+    early_commits: str | None  # an error message, if commits are asynchronous
     web_roles: str | None
-    web_exposure: str | None  # with its remedy
-    public_exposure: str | None  # with its remedy
+    web_exposure: str | None  # an error message, if a web API's roles may use the store
+    public_exposure: str | None  # an error message, if PUBLIC may call internal functions
 
     @staticmethod
     def query(schema: str) -> tuple[str, tuple[str]]:
@@ -139,7 +139,7 @@ class Risks(NamedTuple):
 
     @classmethod
     async def read(cls, fetch: Fetch, schema: str) -> Risks:
-        """Runs the query by itself."""
+        """Runs `query` in a round trip of its own, and returns the risks."""
         return cls.of(await fetch(*cls.query(schema)))
 
     def refuse(self) -> None:
@@ -176,9 +176,9 @@ def printed_check(schema: str) -> str:
 
 
 def is_too_old(layout: Layout, version: int) -> bool:
-    """Returns whether a schema lacks the checks for lost writes.
+    """Returns whether a schema is refused because it lacks the checks for lost writes.
 
-    With Citus no opening applies them, because a migration needs every node.
+    On Citus it is not: opening a store never adds them there, because a migration needs every node.
     """
     return version < _crossings.ADDED_IN and not layout.has_citus
 

@@ -8,7 +8,7 @@ from durable_postgres._driver import Connection, fetched
 from durable_postgres._migrations import made
 from durable_postgres._statements import quoted
 
-_MAX_NAMES = 5  # as many as there are functions `durable_…`, which are sorted first
+_MAX_NAMES = 5  # names shown for a role: enough for the functions `durable_…`, which sort first
 
 # Privileges count however a role has them: by a grant, as a member of another role, or through
 # `pg_read_all_data`. A role that has only what PUBLIC has is left out.
@@ -71,7 +71,7 @@ class _Access:
 
     @property
     def looks_unintended(self) -> bool:
-        """Whether it has internal functions, but not the one without which no store opens."""
+        """Whether the role may call some internal functions, but too few to open the store."""
         has_internals = any(name.startswith("workflow_") for name in self.names)
         return has_internals and "workflow_record_v1" not in self.names
 

@@ -47,7 +47,9 @@ class _Savepoint:
         try:
             await self._borrowed.execute("SAVEPOINT durable_joined")
         except Exception as error:
-            # Otherwise the driver has refused, or the application has aborted its transaction.
+            # Without a SQLSTATE the driver has refused, and with `ABORTED` the application had
+            # already aborted its transaction. Any other error has aborted it just now, unseen by
+            # the application.
             if sqlstate_of(error) not in (None, ABORTED):
                 await self._disconnect()
             raise
@@ -60,7 +62,7 @@ class _Savepoint:
     async def undo(self) -> None:
         try:
             if self._is_open:
-                with suppress(Exception):  # the first error says more
+                with suppress(Exception):  # the caller raises the original error
                     await self._borrowed.execute("ROLLBACK TO durable_joined")
                     await self.release()
         finally:

@@ -14,7 +14,9 @@ from durable_postgres._coding import instant, moment
 from durable_postgres._driver import Rows
 
 _EVERY = 1.0  # seconds between two searches from the start
-_MOST_TAKEN = 100  # workflows between two of them, well within the tolerance of SCH-NEXT-OLDEST
+# At most so many workflows are taken between two searches from the start. That is well within the
+# tolerance of SCH-NEXT-OLDEST.
+_MOST_TAKEN = 100
 
 
 class SearchStart:
@@ -28,9 +30,10 @@ class SearchStart:
         self._has_backlog = False
 
     def choose(self, *, is_patient: bool) -> tuple[datetime | None, datetime | None]:
-        """Returns the `due` to resume at and the last search's time, or `None` for the start.
+        """Returns the due time to resume at and the last search's time, or `None` twice.
 
-        A caller that does not wait may not come again, unless it works through a backlog.
+        `None` means to search from the start. A caller that does not wait always does, because it
+        may not call again, unless it is working through a backlog.
         """
         is_start_due = self._taken >= _MOST_TAKEN or self.seconds_left() <= 0
         may_resume = is_patient or self._has_backlog

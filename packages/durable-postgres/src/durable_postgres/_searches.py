@@ -39,7 +39,10 @@ class _Call(NamedTuple):
 
 
 class Searches:
-    """Sends the searches of a store and its views. Those that come during a statement gather."""
+    """Sends the searches for work of a store and its views for other queues.
+
+    Searches that arrive while a statement is in flight are sent together in the next one.
+    """
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
@@ -49,7 +52,8 @@ class Searches:
 
     async def run(self, search: Search) -> Rows:
         """Returns the rows of `_sql.BEGIN`. The caller shields the call."""
-        # A heartbeat locks rows of other queues too, which a group might do in another order.
+        # A search with a worker's heartbeat (`asks`) runs alone. It also locks rows of other
+        # queues, which a group might lock in another order.
         if not self.has_views or search.asks:
             return await self._run_alone(search)
         reply: asyncio.Future[Rows] = asyncio.get_running_loop().create_future()
@@ -69,12 +73,12 @@ class Searches:
                 for call, rows in zip(group, replies, strict=True):
                     if not call.reply.done():
                         call.reply.set_result(rows)
-        except Exception as error:  # those that wait would meet it too [ANY-ENDS]
+        except Exception as error:  # the waiting calls would fail in the same way [ANY-ENDS]
             for call in (*group, *self._waiting):
                 if not call.reply.done():
                     call.reply.set_exception(error)
         finally:
-            for call in (*group, *self._waiting):  # if this task was cancelled
+            for call in (*group, *self._waiting):  # has an effect only if this task was cancelled
                 call.reply.cancel()
             self._waiting.clear()
 

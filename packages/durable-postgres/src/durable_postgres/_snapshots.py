@@ -5,9 +5,11 @@ from durable_postgres._citus_diagnosis import Finding
 from durable_postgres._coding import number, text
 from durable_postgres._driver import Connection, fetched
 
-# A snapshot is old after so many transactions, unless it is known to be younger than `_SHORT`.
+# A snapshot is reported once it is so many transactions old, unless it is known to be younger than
+# `_SHORT`.
 _MANY = 1_000
-_SHORT, _LONG = 1, 60  # seconds; after `_LONG`, one transaction is enough
+# In seconds. After `_LONG`, a snapshot is reported even if it is only one transaction old.
+_SHORT, _LONG = 1, 60
 _HOLDERS = {
     "session": ("the transaction of the session", "let it finish, or call pg_terminate_backend"),
     "standby": ("the standby", "end its long queries, or turn its hot_standby_feedback off"),

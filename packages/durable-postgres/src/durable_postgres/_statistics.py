@@ -6,7 +6,9 @@ import time
 from collections.abc import Awaitable, Callable
 from contextvars import Context
 
-_ROWS = 2_000  # that statements return between two checks; a write returns one for each call
+# The statistics are checked after statements have returned so many rows. A write returns one row
+# for each call.
+_ROWS = 2_000
 _PATIENCE = 1.0  # seconds from the beginning of a check in which callers wait for it
 _REST = 60.0  # seconds without a check, after a failure and after closing
 _CANCELLING = 1.0  # seconds that the server may take to end a check
@@ -57,6 +59,6 @@ class Statistics:
     async def aclose(self) -> None:
         """Ends the check that runs. The calls that are still in flight begin no other."""
         self._not_before = time.monotonic() + _REST
-        # The driver answers the first cancellation by waiting for the server.
+        # Cancel repeatedly: after the first cancellation, the driver waits for the server.
         while self._checking is not None and self._checking.cancel():
             await asyncio.wait((self._checking,), timeout=_CANCELLING)

@@ -19,8 +19,8 @@ from durable_postgres._statements import quoted
 class Installed(NamedTuple):
     """What the migrations have made in a schema."""
 
-    version: int  # zero for none
-    oldest: int  # the oldest version whose code works on it
+    version: int  # zero if no migration has been applied
+    oldest: int  # code that knows at least this version can use the schema
     lacking: Rows  # the name and the problem of each object that this role cannot use
 
 
@@ -32,13 +32,13 @@ class Survey(NamedTuple):
     layout: Layout
     format1: OldSchema | None
     is_usable: bool
-    has_versions: bool  # the table that lists the applied migrations
+    has_versions: bool  # whether the table of applied migrations exists
     can_read_versions: bool
     risks: Risks
 
     @classmethod
     async def read(cls, connection: Connection, schema: str) -> Survey:
-        """Raises: `SchemaMismatch` on a worker node of Citus."""
+        """Reads the survey. Raises: `SchemaMismatch` on a worker node of Citus."""
         (access,), (kind,), format1, risks = await fetch_all(
             connection,
             (_sql.ACCESS, {"schema": schema}),
@@ -59,7 +59,7 @@ class Survey(NamedTuple):
         )
 
     async def read_installed(self, connection: Connection) -> Installed:
-        """Raises: `SchemaMismatch` if the version cannot be told."""
+        """Reads the schema's version and what it lacks. Raises: `SchemaMismatch` if it cannot."""
         schema = self.layout.schema
         unusable = f"schema {schema!r} cannot be used"
         if not self.is_usable:
@@ -115,7 +115,7 @@ def fetching_briefly(connection: Connection) -> Fetch:
 
 
 def _as_sql(text: str) -> LiteralString:
-    """Unlike bytes, a text is sent in the connection's own encoding."""
+    """Types SQL as a literal string: unlike bytes, text is sent in the connection's encoding."""
     return cast("LiteralString", text)  # type: ignore[redundant-cast]  # names and values are quoted
 
 

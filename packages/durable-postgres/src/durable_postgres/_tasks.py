@@ -14,7 +14,7 @@ def start_now[T](work: Coroutine[object, object, T]) -> asyncio.Task[T]:
 
 
 def shielded[T](task: asyncio.Task[T]) -> asyncio.Future[T]:
-    """Is `asyncio.shield`, but logs no error that comes after the caller has left."""
+    """Like `asyncio.shield`, but logs no error that comes after the caller was cancelled."""
     return forward(task, task.get_loop().create_future())
 
 
@@ -25,7 +25,7 @@ def forward[T](task: asyncio.Task[T], reply: asyncio.Future[T]) -> asyncio.Futur
         if task.cancelled():
             reply.cancel()
             return
-        error = task.exception()  # always, or asyncio would log it
+        error = task.exception()  # always retrieved, or asyncio would log it
         if reply.done():
             return
         if error is None:

@@ -94,16 +94,19 @@ def check_is_readable(url: str) -> None:
 
 
 def _is_readable(url: str) -> bool:
-    """Returns no error, because even a suppressed context would keep the password."""
+    """Returns whether libpq can parse a URL.
+
+    It drops libpq's error, which would keep the password even as a suppressed context.
+    """
     try:
         conninfo_to_dict(url)
     except psycopg.ProgrammingError, UnicodeError:
         return False
-    return "\0" not in url  # at which libpq would stop reading
+    return "\0" not in url  # libpq would stop reading at a NUL
 
 
 def _find_cause(parts: Parts) -> str:
-    """Gives libpq one part at a time."""
+    """Returns why libpq refuses a URL, which it finds by parsing one part at a time."""
     if not _is_readable(f"postgresql://{parts.login}"):
         return f"the user or the password has a space or a stray %: {ENCODE}"
     if parts.may_end_early:

@@ -76,7 +76,8 @@ def _with_host_list(url: str) -> str:
     addresses = [unquote(one) for one in given]
     found = [_HOST_WITH_PORT.fullmatch(one) for one in addresses]
     if not any(found):
-        # libpq takes only the last of several, which cannot be meant if the URL asks for a choice
+        # libpq uses only the last `host=`. If the URL asks for a kind of server, all the hosts are
+        # meant, so they are joined.
         _, wanted = take_parameter(rest, "target_session_attrs")
         is_choice = len(addresses) > 1 and wanted not in (None, "any")
         return _add_parameter(rest, "host", ",".join(addresses)) if is_choice else url

@@ -28,7 +28,8 @@ class PostgresWaitLists:
 
     @cached_property
     def _limit_calls(self) -> WeakValueDictionary[str, LimitCalls]:
-        return WeakValueDictionary()  # limits for each customer have countless names
+        # Weak, because with a limit for each customer there are countless names.
+        return WeakValueDictionary()
 
     def _calls_for(self, name: str) -> LimitCalls:
         calls = self._limit_calls.get(name)

@@ -25,7 +25,7 @@ class Source:
     store: PostgresDurable
 
     async def estimate_rows(self) -> int:
-        """Counts the rows. Without records and entries it returns zero."""
+        """Counts the rows, or returns zero if the store has no records and no stream entries."""
         counts = [f"(SELECT count(*) FROM {{schema}}.{table.name})" for table in TABLES.values()]
         async with begin(self.store.checkpointer.connections, is_snapshot=True) as transaction:
             (has_data,) = await transaction.execute(_HAS_DATA)

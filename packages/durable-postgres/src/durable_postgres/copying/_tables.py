@@ -52,7 +52,10 @@ def _to_time(micros: object) -> datetime | None:
 
 
 def _to_interval(micros: object) -> str | None:
-    """Uses no days, whose length depends on the time zone, and no number above 32 bits."""
+    """Returns microseconds as the text of an interval.
+
+    It uses no days, whose length depends on the time zone, and no number above 32 bits.
+    """
     if micros is None:
         return None
     minutes, rest = divmod(number(micros), 60_000_000)
@@ -156,10 +159,10 @@ TABLES = {
     "slot": Table(
         "workflow_place",
         {"name": _TEXT, "workflow": _TEXT, "token": _INTEGER, "step": _TEXT, "until": _TIME},
-        where="until IS NOT NULL",  # the others have ended with their passes
+        where="until IS NOT NULL",  # slots without `until` have ended with their passes
     ),
     "waiter": Table("workflow_waiter", {**_WAITER, "since": _TIME, "asks": _TIME}),
-    # The first worker looks at each rank, and notes when to look again.
+    # Each rank is due immediately, so that the first worker examines it and sets its real due time.
     "rank": Table(
         "workflow_rank", {**_WAITER, "rank": _TIME}, derived={"due": lambda _: moment(0)}
     ),

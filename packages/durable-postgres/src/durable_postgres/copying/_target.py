@@ -43,7 +43,8 @@ SELECT p.workflow FROM {schema}.workflow_checkpoint p WHERE p.position = 1
     AND NOT EXISTS (SELECT FROM {schema}.workflow_checkpoint o
         WHERE o.workflow = p.workflow AND o.key = 'outcome:')
 """
-# Started, and with neither a wakeup nor a wait. Data format 1 kept no waits.
+# Finds a workflow that has started and has neither a wakeup nor a wait. Workflows from data format
+# 1 are left out, because that format stored no waits.
 _STRANDED = """
 SELECT x.workflow FROM {schema}.workflow_waiting x
 JOIN {schema}.workflow_checkpoint p ON p.workflow = x.workflow AND p.key = 'input'
@@ -67,7 +68,10 @@ WHERE x.queue IS NOT NULL AND NOT EXISTS (SELECT FROM {schema}.workflow_checkpoi
 
 
 class _NotEmpty(Misconfigured):
-    """The command finds this refusal by its attribute, since it imports no store."""
+    """The target is not empty.
+
+    `durable copy` imports no store, so it recognizes this error by its attribute.
+    """
 
     may_hold_copy = True
 
@@ -116,7 +120,9 @@ class Target:
 
             async with aclosing(transaction.read()) as written:
                 await verify(written)
-            if stranded:  # only now, because a source that changes may look the same
+            # Checked after `verify`, because a source that changed during the copy can look the
+            # same.
+            if stranded:
                 raise Misconfigured(
                     f"workflow {stranded[0]!r} has neither a wakeup nor a wait, so the source may "
                     "be half of a split store, which cannot be copied. If it is not, wake that "

@@ -13,7 +13,7 @@ from durable_postgres._migrations import OLDEST_USABLE, latest_version
 from durable_postgres._statements import quoted
 from durable_postgres.copying._tables import TABLES, Batch, Row, Table
 
-_MOST_ROWS, _MOST_SIZE = 5_000, 4_000_000  # of a batch
+_MOST_ROWS, _MOST_SIZE = 5_000, 4_000_000  # the rows and the characters of one batch
 _BAD_ROW = DataError, ProgramLimitExceeded, OverflowError
 
 # A role's timeouts are meant for its application, and the command has a time limit of its own.
