@@ -11,20 +11,21 @@ from durable_core.errors import TooLarge
 from durable_redis._connection import Argument, Reply, SharedConnection, as_bytes, flat, packed
 
 SETTINGS = ("proto-max-bulk-len", "client-query-buffer-limit")
-_SPARE = 32 * 1024  # bytes of the query buffer for what is read together with a value
-ALWAYS_TAKEN = 1024 * 1024 - _SPARE  # neither setting can be lower than a megabyte
-_PRECISION = 1 / 32  # of a limit that is found by probing
+_SPARE = 32 * 1024  # bytes of the query buffer left for the rest of the command and for others
+# Every server accepts a value of this size, because neither setting can be lower than a megabyte.
+ALWAYS_TAKEN = 1024 * 1024 - _SPARE
+_PRECISION = 1 / 32  # the relative precision of a limit that is found by probing
 
 
 class LargeValue(bytes):
-    """An argument that a server may refuse, with what a refusal has to name."""
+    """An argument that may be too large for the server, with its workflow and key for the error."""
 
     workflow: str
     key: str
 
     @classmethod
     def of(cls, data: bytes, workflow: str, key: str) -> Self:
-        """Returns the data with the names."""
+        """Returns the data, labelled with its workflow and key."""
         named = cls(data)
         named.workflow, named.key = workflow, key
         return named
@@ -98,7 +99,8 @@ class Capacity:
             try:
                 await self._send("EVAL", "return 1", 0, bytes(size))
             except RedisConnectionError, ResponseError:
-                await self._send("EVAL", "return 1", 0)  # in an outage this raises
+                # Check that the server still responds: in an outage this raises.
+                await self._send("EVAL", "return 1", 0)
             else:
                 return True
         return False

@@ -65,8 +65,8 @@ from durable_redis._schema import OF_WORKFLOW, Layout
 from durable_redis._server import LISTENING, Client, Server, nonce
 from durable_redis._upgrade import FormatCheck
 
-_SEARCHED_AT_ONCE = 50  # records in one script; each may be large
-_DECODED_AT_ONCE = 10_000  # records; other tasks run in between
+_SEARCHED_AT_ONCE = 50  # records that one script searches; each may be large
+_DECODED_AT_ONCE = 10_000  # records that are decoded before other tasks get to run
 _EFFECT_FAILED, _RESULT_REFUSED = -3, -4  # refusals of `transact.lua`
 
 
@@ -122,7 +122,8 @@ class RedisCheckpointer:
         has_queue: bool,
     ) -> None:
         self._server, self._layout, self._coding = server, layout, coding
-        # keys of a script that may touch the queue
+        # How many keys a script gets that may touch the queue: all, unless this checkpointer has no
+        # queue.
         self._count = None if has_queue else OF_WORKFLOW
         self._format = FormatCheck(server, layout, coding, is_split=not has_queue)
         self.footings: Footings = Footings()
@@ -196,7 +197,9 @@ class RedisCheckpointer:
         check_skip(skip)
         if self._format.may_hide_workflows:
             await self._format.check_workflow(workflow)
-        footing = self.footings.open.get(workflow)  # not that of a claim which comes meanwhile
+        # Looked up before the read, so that a claim which is made during the read is not given its
+        # result.
+        footing = self.footings.open.get(workflow)
         listed = await self._server.read("LRANGE", self._layout.names(workflow)[1], skip, -1)
         if footing is not None:
             _footing.note_loaded(footing, listed)
@@ -286,7 +289,7 @@ class RedisCheckpointer:
         )
 
     async def _hold(self, name: str, workflow: str, *arguments: Argument) -> Reply:
-        """Runs a script that may release a workflow for which this queue waits. [DUR-BEGIN]"""
+        """Runs a script that changes the claim, and may wake this queue's workers. [DUR-BEGIN]"""
         check_workflow(workflow)
         if self._format.may_hide_workflows:
             await self._format.check_workflow(workflow)
@@ -406,7 +409,7 @@ class RedisCheckpointer:
         return await self._keep("renew", holder, micros(alive))
 
     async def _keep(self, name: str, holder: Pass, *arguments: Argument) -> bool:
-        """Runs a script that prolongs the claim, and returns whether the pass may go on."""
+        """Runs a script that extends the claim, and returns whether the pass still holds it."""
         footing = self.footings.of(holder)
         marks = _footing.encoded(footing.marks)
         reply = await self._hold(name, holder.workflow, str(holder.token), *arguments, marks)

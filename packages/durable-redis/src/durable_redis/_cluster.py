@@ -25,7 +25,7 @@ from durable_redis._primaries import Background, Primaries
 
 _HEAD_START = 0.25  # seconds that a node has to reply before the next one is asked too
 _ALL_ASKED = 2.0  # seconds within which every node is asked, however many there are
-_WHILE_SILENT = 0.5  # seconds between two looks for the successor of a silent primary
+_WHILE_SILENT = 0.5  # seconds between two checks whether a silent primary has been replaced
 _ERRORS = (RedisError, RedisClusterException, OSError)
 
 # In a reply of CLUSTER SLOTS: the first and the last slot, the primary, and its replicas.
@@ -40,15 +40,15 @@ class Cluster(Primaries):
         self._settings = client.nodes_manager
         self._background = background
         self._given = [node.name for node in (*client.startup_nodes, *client.get_nodes())]
-        self._members: list[str] = []  # with the replicas
-        self._owners: dict[int, str] = {}  # by slot
+        self._members: list[str] = []  # all nodes, including the replicas
+        self._owners: dict[int, str] = {}  # the primary of each slot
         self._silent: set[str] = set()
         self._routes: WeakKeyDictionary[Route, str] = WeakKeyDictionary()
         self._connections: dict[str, SharedConnection] = {}
         self._reading: asyncio.Task[None] | None = None
 
     def route_to(self, node: str) -> Route:
-        """Returns a route that is cut when the node has gone silent and has a successor."""
+        """Returns a route to a node. It is closed if the node stops answering and is replaced."""
         host, _, port = node.rpartition(":")
         settings = ClusterNode(host, int(port), **self._settings.connection_kwargs)
         made = settings.connection_class(**settings.connection_kwargs)
@@ -92,7 +92,7 @@ class Cluster(Primaries):
 
     async def look_again(self) -> None:
         """Reads the slots, and keeps the known ones if no node replies."""
-        if self._owners:  # otherwise the retry reads them
+        if self._owners:  # if none are known, the retried call reads them
             with suppress(*_ERRORS):
                 await self._read_slots()
 
@@ -104,7 +104,7 @@ class Cluster(Primaries):
     # Reading the slots
 
     async def _read_slots(self) -> None:
-        """All callers share one reading, which continues when they are cancelled."""
+        """Reads which node has which slots. Callers share one read, which survives cancellation."""
         if self._reading is None or self._reading.done():
             self._reading = self._background(self._take_first_reply(), "durable-redis slots")
         reading = self._reading
@@ -137,7 +137,10 @@ class Cluster(Primaries):
         ) from first
 
     def _nodes_to_ask(self) -> list[str]:
-        """The order varies, because a node that is cut off from the others knows of no failover."""
+        """Returns the nodes to ask for the slots, in random order, with the silent ones last.
+
+        The order varies because a node that is cut off from the others knows of no failover.
+        """
         members = random.sample(self._members, len(self._members))
         return sorted(dict.fromkeys([*members, *self._given]), key=self.is_silent)
 
@@ -167,7 +170,7 @@ class Cluster(Primaries):
         host, port = self._settings.remap_host_port(host, port)
         return f"{host}:{port}"
 
-    # A primary that answers nothing
+    # Handling a primary that does not answer
 
     def _note_silence(self, node: str) -> None:
         if node not in self._silent and node in self._owners.values():
@@ -175,7 +178,7 @@ class Cluster(Primaries):
             _ = self._background(self._watch_silent(node), f"durable-redis silence of {node}")
 
     async def _watch_silent(self, node: str) -> None:
-        """Returns when a node responds again, or has a successor to which its calls can go."""
+        """Returns when a node responds again, or has been replaced. Then its calls are rerouted."""
         try:
             probe = self._ask(node)
             while node in self._owners.values():
@@ -194,7 +197,7 @@ class Cluster(Primaries):
 
 
 def _error_class_for(cause: Exception) -> type[RedisClusterException]:
-    """Chooses as redis-py does, whose newer versions have a subclass for an outage."""
+    """Returns the error class that redis-py would use. Its newer versions have one for outages."""
     is_lost = isinstance(cause, (RedisConnectionError, exceptions.TimeoutError, OSError))
     is_denied = isinstance(cause, (exceptions.AuthenticationError, exceptions.AuthorizationError))
     if is_lost and not is_denied:

@@ -16,28 +16,30 @@ from durable_redis._tasks import shielded
 
 
 class Askable(Protocol):
-    """What reaches a server that is asked about itself."""
+    """Anything that can send a command about the server itself, such as INFO."""
 
     async def ask(self, *command: str, key: bytes = b"") -> Reply:
         """Sends a command; on a cluster to the node that has the key."""
         ...
 
 
-# raises `Misconfigured`, or returns whether its result holds for as long as the connection
+# A check of a server. It raises `Misconfigured`, or returns whether the connection needs no further
+# check.
 type Check = Callable[[Askable], Awaitable[bool]]
 
 
 class Refused(RedisConnectionError):
-    """An open store has reached a server on which it would not open.
+    """A store that is already open has connected to a server that fails its checks.
 
-    It is not `Misconfigured`, which ends a worker. A worker waits this out, like any outage.
+    It is not a `Misconfigured`, which would end a worker. A worker waits this out, like any outage.
     """
 
 
 class ConnectionCheck:
     """Runs a check on each connection until it has passed.
 
-    `look_again` finds out whether keys have left a refused node, which gets no script to redirect.
+    After a refusal, `look_again` finds out whether the keys have moved to another node. A refused
+    node gets no script, so it cannot redirect one.
     """
 
     def __init__(self, check: Check, look_again: Callable[[], Awaitable[None]]) -> None:
@@ -46,7 +48,7 @@ class ConnectionCheck:
         self._running: dict[SharedConnection, asyncio.Task[None]] = {}
 
     async def wait_for(self, connection: SharedConnection) -> None:
-        """Concurrent callers share one check, which ends with its connection at the latest.
+        """Waits until a connection has been checked. Concurrent callers share one check.
 
         Raises: `Refused`, and the errors of the connection.
         """
@@ -69,7 +71,7 @@ class ConnectionCheck:
 
 
 class _NoLogin(Exception):
-    """Carries a failed login past a check, which would take it for a hidden command."""
+    """Wraps a failed login, which a check would otherwise mistake for a forbidden command."""
 
     def __init__(self, error: ResponseError) -> None:
         super().__init__()

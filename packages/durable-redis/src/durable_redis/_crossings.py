@@ -1,4 +1,8 @@
-"""Guards what a pass writes to another workflow: see `lua/include/guard.lua`. [RUN-CROSSING]"""
+"""Guards a *crossing*, a write that a pass makes to another workflow. [RUN-CROSSING]
+
+The guard checks in the same script that the pass is not fenced, and that the server has lost none
+of its records. See `lua/include/guard.lua`.
+"""
 
 from redis.asyncio import RedisCluster
 from redis.exceptions import RedisError
@@ -14,16 +18,18 @@ from durable_redis._server import Server
 
 SCRIPTS = frozenset({"arrive", "deliver", "deliver_or_start", "delete", "revive", "start"})
 _FENCED, _LOST = -101, -109  # the guard's refusals, which no script returns by itself
-_OF_GUARD = 3  # the first keys of a workflow: its index, its records and its claim
+# The guard needs the first three keys of the pass's workflow: its index, its records and its claim.
+_OF_GUARD = 3
 
 
 class Crossings:
-    """Runs the `SCRIPTS` that a pass calls."""
+    """Runs the client's `SCRIPTS` with the guard, when a pass is the caller."""
 
     def __init__(self, server: Server, footings: Footings) -> None:
         self._server = server
         self._footings = footings
-        self._has_slots = isinstance(server.client, RedisCluster)  # and a script reaches only one
+        # Whether keys are divided into hash slots, of which a script can reach only one.
+        self._has_slots = isinstance(server.client, RedisCluster)
 
     def sender(self) -> Sender | None:
         """Returns the pass for which the caller writes, if any."""
@@ -40,7 +46,8 @@ class Crossings:
             except RedisError as error:
                 if is_same_slot or "same slot" not in str(error):
                     raise
-                self._has_slots = True  # a cluster of one node, which a plain client can use
+                # The server is a cluster of one node, reached through a plain client.
+                self._has_slots = True
         return await self._server.run(name, layout.of(workflow), workflow, *arguments)
 
     async def _run_guarded(

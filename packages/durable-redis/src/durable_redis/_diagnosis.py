@@ -18,12 +18,13 @@ from durable_redis._server import Server
 
 type Finding = tuple[Literal["good", "warning", "bad", "unknown"], str]
 
-_NEARLY_FULL = 0.9  # of maxmemory
-_LONGEST_LAG = 3  # seconds since a replica has reported, which it does every second
+_NEARLY_FULL = 0.9  # the share of maxmemory above which the doctor warns
+# Seconds without a report after which a replica counts as lost. It reports every second.
+_LONGEST_LAG = 3
 
 
 async def diagnose(server: Server, layout: Layout, *, retention: bool) -> list[Finding]:
-    """Returns the findings of every primary; one that several have comes once."""
+    """Returns the findings of all primaries, without duplicates."""
     found = list[Finding]()
     for key in await server.key_of_each_node():
         fields = await info(server, key=key)
@@ -63,7 +64,7 @@ def _eviction(policy: str | None, *, retention: bool) -> Finding:
 
 
 async def _scanning(server: Server, key: bytes) -> list[Finding]:
-    """Tries the command that `lua/include/fields.lua` can do without."""
+    """Warns if this user may not run HSCAN, without which `lua/include/fields.lua` is slow."""
     try:
         await server.ask("HSCAN", key.decode(), "0", key=key)
     except NoPermissionError:
@@ -106,7 +107,10 @@ def _replicas(fields: Mapping[str, str], needed: int) -> Iterator[Finding]:
 
 
 def _confirms_writes(replica: str) -> bool:
-    """Reads a line of INFO. A replica on a lost machine stays online there for a minute."""
+    """Returns whether a replica's line of INFO shows that it works.
+
+    The lag counts too, because a replica on a lost machine stays "online" for a minute.
+    """
     facts = dict(fact.split("=", 1) for fact in replica.split(",") if "=" in fact)
     return facts.get("state", "online") == "online" and int(facts.get("lag", 0)) <= _LONGEST_LAG
 

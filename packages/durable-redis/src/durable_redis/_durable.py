@@ -76,21 +76,23 @@ from durable_redis._tasks import close_all
 from durable_redis._wait_lists import RedisWaitLists
 from durable_redis._watchers import Watchers
 
-_MOST_ROOM = 1_000_000  # that a keeper reports: a script counts with floats
+# A worker reports at most so many free slots, because Lua counts with floats.
+_MOST_ROOM = 1_000_000
 _UNREAD = -2  # a refusal of `finish.lua`
 _TAKEN = 0  # the reply of a script of `Filer` that has changed nothing
-_MOST_TURNS = 100  # of one script
-# turns that other partitions may give before a partition gives its first [SCH-NEXT-OLDEST]
+_MOST_TURNS = 100  # turns that one script takes at most
+# How many turns the other partitions may give before a partition gives its first. This bounds how
+# far workflows run out of order. [SCH-NEXT-OLDEST]
 _MOST_LATE = 256
 _FORGETTING = 30.0  # seconds between two purges of expired workflows, at most
 _HEARTBEAT_INTERVAL = 30.0  # seconds between two heartbeats of a polling worker [CAT-WORKERS]
 
 
 class Closable(Protocol):
-    """What is closed with a store that owns it."""
+    """A client that a store closes when it is closed itself."""
 
     async def aclose(self) -> None:
-        """Closes it."""
+        """Closes the client."""
         ...
 
 
@@ -176,8 +178,8 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
             Watchers(self._server, self._layout, partition, self._read_result)
             for partition in range(self._layout.partitions)
         ]
-        self._next_forgetting = 0.0  # in monotonic time
-        self._last_heartbeat = "", 0.0  # the worker that sent it, and when
+        self._next_forgetting = 0.0  # when the next purge is due, in monotonic time
+        self._last_heartbeat = "", 0.0  # the worker's name, and the monotonic time
         self._views: dict[str, Self] = {}  # by queue; a store and its views have the same dict
         self._is_queue_unchecked = False
 
@@ -226,7 +228,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         await together([view._scheduler.bell.aclose() for view in self._views.values()])
 
     def owns(self, *clients: Closable) -> None:
-        """Closes these with the store: `open` made them."""
+        """Makes the store close these clients with itself, because `open` created them."""
         self._owned += clients
 
     @property
@@ -307,7 +309,9 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         for start in encoded:
             if any(isinstance(argument, LargeValue) for argument in start.arguments):
                 await self._server.check_size(self._layout.of(start.workflow)[0], start.arguments)
-        if self._crossings.sender():  # which other tasks would not have
+        # A pass is the caller, which other tasks would not know. So start the workflows one by one,
+        # in this task.
+        if self._crossings.sender():
             return [await self._start(start) for start in encoded]
         inputs = list[Recorded]()
         for batch in batches(encoded):
@@ -422,7 +426,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
             self._keeper.note_next_poll(partition, seconds_of(again))
             if turns:
                 return [self._turn(parts(turn), worker) for turn in turns], seconds_of(again)
-            # otherwise the first wakeups could not run and were moved away, so poll again
+            # With `more`, the first wakeups could not run and were moved away, so poll again.
             # [DUR-BEGIN-ALL]
             if more == 0:
                 return None, seconds_of(again)
@@ -432,7 +436,9 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         name = text(workflow)
         holder = Pass(name, number(token), moment(at), worker)
         self._checkpointer.footings.begin(holder)
-        if is_repeat:  # the claim proves only the records that were there when it was granted
+        # This reply is for a retried call, and may have records that were written after the claim.
+        # Those must be checked for loss separately.
+        if is_repeat:
             _footing.note_loaded(self._checkpointer.footings.of(holder), records)
         return Turn(
             holder,
@@ -469,7 +475,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         mine = self._coding.encode(workflow, OUTCOME, value)
         last_seen = "" if seen is None else inbox_number(seen) if seen else 0
         reply = await self._run_checked("finish", turn, mine.marked, last_seen, self._time_to_live)
-        if reply == _UNREAD:  # the turn goes on
+        if reply == _UNREAD:  # the turn has not ended
             raise Unread(workflow)
         self._checkpointer.footings.end(turn.holder)
         if reply == FENCED:
@@ -543,7 +549,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         after: str | None = None,
         waiting: Sequence[Wait] = (),
     ) -> bool:
-        """Restarts the workflow, files, and lets the new iteration wait.
+        """Restarts the workflow, adds records as `file` does, and suspends the new iteration.
 
         Raises: `Fenced`, `NotEncodable`. [FIL-RESTART]
         """
@@ -560,7 +566,10 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         return is_filed
 
     def _note_filed(self, holder: Pass, finished: Mapping[str, object], reply: Reply) -> bool:
-        """Returns whether a script has filed, and then wakes the watchers. Raises: `Fenced`."""
+        """Returns whether a script of `Filer` has written. If so, it wakes those who await results.
+
+        Raises: `Fenced`.
+        """
         if reply == FENCED:
             raise Fenced(holder.workflow, holder.token)
         if reply == _TAKEN:
@@ -640,7 +649,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         return "" if self._retention is None else max(micros(self._retention) // 1000, 1)
 
     async def _run_checked(self, name: str, turn: Turn, *arguments: Argument) -> Reply:
-        """Raises `Fenced` if the server has lost a record that the pass has seen. [CKP-FOOTING]"""
+        """Runs a turn's script, with the check for lost records. Raises: `Fenced`. [CKP-FOOTING]"""
         footing = self._checkpointer.footings.of(turn.holder)
         reply = await self._run_for(name, turn, *arguments, _footing.encoded(footing.marks))
         if reply == LOST:

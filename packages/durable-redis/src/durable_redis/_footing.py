@@ -1,6 +1,8 @@
-"""Sends the marks of a pass with its scripts, and notes the records that they return.
+"""Lets the server check that it still has the records that a pass has seen.
 
-`lua/include/footing.lua` checks the marks. The stamp of a mark is the time of its record.
+A failover can lose the latest writes. So each script of a pass names the pass's latest records, its
+*marks*: each is a key and the time of its record. `Footing` tracks them, and
+`lua/include/footing.lua` checks them.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -18,14 +20,14 @@ _ADDED, _FOUND = 1, 2
 
 
 def encoded(marks: Iterable[tuple[str, str]]) -> str:
-    """Returns the last argument of a script that checks marks."""
+    """Encodes a pass's latest records as the last argument of a script that checks for them."""
     return "".join(starmap("{}\0{}\0".format, marks))
 
 
 async def write(
     footing: Footing, key: str, run_script: Callable[[str], Awaitable[Reply]]
 ) -> Sequence[Reply]:
-    """Runs `record` or `transact` with the marks, and returns its reply. Raises: `Fenced`."""
+    """Runs `record` or `transact` with the check for lost records. Raises: `Fenced`."""
     named, reply = await footing.send(lambda marks: run_script(encoded(marks)))
     if reply == FENCED:
         raise Fenced(footing.holder.workflow, footing.holder.token, key)
@@ -33,14 +35,16 @@ async def write(
         raise footing.lost(key)
     accepted = parts(reply)
     if accepted[0] == _ADDED:
-        footing.wrote(key, named, text(accepted[1]))  # a token could be checked only by a read
+        # The record is identified by its time: to check its token, the server would have to read
+        # it.
+        footing.wrote(key, named, text(accepted[1]))
     elif accepted[0] == _FOUND:
         footing.found(key, text(accepted[1]))
     return accepted
 
 
 def note_loaded(footing: Footing, listed: Reply) -> None:
-    """Marks the last record of a list, which proves the others."""
+    """Notes the last record of a load as the pass's latest. If that survives, so do the others."""
     if listed:
         last = parts(listed)[-1]
         assert isinstance(last, bytes), last

@@ -14,9 +14,10 @@ from durable_redis._connection import Reply
 from durable_redis._schema import Layout, tags_of
 from durable_redis._server import Server, together
 
-# after the namespace's tag: no workflow of format 1 is left under a tag of its own
+# The suffix of a key which says that no workflow of format 1 is left under a hash tag of its own.
 SEARCHED_MARKER = ":layout:searched"
-_PAGES = 10  # of SCAN on each server, at most: opening must not take longer among many keys
+# Pages of SCAN on each server, at most, so that opening stays fast on a server with many keys.
+_PAGES = 10
 _FORMAT_RECORD = f"{FORMAT}\0".encode()
 _ESCAPED = str.maketrans({"%": "%25", "{": "%7B", "}": "%7D"})
 
@@ -51,8 +52,8 @@ class FormatProbe:
 
     async def is_migration_needed(self) -> bool:
         """Returns whether there is data of format 1, or a migration that has not ended."""
-        # Format 1 did not escape its tags. They come first, since a migration that runs meanwhile
-        # empties them.
+        # Format 1 did not escape its hash tags. Those tags are probed first, since a concurrent
+        # migration empties them.
         old_tags = [
             tag
             for tag in tags_of(self.layout.namespace, self.layout.partitions)
@@ -114,7 +115,8 @@ class FormatProbe:
             return True
         if is_complete:
             self.may_hide_workflows = False
-            with suppress(ResponseError):  # without the marker the next store searches again
+            # If the marker cannot be written, the next store merely searches again.
+            with suppress(ResponseError):
                 await self.server.send(
                     "SET", f"{self.layout.tags[0]}{SEARCHED_MARKER}".encode(), ""
                 )
@@ -122,11 +124,11 @@ class FormatProbe:
 
 
 def with_readable_format(coding: RedisCoding, workflow: str, listed: Reply) -> Reply:
-    """Returns a list of records in which the mark of a migration is in this codec's encoding.
+    """Re-encodes the record `life:format`, which a migration adds, with this store's codec.
 
     A process with another codec, such as the CLI, may have migrated the workflow.
     """
-    records = list(cast("Sequence[bytes]", parts(listed)))  # as LRANGE answers
+    records = list(cast("Sequence[bytes]", parts(listed)))  # LRANGE returns a list of bytes
     for place, record in enumerate(records):
         if record.startswith(_FORMAT_RECORD):
             made = record.split(b"\0")[1][1:]

@@ -1,4 +1,8 @@
-"""This store as the keeper of cached workflows: see `lua/include/keepers.lua`."""
+"""Steers the next wakeup of a cached workflow to the worker that has it cached, its *keeper*.
+
+Other workers leave the wakeup to the keeper for a short *grace* period, if the keeper has *room*:
+free slots. See `lua/include/keepers.lua`.
+"""
 
 import asyncio
 from collections.abc import Awaitable
@@ -11,20 +15,23 @@ from durable_core.contract import Pass, Turn
 from durable_redis._schema import Layout
 from durable_redis._server import Server
 
-_STAYS_FULL = 0.01  # seconds without a `begin`, after which all partitions learn of a full keeper
-_GRACE = 0.5  # seconds, as in the script
+# Seconds after which a worker that has no free slot, and has not polled again, tells all
+# partitions.
+_STAYS_FULL = 0.01
+# Seconds for which other workers leave a wakeup to its keeper. The script has the same number.
+_GRACE = 0.5
 
 
 class Keeper:
-    """Remembers what `prefer` has asked for, and says when no wakeup should wait for this store."""
+    """Remembers what `prefer` has asked for, and withdraws it if the worker is full or stops."""
 
     def __init__(self, server: Server, layout: Layout, name: str) -> None:
         self.name: str = name
-        self.partitions: set[int] = set()  # those in which it may have a state
+        self.partitions: set[int] = set()  # the partitions that may know it as a keeper
         self._server, self._layout = server, layout
         self._periods: WeakKeyDictionary[Pass, timedelta] = WeakKeyDictionary()
-        self._soon_due: set[int] = set()  # the partitions in which a grace may be running
-        self._rooms: dict[int, int] = {}  # what each of `partitions` has last learned
+        self._soon_due: set[int] = set()  # the partitions in which a grace period may be running
+        self._rooms: dict[int, int] = {}  # the free slots last reported to each partition
         self._telling: asyncio.TimerHandle | None = None
 
     def __repr__(self) -> str:
@@ -44,7 +51,10 @@ class Keeper:
         return self.name, micros(period)
 
     def note_next_poll(self, partition: int, seconds: float | None) -> None:
-        """Notes a poll that another worker has to make if this one does not. [AFF-GRACE]"""
+        """Notes whether a partition is due soon, so that another worker is woken if this one stops.
+
+        Clauses: [AFF-GRACE]
+        """
         # For what is due already, the script has woken another worker.
         if seconds is not None and 0 < seconds <= _GRACE:
             self._soon_due.add(partition)
@@ -52,15 +62,18 @@ class Keeper:
             self._soon_due.discard(partition)
 
     def note_room(self, partition: int, room: int) -> None:
-        """Notes the room that a poll reports to a partition."""
+        """Notes the number of free slots that a poll reports to a partition."""
         self._rooms[partition] = room
 
     def outdated(self, room: int) -> list[int]:
-        """Returns the partitions that need a poll to learn of its room. [AFF-ROOM]"""
+        """Returns the partitions that have another number of free slots than `room`. [AFF-ROOM]"""
         return [one for one in self.partitions if self._rooms.get(one) != room]
 
     async def wait_for(self, search: Awaitable[list[Turn]], limit: int) -> list[Turn]:
-        """Awaits a search, and steps aside if it is cancelled or fills the worker. [AFF-ABSENT]"""
+        """Awaits a search for work. [AFF-ABSENT]
+
+        If it is cancelled or fills all slots, other workers stop leaving wakeups to this one.
+        """
         self.cancel_timer()
         try:
             turns = await search
@@ -69,14 +82,15 @@ class Keeper:
             self.partitions.clear()
             self._periods.clear()
             raise
-        # Only the partition that gave the turns knows.
+        # Only the partition that gave the turns knows that this worker is full, so tell the others
+        # soon.
         if len(turns) == limit and self._layout.partitions > 1:
             loop = asyncio.get_running_loop()
             self._telling = loop.call_later(_STAYS_FULL, self._step_aside, "full")
         return turns
 
     def cancel_timer(self) -> None:
-        """Does not tell the partitions that it is full: it has room again, or the store closes."""
+        """Cancels the report that this worker is full: it has a free slot, or the store closes."""
         if self._telling is not None:
             self._telling.cancel()
 

@@ -18,7 +18,8 @@ class LimitCleaner:
 
     def __init__(self, server: Server, layout: Layout) -> None:
         self._server, self._layout = server, layout
-        self._last_cleanups = [time.monotonic()] * layout.partitions  # infinite during one
+        # For each partition, when its last cleanup ended, or infinity while one is running.
+        self._last_cleanups = [time.monotonic()] * layout.partitions
 
     def start_if_due(self, partition: int) -> None:
         """Cleans up a partition in the background, if it is time to."""

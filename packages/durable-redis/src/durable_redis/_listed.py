@@ -19,7 +19,7 @@ type Kind = Literal["value", "message", "time", "child"]
 
 
 def listed(now: datetime, one: Sequence[Reply]) -> Listed | None:
-    """Returns a workflow, or `None` where there is nothing of it."""
+    """Decodes a workflow's entry, or returns `None` if the workflow does not exist."""
     (
         workflow,
         records,

@@ -13,7 +13,7 @@ from durable_redis._schema import Layout
 from durable_redis._server import Server
 
 _BATCH = 2_000  # ids whose time one script reads
-_LATEST = 2**53  # after all times, and exact in Lua
+_LATEST = 2**53  # later than any time, and exact as a Lua number
 
 
 async def find_newest(

@@ -9,7 +9,7 @@ from redis.asyncio.connection import AbstractConnection
 
 from durable_redis._connection import Route
 
-# runs a call under a name, until the store is closed
+# Runs a coroutine in a named task, until it ends or the store is closed.
 type Background = Callable[[Coroutine[object, object, None], str], asyncio.Task[None]]
 
 ONLY_NODE = ""
@@ -35,7 +35,7 @@ class Primaries(ABC):
         return [keys[0]]
 
     def is_silent(self, node: str) -> bool:
-        """Whether a poll of this node would only keep its caller from polling the others."""
+        """Whether a node does not answer, so that polling it would only delay the other nodes."""
         return False
 
     async def look_again(self) -> None:
@@ -54,7 +54,7 @@ class OneServer(Primaries):
         self._client = client
 
     def route_to(self, node: str) -> Route:
-        """Leaves the address to redis-py."""
+        """Returns a route with the client's own address and settings."""
         return Route(connection_like(self._client))
 
 

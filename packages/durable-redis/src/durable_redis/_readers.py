@@ -12,8 +12,9 @@ from durable_redis._coding import parts, text
 from durable_redis._connection import Reply
 from durable_redis._server import LISTENING, Server
 
-_OWN_CONNECTIONS = 100  # readers that may block on a connection each
-_SHARED_READ = 0.5  # seconds for which a shared read blocks: a new reader joins the next one
+_OWN_CONNECTIONS = 100  # so many readers may each block on a connection of their own
+# Seconds for which a shared read blocks. A new reader has to wait for the next one.
+_SHARED_READ = 0.5
 # Seconds between two shared reads, for each stream. A read names all streams, so this keeps its
 # share of the CPU the same for any number of them.
 _PAUSE_PER_STREAM = 0.000_1
@@ -39,7 +40,7 @@ class Readers:
         try:
             await self._server.listen(f"reader {number}", {stream: after}, min(seconds, LISTENING))
         except _ERRORS:
-            await sleep(min(seconds, _SHARED_READ))  # the next read raises the error
+            await sleep(min(seconds, _SHARED_READ))  # the caller's next read raises the error
         finally:
             self._idle.append(number)
 
@@ -54,7 +55,7 @@ class SharedRead:
         self._reading: asyncio.Task[None] | None = None
 
     async def wait(self, stream: bytes, after: int, seconds: float) -> None:
-        """Returns as `Readers.wait` does."""
+        """Returns when a stream has an entry after a number, when time is up, or sooner."""
         woken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         readers = self._waiting.setdefault(stream, {})
         readers[woken] = after
@@ -78,7 +79,7 @@ class SharedRead:
                     self._wake(stream, number)
                 await sleep(len(after) * _PAUSE_PER_STREAM)
         except _ERRORS:
-            await sleep(_SHARED_READ)  # the next read of each raises the error
+            await sleep(_SHARED_READ)  # each reader's next read raises the error
         finally:
             for stream in self._waiting:
                 self._wake(stream, float("inf"))

@@ -56,10 +56,14 @@ class RiskCheck:
         await rules.check(self.server, key, await self._read_when_loaded(key))
 
     async def _read_when_loaded(self, key: bytes) -> Mapping[str, str]:
-        """While a server loads its append-only file, INFO says that it has none."""
+        """Returns the fields of INFO, once the server has loaded its data.
+
+        While a server loads its append-only file, INFO says that it has none.
+        """
         fields = await info(self.server, key=key)
         while fields.get("loading") == "1":
-            await self.server.send("EXISTS", key)  # is retried for a limited time, as any call is
+            # Waits for the load: like any call, this is retried for a limited time.
+            await self.server.send("EXISTS", key)
             fields = await info(self.server, key=key)
         return fields
 
@@ -86,7 +90,8 @@ class _Rules:
         fields = await info(server)
         if fields.get("loading") == "1":
             raise BusyLoadingError("the server is loading its data")
-        # A replica refuses the script by itself, and has no file while it copies its primary.
+        # Do not judge a replica: it refuses the script anyway, and has no append-only file while it
+        # copies its primary.
         if fields.get("role") == "slave":
             return False
         await self.check(server, b"", fields)
@@ -144,7 +149,7 @@ def _advise(client: Client, command: str) -> str:
     if isinstance(pool, SentinelConnectionPool):
         line = _command_line(["-h", "HOST", "-p", "PORT"], command)
         return f"{line} for the primary and each replica"
-    settings = cast("Mapping[str, object]", pool.connection_kwargs)  # which redis-py leaves untyped
+    settings = cast("Mapping[str, object]", pool.connection_kwargs)  # redis-py leaves this untyped
     if "path" in settings:
         return _command_line(["-s", settings["path"]], command)
     address = ["-h", settings.get("host", "localhost"), "-p", settings.get("port", 6379)]

@@ -32,11 +32,12 @@ from durable_redis._primaries import ONLY_NODE, Background, Primaries, connectio
 type Address = tuple[str, int]
 
 _INTERVAL = 0.5  # seconds between two questions to a sentinel
-_INTERVAL_IN_SWITCH = 0.05  # the same while calls wait for a failover
-_LONGEST_SWITCH = 5.0  # seconds after which they stop waiting, because the promotion is stuck
-_GRACE = 0.25  # seconds that a call waits for sentinels that it can do without
+_INTERVAL_IN_SWITCH = 0.05  # seconds between two questions while calls wait for a failover
+# Seconds after which calls stop waiting for a failover, because the promotion is stuck.
+_LONGEST_SWITCH = 5.0
+_GRACE = 0.25  # seconds that a call waits for further sentinels to answer
 _FIRST_ANSWER = 2.0  # seconds that `durable doctor` waits for a sentinel
-_OUTDATED = 1.0  # seconds after which a report is too old to write by
+_OUTDATED = 1.0  # seconds after which calls first wait for a newer report
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +73,7 @@ def service_of(client: Redis) -> Service | None:
     pool = client.connection_pool
     if not isinstance(pool, SentinelConnectionPool):
         return None
-    settings = vars(pool)  # which redis-py leaves untyped
+    settings = vars(pool)  # redis-py leaves these attributes untyped
     service = Service(settings["service_name"], settings["sentinel_manager"])
     finders = (
         getattr(pool, "get_master_address", None),
@@ -92,7 +93,7 @@ class Sentinels(Primaries):
         self._client = client
         self._service = service
         self._background = background
-        # the latest of each sentinel: `None` before its first
+        # The latest report or error of each sentinel, or `None` before its first.
         self._answers: dict[_Contact, _Report | Exception | None] = {}
         self._answered = asyncio.Event()
         self._outdated_at = math.inf
@@ -107,14 +108,17 @@ class Sentinels(Primaries):
                 contact = _Contact(sentinel, self._service)
                 self._answers[contact] = None
                 _ = self._background(self._keep_asking(contact), "durable-redis sentinel")
-        # as the pool of a service makes them
+        # The cast holds because a Sentinel pool makes connections of this class.
         made = cast("SentinelManagedConnection", connection_like(self._client))
         route = _RouteToPrimary(made, self._find_primary)
         self._routes.add(route)
         return route
 
     async def node_of(self, key: bytes) -> str:
-        """Waits for news if the event loop has stood still, and then for a failover to end."""
+        """Waits for a fresh report if the last is outdated, and then for any failover to end.
+
+        Reports become outdated when the event loop has been blocked.
+        """
         if self._is_outdated():
             await self._wait_until(lambda: not self._is_outdated(), _GRACE)
             if self._is_outdated():  # no sentinel answers, so later calls need not wait
@@ -141,7 +145,7 @@ class Sentinels(Primaries):
         while True:
             try:
                 self._answers[contact] = await contact.ask()
-            except Exception as error:  # raised to those who need a connection
+            except Exception as error:  # raised later, to callers that need a connection
                 self._answers[contact] = error
             else:
                 self._outdated_at = time.monotonic() + _OUTDATED
@@ -172,7 +176,10 @@ class Sentinels(Primaries):
                 route.cut()
 
     def _latest(self) -> _Report | None:
-        """A sentinel that was stopped or cut off may still report the primary of an older epoch."""
+        """Returns the report with the highest epoch.
+
+        A sentinel that was stopped or cut off may still report the primary of an older epoch.
+        """
         reports = self._reports()
         return max(reports, key=lambda one: (one.epoch, one.is_up, one.is_settled), default=None)
 
@@ -192,7 +199,7 @@ class Sentinels(Primaries):
                     await self._answered.wait()
 
     async def _find_primary(self) -> Address:
-        """Returns the primary's address. The connection that asks has a timeout."""
+        """Returns the primary's address. The caller's connect timeout limits the wait."""
         await self._wait_until(lambda: bool(self._latest()) or self._have_all_answered(), None)
         # All connections share one grace period, because their own timeout may be shorter.
         now = time.monotonic()
@@ -245,11 +252,12 @@ class _Contact:
     """Asks one sentinel about a service, and listens for its failovers."""
 
     def __init__(self, sentinel: Redis, service: Service) -> None:
-        self._made = connection_like(sentinel)  # only once, because it loads the certificates
+        # Created only once, because creating a connection loads the certificates.
+        self._made = connection_like(sentinel)
         self._made_to_listen = connection_like(sentinel)
         settings = cast(
             "Mapping[str, object]", sentinel.connection_pool.connection_kwargs
-        )  # untyped
+        )  # redis-py leaves this untyped
         self.address = f"{settings.get('host')}:{settings.get('port')}"
         self._service = service
         self._connection: SharedConnection | None = None
@@ -276,7 +284,7 @@ class _Contact:
         )
 
     async def wait_for_failover(self, seconds: float) -> None:
-        """Waits until the sentinel has announced one since the last question, or for a time."""
+        """Waits at most `seconds` for the sentinel to announce a failover."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._failover_began.wait()
@@ -299,13 +307,14 @@ class _Contact:
         name = self._service.name
         if not self._may_only_list:
             try:
-                # in this order, the address is never older than the epoch
+                # Asked in this order, the address is never older than the epoch.
                 state = _fields(await self._send("MASTER", name))
                 address = await self._send("GET-MASTER-ADDR-BY-NAME", name)
-                return state, cast("Sequence[bytes]", address)  # as that command replies
-            except NoPermissionError:  # an ACL for redis-py, which only needs SENTINEL MASTERS
+                return state, cast("Sequence[bytes]", address)  # the reply is a host and a port
+            # An ACL that was written for redis-py may allow only SENTINEL MASTERS.
+            except NoPermissionError:
                 self._may_only_list = True
-        services = cast("Sequence[Reply]", await self._send("MASTERS"))  # as that command replies
+        services = cast("Sequence[Reply]", await self._send("MASTERS"))  # the reply is a list
         for state in map(_fields, services):
             if state[b"name"] == name.encode():
                 return state, (state[b"ip"], state[b"port"])
@@ -318,7 +327,9 @@ class _Contact:
         return await self._connection.send(packed("SENTINEL", *command))
 
     async def aclose(self) -> None:
-        await self._stop_listening()  # by itself, it would not notice that the machine is lost
+        # The subscription is closed too: it only listens, so it would not notice that the machine
+        # is lost.
+        await self._stop_listening()
         if self._connection is not None:
             await self._connection.aclose()
 

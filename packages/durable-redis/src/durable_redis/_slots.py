@@ -90,7 +90,10 @@ async def usage(server: Server, layout: Layout, holder: Pass, slot: Slot) -> Usa
 async def left_of_held(
     server: Server, layout: Layout, held: Reply
 ) -> dict[tuple[bytes, bytes], int]:
-    """Returns the microseconds left of slots that end with a pass, by slot and score."""
+    """Returns the microseconds until each slot expires that ends with its pass's claim.
+
+    The keys are the slot's member and its score.
+    """
     listed = [_bytes(part) for part in parts(held)]
     places = list(zip(listed[::2], listed[1::2], strict=True))
     passes = [(holder_of(place)[0], -_score(score)) for place, score in places]
@@ -134,7 +137,10 @@ def place(holder: Pass, step: str) -> str:
 
 
 def _member(holder: Pass, slot: Slot) -> str:
-    """A slot that expires by time is not replaced by that of a later pass."""
+    """Returns the slot's member in the limit's set.
+
+    That of a slot with `keep` includes the token, so that a later pass does not replace it.
+    """
     if slot.keep is None:
         return place(holder, slot.step)
     return _kept_member(KeptSlot(holder.workflow, slot.step, holder.token))

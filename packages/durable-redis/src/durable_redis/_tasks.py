@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 
 
 async def shielded[T](work: asyncio.Future[T]) -> T:
-    """Is `asyncio.shield`, but logs no error that comes after the caller has left."""
+    """Like `asyncio.shield`, but logs no error that comes after the caller was cancelled."""
     if not work.done():
         try:
             await asyncio.wait((work,))

@@ -20,9 +20,9 @@ ENCODE = (
 _FALSE = ("false", "f", "no", "n", "off", "0")
 _TRUE = ("true", "t", "yes", "y", "on", "1")
 _MAY_BE_EMPTY = ("username", "password", "sentinel_username", "sentinel_password", "ssl_password")
-# redis-py reads `off` as true in these
+# For these switches, redis-py reads `off` as true.
 _PARSED_SWITCHES = ("socket_keepalive", "retry_on_timeout", "ssl_check_hostname")
-# and any text in these, which are off by default
+# For these switches, which are off by default, redis-py reads any text as true.
 _UNPARSED_SWITCHES = ("decode_responses", "read_from_replicas", "ssl", "ssl_validate_ocsp")
 _CERTIFICATES = {"cert_required": "required", "cert_optional": "optional", "cert_none": "none"}
 _ADDRESS_AFTER_AT = re.compile(r"@[\w.:,\[\]-]*(?::\d+(?:[/?,]|$)|/\d+(?:[?&]|$))")
@@ -93,7 +93,8 @@ def read_url(text: str) -> Url:
     _check_tls(url, values)
     if url.scheme != "unix":
         _check_database(url, values.get("db"))
-    has_tls = url.scheme.startswith("rediss")  # beside which `ssl=true` says nothing more
+    # With this scheme `ssl=true` is redundant, so it is dropped.
+    has_tls = url.scheme.startswith("rediss")
     needed = (one for one in url.parameters if not (has_tls and name_of(one) == "ssl"))
     translated = map(_translate, needed)
     return replace(url, parameters=[one for one in translated if one])
@@ -105,13 +106,17 @@ def name_of(parameter: str) -> str:
 
 
 def _split(text: str) -> SplitResult | None:
-    """Gives `urlsplit` one host at a time: what it makes of brackets in a list varies by Python."""
+    """Splits a URL, or returns `None` if it is invalid.
+
+    `urlsplit` gets one host at a time, because its handling of brackets in a list of hosts differs
+    between Python versions.
+    """
     scheme, _, rest = text.partition("://")
     netloc = re.split(r"[/?#]", rest, maxsplit=1)[0]
     login, at, hosts = netloc.rpartition("@")
     with suppress(ValueError):
         parts = urlsplit(f"{scheme}://host{rest.removeprefix(netloc)}")._replace(netloc=netloc)
-        (netloc + parts.query).encode()  # it may have a byte that is not UTF-8
+        (netloc + parts.query).encode()  # raises for a byte that is not UTF-8
         for host in hosts.split(","):
             urlsplit(f"//{host.strip()}")
             urlsplit(f"//{login}{at}{host.strip()}")
@@ -144,10 +149,10 @@ def _has_two_passwords(url: Url) -> bool:
 
 
 def _has_address(url: Url) -> bool:
-    """Returns whether the path has an `@` that is followed by a URL's end of this scheme."""
-    if url.scheme == "unix":  # the name of a socket may have one
+    """Returns whether the path has an `@` followed by what looks like the real address."""
+    if url.scheme == "unix":  # a socket's path may contain an `@`
         return "@/" in url.path
-    if url.scheme.endswith("+sentinel"):  # and so may that of a primary
+    if url.scheme.endswith("+sentinel"):  # a primary's name may contain an `@`
         return re.search(r"@[^@/]*(?::|/(?!\d*/?$))", url.path) is not None
     return "@" in url.path
 
@@ -165,7 +170,7 @@ def _check_hosts(url: Url) -> None:
 
 
 class _BadPort(Misconfigured, ValueError):
-    """Also a `ValueError`, as redis-py raises it."""
+    """An invalid port. It is also a `ValueError`, as redis-py would raise."""
 
 
 def _has_valid_port(host: str) -> bool:
@@ -246,7 +251,9 @@ def _check_tls(url: Url, values: Mapping[str, str]) -> None:
     if url.scheme == "redis+sentinel":
         is_for_sentinels = values.get("sentinel_ssl", "false").lower() not in _FALSE
         is_ignored = has_switch or (has_options and not is_for_sentinels)
-    else:  # a cluster obeys `ssl=true`, and for one node redis-py refuses both itself
+    # A cluster's client obeys `ssl=true`. For a single node, redis-py itself refuses the ssl
+    # parameters.
+    else:
         is_ignored = url.scheme == "redis+cluster" and has_options and not has_switch
     if is_ignored:
         raise Misconfigured(
@@ -257,7 +264,8 @@ def _check_tls(url: Url, values: Mapping[str, str]) -> None:
 
 def _check_database(url: Url, in_query: str | None) -> None:
     in_path = unquote(url.path).strip("/")
-    is_sentinel = url.scheme.endswith("+sentinel")  # whose path is checked with its form
+    # The form of a Sentinel URL's path is checked in `_open`.
+    is_sentinel = url.scheme.endswith("+sentinel")
     if is_sentinel:
         in_path = in_path.partition("/")[2]
     if not in_path or in_path == in_query:
@@ -270,7 +278,7 @@ def _check_database(url: Url, in_query: str | None) -> None:
     if not in_path.isdecimal() and not is_sentinel:
         used = 0
         with suppress(ValueError):
-            used = int(in_path.replace("/", ""))  # as redis-py does
+            used = int(in_path.replace("/", ""))  # the database that redis-py would choose
         raise Misconfigured(
             "the path of the Redis URL is not the number of a database: check for a variable that "
             f"was not expanded. If this URL has been in use, its workflows are in database {used}: "
@@ -282,7 +290,8 @@ def _translate(parameter: str) -> str | None:
     """Returns a parameter as redis-py understands it, or `None` if it asks for the default."""
     name = name_of(parameter)
     value = unquote_plus(parameter.partition("=")[2]).lower().removeprefix("ssl.")
-    if name == "ssl_cert_reqs" and value in _CERTIFICATES:  # as Celery spells them
+    # Celery's spelling, such as CERT_REQUIRED
+    if name == "ssl_cert_reqs" and value in _CERTIFICATES:
         return f"{name}={_CERTIFICATES[value]}"
     if name in _PARSED_SWITCHES and value in _FALSE:
         return f"{name}=false"

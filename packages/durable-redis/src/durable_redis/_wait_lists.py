@@ -26,7 +26,9 @@ from durable_redis._connection import Argument, Reply
 from durable_redis._schema import Layout
 from durable_redis._server import Server, together
 
-_WAITING_IN = "q:"  # before the name of a wait list: a field of the claim, see `mark_waiting.lua`
+# The prefix of a claim's field that names a wait list which the workflow is on: see
+# `mark_waiting.lua`.
+_WAITING_IN = "q:"
 
 
 class Vacancy(NamedTuple):
@@ -132,7 +134,7 @@ class RedisWaitLists:
         }
 
     async def _take_all(self, holder: Pass, slots: Sequence[Slot]) -> bool:
-        """Takes the slots, or none if another was faster."""
+        """Takes all the slots, or none if another workflow has taken one first."""
         taken = list[Slot]()
         for slot in sorted(slots, key=lambda slot: slot.keep is not None):
             if await _slots.take(self._server, self._layout, holder, slot):
@@ -145,7 +147,7 @@ class RedisWaitLists:
     async def _advance(
         self, holder: Pass, slots: Sequence[Slot], patience: timedelta, leaving: str = ""
     ) -> None:
-        """Wakes those for whom there is a slot, and sets the timer of the next. [LIM-GONE]"""
+        """Wakes a waiter for each free slot, and sets a timer for the next waiter. [LIM-GONE]"""
         keys = self._layout.of_waiters(slots[0].name)
         times = micros(patience), micros(WAKE_SLACK), micros(patience) * FORGOTTEN_AFTER
         while True:
@@ -160,7 +162,7 @@ class RedisWaitLists:
                 return
 
     async def _wake(self, patience: timedelta, *waiter: Reply) -> tuple[Argument, ...]:
-        """Wakes a waiter as `advance` gave it, and returns what `woken` has to know."""
+        """Wakes a waiter that the script `advance` chose. Returns the arguments for `woken`."""
         workflow, queue, state, asks, has_slot = map(text, waiter)
         ahead = micros(patience) if has_slot else 0
         keys = self._layout.of(workflow)

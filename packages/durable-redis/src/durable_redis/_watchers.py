@@ -14,10 +14,12 @@ from durable_redis._server import Server
 
 type Result = Finished[object] | Failed | None
 
-_POLL = 1.0  # seconds after which a poll finds the ends that nobody has announced
-_PAUSE = 0.02  # seconds after a poll that found only the ends that other processes watch
-_KEYS_LAST = 10_000  # milliseconds after the last poll
-_FEWEST_NAMES, _MOST_NAMES = 100, 10_000  # that one poll may return
+_POLL = 1.0  # seconds between polls, which find ended workflows that were not announced
+# Seconds to pause after a poll that found no ended workflow that this process watches.
+_PAUSE = 0.02
+# The server's keys for watchers expire so many milliseconds after the last poll.
+_KEYS_LAST = 10_000
+_FEWEST_NAMES, _MOST_NAMES = 100, 10_000  # bounds for the number of ids that one poll may return
 
 
 class Watchers:
@@ -49,7 +51,7 @@ class Watchers:
     async def read(self, workflow: str) -> Result:
         """Reads the result of a workflow. A `watch` that follows does not have to read it again."""
         self._server.check_home()
-        # before the read, so that no end after it is missed
+        # Subscribe before the read, so that an end just after the read is not missed.
         ended: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         self._subscribed.setdefault(workflow, set()).add(ended)
         try:
@@ -67,7 +69,8 @@ class Watchers:
     async def watch(self, workflow: str, seconds: float) -> None:
         """Returns when a workflow has a result, or after so many seconds."""
         self._server.check_home()
-        loop = asyncio.get_running_loop()  # whose clock freezegun can leave running
+        # Time is measured by the event loop, whose clock freezegun can leave running.
+        loop = asyncio.get_running_loop()
         deadline = loop.time() + seconds
         while (left := deadline - loop.time()) > 0:
             if self._kept is not None and self._kept[0] == workflow and not self._kept[1].done():
@@ -123,7 +126,7 @@ class Watchers:
                     await sleep(_PAUSE)
                 await self._listen(text(last_entry))
                 self._drop_kept()
-        finally:  # after an error each watcher reads by itself, and gets the error if it lasts
+        finally:  # After an error each watcher reads by itself, and gets the error if it persists.
             self._notify_all(self._subscribed)
 
     def _notify_all(self, workflows: Iterable[str]) -> None:
@@ -136,7 +139,7 @@ class Watchers:
         try:
             await self._server.listen(f"ends of {self._partition}", {ends: last_entry}, _POLL)
         except RedisError, RedisClusterException, OSError:
-            await sleep(_POLL)  # the poll raises the error if it lasts
+            await sleep(_POLL)  # the next poll raises the error if it persists
 
 
 def _settle(ended: asyncio.Future[bool], has_finished: bool) -> None:

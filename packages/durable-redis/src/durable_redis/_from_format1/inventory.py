@@ -15,14 +15,15 @@ from durable_redis._schema import Layout
 
 _KEY = re.compile(rb"(\{[^}]*\})(.*)", re.DOTALL)
 _OF_WORKFLOW = re.compile(r":([rcal]):(.+)", re.DOTALL)
-_OF_QUEUE = re.compile(r":q:(.+):([zdxsl])", re.DOTALL)  # notifications alone make no queue
+# A queue's keys, except its notification list, which alone does not show that a queue exists.
+_OF_QUEUE = re.compile(r":q:(.+):([zdxsl])", re.DOTALL)
 
 
 @dataclass(frozen=True)
 class OldWorkflow:
-    """The keys of a workflow.
+    """The keys of a workflow in format 1.
 
-    With `may_be_shared` they may be another namespace's, and are copied instead of moved.
+    With `may_be_shared` they may belong to another namespace, and are copied instead of moved.
     """
 
     workflow: str
@@ -41,13 +42,13 @@ class OldQueue:
     tag: str
 
     def key(self, part: str) -> bytes:
-        """Returns one of its keys."""
+        """Returns the queue's key with a suffix."""
         return f"{self.tag}:q:{self.name}:{part}".encode()
 
 
 @dataclass(frozen=True)
 class ApplicationKey:
-    """A key that `hash_key` gave, and the one that it gives for the same data in format 2."""
+    """A key of the application: its name from `hash_key` in format 1, and its name in format 2."""
 
     source: bytes
     target: bytes

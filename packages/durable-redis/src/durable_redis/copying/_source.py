@@ -32,7 +32,7 @@ type _Page = dict[str, int]  # members of a sorted set, with their scores
 
 _PAGE = 1_000
 _PAUSED = b"\0p"
-_FIRST_ATTEMPT = b"|1|0|0||"  # the state of a wakeup that has none
+_FIRST_ATTEMPT = b"|1|0|0||"  # the default for a wakeup without a stored state
 
 
 class Source:
@@ -56,7 +56,8 @@ class Source:
         async with aclosing(self._workflows(partition)) as pages:
             async for page in pages:
                 if rows := sum(len(some) for one in page for some in one.rows().values()):
-                    return workflows + workflows * rows // len(page)  # with a wakeup for each
+                    # assumes one wakeup for each workflow
+                    return workflows + workflows * rows // len(page)
         return 0
 
     async def read(self) -> AsyncGenerator[Batch]:
@@ -91,7 +92,10 @@ class Source:
             after = f"({page[-1].id}".encode()
 
     async def _with_all_notes(self, exported: Reply) -> StoredWorkflow:
-        """A busy workflow has more ids of messages than one script should read."""
+        """Returns an exported workflow, after reading the rest of its fields page by page.
+
+        A busy workflow has more message ids than one script should read.
+        """
         name, records, first_notes, *others, cursor = parts(exported)
         notes = list(parts(first_notes))
         while cursor != b"0":
@@ -102,7 +106,7 @@ class Source:
 
     async def _rows_of(self, key: _keys.Key) -> AsyncGenerator[Rows]:
         if key.kind == "q:*:x":
-            # Each partition has the pause, and the first one stands for all.
+            # Every partition stores that a queue is paused, so only the first one is copied.
             is_first = key.whole in self._layout.of_queue(0, key.name)
             if is_first and await self._server.read("HEXISTS", key.whole, _PAUSED):
                 yield {"paused": [(key.name,)]}
@@ -139,7 +143,8 @@ class Source:
         records, _, claim = self._layout.of(workflow, 3)
         _, states = self._layout.of_waiters(name)
         state = await self._server.read("HGET", states, workflow)
-        if state is None:  # it has just left, which the second reading notices
+        # The waiter has just left. The copy's second read of the source notices that.
+        if state is None:
             return {}
         since, asks, queue = text(state).split("|", 2)
         position = optional_number(await self._server.read("HGET", claim, "k"))

@@ -24,7 +24,9 @@ _LATEST = micros_at(datetime.max.replace(tzinfo=UTC))
 AHEAD = b"\0a"
 _MESSAGES, _GONE, _LAST, _TAGGED = b"\0n", b"\0g", b"\0l", b"\0#"
 _SENT = b"\0s"
-_SENT_ONCE = _SENT + b"o"  # the other fields are the store's own, for retries and checks
+# The fields of senders' `once` ids. Others with `_SENT` are the store's own, for retries and
+# checks.
+_SENT_ONCE = _SENT + b"o"
 _KNOWN_NOTES = {AHEAD, _MESSAGES, _GONE, _LAST, _TAGGED, b"\0f", b"\0z", b"\0d"}
 _KNOWN_IN_CLAIM = set(b"t l u a n g o p b z e w q k kd h x dn dc rn".split())
 
@@ -36,7 +38,7 @@ class StoredWorkflow:
         name, records, notes, claim, entries, tags, moved, pending, expires = parts(reply)
         self.id = text(name)
         self.expires = bool(expires)
-        self._records = cast("list[bytes]", records)  # as LRANGE replies
+        self._records = cast("list[bytes]", records)  # LRANGE returns a list of bytes
         self._notes = _fields(notes)
         self._claim = _fields(claim)
         self._entries = parts(entries)
@@ -53,7 +55,10 @@ class StoredWorkflow:
         }
 
     def rows(self) -> Rows:
-        """Raises: `Misconfigured` for a torn step, `SchemaMismatch` for an unknown field."""
+        """Returns the workflow's rows, by kind.
+
+        Raises: `Misconfigured` for a torn step, `SchemaMismatch` for an unknown field.
+        """
         self._check_fields()
         return {
             "record": list(self._record_rows()),
@@ -83,9 +88,13 @@ class StoredWorkflow:
             yield self.id, position, key, value, *made, self._senders.get(key)
 
     def _sent_rows(self) -> Iterator[Row]:
-        """A restart has removed these messages, at the time of the last write or earlier."""
+        """Yields the ids of the messages that a restart has removed, and the highest inbox key.
+
+        Redis does not store when each was removed, so they get the time of the last write.
+        """
         if _GONE in self._notes and _MESSAGES in self._notes:
-            last = self._notes[_MESSAGES].removesuffix(b".0")  # as the migration writes it
+            # the migration from format 1 appends ".0"
+            last = self._notes[_MESSAGES].removesuffix(b".0")
             yield self.id, "", inbox_key(int(last)), None
             for key, once in self._senders.items():
                 if key not in self._keys:
@@ -135,7 +144,7 @@ class StoredWorkflow:
 
 
 def _fields(reply: Reply) -> dict[bytes, bytes]:
-    words = cast("list[bytes]", reply)  # as HGETALL replies in a script
+    words = cast("list[bytes]", reply)  # in a script, HGETALL returns a flat list
     return dict(zip(words[::2], words[1::2], strict=True))
 
 
