@@ -14,7 +14,7 @@ _AS_EFFECTIVE_USER = os.access in os.supports_effective_ids
 
 
 class Stamp(NamedTuple):
-    """What differs after a write to a file."""
+    """A file's inode, size and modification time. A write to the file changes them."""
 
     inode: int
     size: int
@@ -30,7 +30,10 @@ def may_write(path: str) -> bool:
 
 
 def at_rest(path: str) -> Stamp | None:
-    """Returns the stamp of a database that is whole without a log and that no writer has open."""
+    """Returns a database's `Stamp` if it is *at rest*, or else `None`.
+
+    At rest, no writer has it open, and all of its data is in the file itself, not in a log.
+    """
     has_log = os.path.exists(path + "-wal") and os.path.exists(path + "-shm")
     if has_log or size(path + "-wal") or size(path + "-journal"):
         return None
@@ -42,9 +45,10 @@ def at_rest(path: str) -> Stamp | None:
 
 
 def read_only_options(path: str, stamp: Stamp | None) -> str:
-    """Returns the URI options with which SQLite reads a database, and makes no file.
+    """Returns the URI options with which SQLite reads a database without creating any file.
 
-    A database at rest is read without locks, so each read has to check its stamp.
+    With a `stamp`, the database is read without locks, so each read has to check that the file has
+    not changed.
 
     Raises: `Misconfigured`.
     """

@@ -17,7 +17,7 @@ class Borrowed:
     def __init__(self, driver: object, *, of_orm: bool = False) -> None:
         self._in_its_thread: Callable[[Callable[[], object]], Awaitable[object]] | None = None
         if package_of(driver) == "aiosqlite":
-            # it has no public way to run a function on its connection
+            # aiosqlite has no public way to run a function in its connection's thread.
             self._in_its_thread = getattr(driver, "_execute", None)
             driver = getattr(driver, "_conn", driver)
         if not isinstance(driver, sqlite3.Connection):
@@ -37,7 +37,7 @@ class Borrowed:
         """Calls a function in the connection's thread."""
         if self._in_its_thread is None:
             return self.with_plain_text(call)
-        # the result of `call`
+        # The cast holds because aiosqlite returns the result of `call`.
         return cast("T", await self._in_its_thread(lambda: self.with_plain_text(call)))
 
     async def close(self) -> None:
@@ -48,7 +48,7 @@ class Borrowed:
             await self._in_its_thread(self.connection.close)
 
     def with_plain_text[T](self, call: Callable[[], T]) -> T:
-        """Calls a function here, while the connection returns text as `str`."""
+        """Calls a function in the current thread, with the connection's `text_factory` as `str`."""
         factory = self.connection.text_factory
         self.connection.text_factory = str
         try:
@@ -57,9 +57,9 @@ class Borrowed:
             self.connection.text_factory = factory
 
     def need_transaction(self) -> None:
-        """Refuses a connection without a transaction.
+        """Refuses a connection without an open transaction, or begins one for an ORM.
 
-        Beneath an ORM the driver would begin one with the first write, so this does.
+        Under an ORM, the driver would begin the transaction with the first write anyway.
         """
         connection = self.connection
         if connection.in_transaction:

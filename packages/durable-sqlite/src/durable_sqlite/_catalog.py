@@ -13,7 +13,7 @@ from durable_sqlite import _claims, _keepers, _records, _sql
 from durable_sqlite._transaction import Tx, moment_or_none
 
 _PART = 200  # workflows that are discarded in one commit
-_SPARE = 100  # due wakeups that are read in case their workflows are claimed or have finished
+_SPARE = 100  # extra due wakeups to read, since some workflows may be running or finished
 _MINUTE = 60_000_000
 LATELY = 5 * _MINUTE
 STATES: tuple[State, ...] = get_args(State)
@@ -92,7 +92,7 @@ def recent(tx: Tx, own: str, before: Place, limit: int) -> list[Listed]:
             values = {"moved": before[0], "workflow": before[1], "limit": limit}
             rows: list[Place] = tx.execute(_sql.RECENT, values).fetchall()
             listed = (find(tx, workflow, own) for _, workflow in rows)
-            # of an id without records only a claim may be left
+            # A workflow may have a claim and nothing else, and is then not listed.
             found += [one for one in listed if one is not None]
             if len(rows) < limit:
                 break

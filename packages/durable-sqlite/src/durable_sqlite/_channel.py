@@ -17,7 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 _ADDRESSES = 64 if sys.platform == "linux" else 0  # a listener takes the first that is free
-_GAP = 4  # after so many free addresses in a row, no more listeners are expected
+_GAP = 4  # the search for listeners stops after so many free addresses in a row
 _SEARCH_EVERY = 0.1  # seconds between two searches for new listeners, at least
 _BACKLOG = 1_000  # notifications that are read at once, at most
 
@@ -28,12 +28,14 @@ class Channel:
     def __init__(self, path: str, topic: str) -> None:
         self._prefix = f"\0durable-sqlite/{zlib.crc32(os.fsencode(path)):08x}/{topic}/"
         self._sockets: dict[int, socket.socket] = {}  # by the number of their address
-        self._own: int | None = None  # the one that is bound; the others are connected
-        self._last = -1  # the listener that `notify_one` has chosen
-        self._visited = b""  # the listeners that the last notifications have all been at
+        # The number of the address on which this store listens. The other sockets are for sending.
+        self._own: int | None = None
+        self._last = -1  # the listener that `notify_one` chose last
+        # The listeners that have already received, and passed on, the latest notifications.
+        self._visited = b""
         self._lock = threading.Lock()
         self._next_search = 0.0
-        self._loop: asyncio.AbstractEventLoop | None = None  # while it listens
+        self._loop: asyncio.AbstractEventLoop | None = None  # set while this channel listens
         weakref.finalize(self, _close_all, self._sockets).atexit = False
 
     def __repr__(self) -> str:
@@ -50,7 +52,7 @@ class Channel:
         with self._lock:
             if self._own is not None:
                 visited += bytes((self._own,))
-            for _ in range(2):  # once more if the listeners have changed
+            for _ in range(2):  # a second round, if the listeners have changed
                 listeners = sorted(self._listeners().difference(visited))
                 later = bisect_right(listeners, self._last)
                 for number in listeners[later:] + listeners[:later]:
@@ -77,7 +79,7 @@ class Channel:
         try:
             self._sockets[number].send(datagram)
         except BlockingIOError:
-            return False  # it has notifications that it has not read yet
+            return False  # the listener's buffer is full of unread notifications
         except OSError:
             self._sockets.pop(number).close()
             self._next_search = 0.0
@@ -85,7 +87,7 @@ class Channel:
         return True
 
     def listen(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
-        """Calls back after notifications, also for those that came since `stop_listening`."""
+        """Calls `callback` after each notification, including those since `stop_listening`."""
         if self._loop is loop:
             return
         self._loop = loop
@@ -132,15 +134,16 @@ class Channel:
         opened = self._attached(number, bind=bind)
         if opened is None:
             return False
-        if stale := self._sockets.get(number):  # to a listener that has gone
+        if stale := self._sockets.get(number):  # an old connection to a listener that has gone
             stale.close()
         self._sockets[number] = opened
         return True
 
     def _attached(self, number: int, *, bind: bool) -> socket.socket | None:
-        """Returns a socket that is bound or connected to an address, if that works.
+        """Returns a socket that is bound or connected to an address, or `None` on failure.
 
-        Sandboxes and test tools refuse sockets with exceptions of their own.
+        Any exception counts, because sandboxes and test tools refuse sockets with their own
+        classes.
         """
         try:
             opened = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)

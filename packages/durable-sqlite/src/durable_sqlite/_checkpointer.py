@@ -162,7 +162,9 @@ class SqliteCheckpointer:
         token = holder.token
         try:
             stored = await self.connection.alone(self._transact, workflow, token, key, effect_)
-        except Exception as error:  # unlike a cancellation, it comes after the transaction's end
+        # Unlike a cancellation, an error arrives only after the transaction has ended, so its
+        # outcome is known.
+        except Exception as error:
             vars(error)["durable_decided"] = True  # [CKP-TRANSACT-DECIDED]
             raise
         return self.coding.decode(workflow, key, stored)

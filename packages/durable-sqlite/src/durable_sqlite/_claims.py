@@ -1,6 +1,6 @@
 """The claim of a workflow, inside an open transaction.
 
-A refusal comes before anything is written.
+A function that refuses a call does so before it writes anything.
 """
 
 from typing import NamedTuple
@@ -27,7 +27,7 @@ class Claim(NamedTuple):
     listed: int
 
     def lapses(self) -> int:
-        """Returns when it expires without another heartbeat. [CKP-CLAIM-LAPSE]"""
+        """Returns when the claim expires without another heartbeat. [CKP-CLAIM-LAPSE]"""
         return min(self.seen + self.alive, self.until)
 
 
@@ -47,7 +47,7 @@ class PassReport(NamedTuple):
 
 
 def find(tx: Tx, workflow: str) -> Claim | None:
-    """Returns the claim, whoever has it."""
+    """Returns the workflow's claim, whichever pass holds it, or `None`."""
     rows = tx.execute(_sql.CLAIM_ROW, (workflow,)).fetchall()
     return Claim._make(rows[0]) if rows else None
 
@@ -68,7 +68,7 @@ def live_until(tx: Tx, workflow: str) -> int | None:
     if claim is None or not claim.held or tx.alive.is_dead(claim.process):
         return None
     ahead = claim.seen - tx.now
-    if ahead > 0:  # the clock was set back since: count the lease from now
+    if ahead > 0:  # The clock was set back after the last heartbeat, so count the lease from now.
         claim = claim._replace(seen=tx.now, until=claim.until - ahead)
         tx.execute(_sql.KEEP, (claim.until, claim.alive, claim.seen, workflow))
     lapses = claim.lapses()
@@ -118,8 +118,8 @@ def claim(tx: Tx, workflow: str, budget: int, alive: int, worker: str) -> tuple[
         return None
     (token,) = numbers(tx, 1)
     if budget == 1:
-        # A claim of one microsecond has expired before its commit. But a list that has read the
-        # clock just before would show it as running, so let it end at time zero.
+        # A claim of one microsecond has expired before its commit. But a listing that read the
+        # clock just before would show the workflow as running, so the claim ends at time zero.
         budget = -tx.now
     grant(tx, workflow, token, budget, alive, worker)
     return token, tx.now

@@ -1,7 +1,7 @@
 """Reports a store's clock that is far ahead of the machine's.
 
-The clock is never moved back: a corrected machine's clock looks like one that was wrongly set back,
-and following that one would repeat steps.
+The store's clock is never moved back, because that would repeat steps if the machine's clock was
+set back by mistake. A correction of the machine's clock looks the same as such a mistake.
 """
 
 import logging
@@ -24,7 +24,7 @@ class LeadWarning:
         self._has_warned = False
 
     def check(self) -> None:
-        """Compares the clocks."""
+        """Warns if the store's clock has just got over an hour ahead of the machine's."""
         lead = self._clock.read() - _transaction.clock()
         if lead > _HOUR and not self._has_warned:
             log.warning("%s", _explain("the store's clock", lead))
@@ -32,7 +32,7 @@ class LeadWarning:
 
 
 def check_clock(tx: Tx) -> tuple[Literal["warning", "bad"], str] | None:
-    """Returns the doctor's finding. Another process may have a lead that this one lacks."""
+    """Returns a finding for `durable doctor` if this or another process's clock is ahead."""
     tx.tick()
     machine = _transaction.clock()
     if tx.now - machine > _HOUR:

@@ -18,8 +18,8 @@ class SqliteCoding(Coding[Stored]):
     """Encodes for the file, and decodes what is in it."""
 
     def __init__(self, codec: SqliteCodec | None) -> None:
-        # What is decoded was encoded by the same codec, or by another that the
-        # application replaced: then decoding refuses it.
+        # The cast holds because a value is decoded by the codec that encoded it. If the application
+        # has replaced the codec, decoding refuses the value.
         super().__init__(cast("CheckpointCodec[Stored] | None", codec), str, bytes)
         self.capacity: int | None = _longest_row() - _BESIDE_VALUE
 

@@ -20,11 +20,13 @@ from durable_sqlite._open_files import FileLost, OpenFiles, StoreFile
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Changes, Clock, Tx
 
-# after these the connection is opened again
+# After an error with one of these codes, the connection is opened again.
 _SUSPECT = codes("READONLY IOERR CORRUPT CANTOPEN PROTOCOL NOTADB NOMEM")
 _LONG_LOG = 32 << 20  # bytes; above this size the log is truncated, which waits for readers
-_COMMITS = 32  # between two checks of the size of the log
-_FOR_READERS = 1.0  # seconds to wait for them at most, and a tenth of the time
+_COMMITS = 32  # commits between two checks of the log's size
+# Truncating the log waits at most so many seconds for readers. After a timeout it does not wait
+# again for ten times as long.
+_FOR_READERS = 1.0
 _FORKED_DURING_WRITE = (
     "database is locked, and stays so in this process, because it was forked during a write. Fork "
     "outside transactional steps and keep those short, or start processes with `spawn`"
@@ -45,10 +47,10 @@ class Database:
         self._options = options
         self._clock, self._alive, self._writes = clock, Alive(store_file.path), writes
         self._tx: Tx | None = None
-        self._files: OpenFiles  # these three belong to the connection: see `_connect`
+        self._files: OpenFiles  # `_connect` sets these three for each connection.
         self._process: int
         self._is_writable: bool
-        self._stamp: _access.Stamp | None = None  # see `OpenFile`
+        self._stamp: _access.Stamp | None = None  # set while the file is read without locks
         self._commits = 0
         self._no_waiting_before = 0.0
         # when the next transaction was requested, by the monotonic clock
@@ -78,7 +80,7 @@ class Database:
         return tx
 
     def _is_outdated(self) -> bool:
-        """Returns whether it reads without locks, and a writer has come since it was opened."""
+        """Returns whether the connection reads without locks, and the file has changed."""
         return self._stamp is not None and _access.at_rest(self.path) != self._stamp
 
     def until(self, due: int) -> float:
@@ -121,7 +123,7 @@ class Database:
         """
         if self._tx is None:
             with self._gate:
-                self._opened()  # which has retries of its own
+                self._opened()  # opening has its own retries
         waited = 0.0 if self.asked is None else time.monotonic() - self.asked
         self.asked = None
         try:
@@ -134,14 +136,16 @@ class Database:
         return tx
 
     def _begin(self) -> Tx:
-        """Tries once, and on success stays in the gate until `__exit__`.
+        """Tries once to begin a transaction. On success it holds `_gate` until `__exit__`.
 
-        So a fork can pass between two tries: its thread may be the one that has the write lock.
+        The gate is released between two tries, so that a fork can proceed: the forking thread may
+        be the one that holds the write lock.
         """
         self._gate.__enter__()
         try:
             tx = self._opened()
-            if self._files.lost:  # before a step's function runs in vain
+            # Fail now, so that a step's function does not run when its commit must fail.
+            if self._files.lost:
                 raise FileLost(self._files.lost)
             tx.execute(_sql.BEGIN)
         except BaseException:
@@ -156,21 +160,23 @@ class Database:
         trace: TracebackType | None,
     ) -> None:
         tx = self._tx
-        assert tx is not None  # the gate has kept it from being closed
+        assert tx is not None  # `_gate` keeps a fork from closing the connection
         try:
             if kind is None:
                 self._commit(tx)
         finally:
             if tx.connection.in_transaction:
-                # else SQLite has rolled back by itself, or will when the connection is closed
+                # If the rollback fails, SQLite has rolled back already, or will when the connection
+                # is closed.
                 with suppress(sqlite3.Error):
                     tx.execute(_sql.ROLLBACK)
-            self._gate.__exit__()  # which `_begin` has entered
+            self._gate.__exit__()  # `_begin` entered it
 
     def _commit(self, tx: Tx) -> None:
         self._files.check()
         tx.execute(_sql.COMMIT)
-        self._files.check_log()  # again, before the commit is acknowledged
+        # Check again before the commit is acknowledged: the log may have been deleted meanwhile.
+        self._files.check_log()
         self._commits += 1
         # SQLite never truncates the log by itself as long as there is always a reader.
         if not self._commits % _COMMITS and _access.size(self.path + "-wal") >= _LONG_LOG:
@@ -180,7 +186,7 @@ class Database:
         """Copies the log into the database and truncates it, unless a reader prevents that."""
         begun = time.monotonic()
         with suppress(sqlite3.Error):  # the next call will report what is wrong
-            while tx.execute(_sql.EMPTY_LOG).fetchall()[0][0]:  # a reader still uses it
+            while tx.execute(_sql.EMPTY_LOG).fetchall()[0][0]:  # true while a reader uses the log
                 if begun < self._no_waiting_before or time.monotonic() > begun + _FOR_READERS:
                     self._no_waiting_before = max(
                         self._no_waiting_before, begun + 10 * _FOR_READERS
@@ -203,10 +209,12 @@ class Database:
     def close(self) -> None:
         """Closes the file permanently.
 
-        Claims that are still held are left to their lease: this process lives on.
+        Claims that are still held expire with their lease, and not immediately as those of a dead
+        process, because this process keeps running.
         """
         with self._gate:
-            # After an error they end now, as those of a dead process: nobody can use them any more.
+            # If this fails, the claims end immediately, like those of a dead process. That is safe,
+            # because nobody can use them any more.
             with suppress(sqlite3.Error):
                 self._leave_claims()
             self._disconnect(empties_log=self._is_last_writer and may_still_be_held(self.path))
@@ -229,16 +237,16 @@ class Database:
             return
         self._store_file.remove_connection(tx.connection)
         if empties_log:
-            with suppress(sqlite3.Error):  # the commits stay in the log
+            with suppress(sqlite3.Error):  # if this fails, the commits stay in the log
                 self._store_file.check()
                 tx.execute(_sql.EMPTY_LOG).fetchall()
-        with suppress(sqlite3.Error):  # nothing more can be done with it
+        with suppress(sqlite3.Error):  # an error while closing has no remedy
             if self._files.lost:
                 _lost_log.close(tx.connection, self.path, self._files)
             else:
                 tx.connection.close()
 
-    # For `Gate`, whose `Connected` documents them
+    # The following members implement `_forks.Connected`, which documents them.
 
     @property
     def is_in_step(self) -> bool:
@@ -254,14 +262,16 @@ class Database:
 
     def disconnect_for_fork(self, holds: LogHolds) -> None:
         held_for: Tx | None = None
-        # If a signal's handler forks meanwhile, there is a new connection, with other descriptors.
+        # A loop, because a signal handler may fork meanwhile. That leaves a new connection with
+        # other descriptors, which must be held too.
         while self._is_last_writer and self._tx is not held_for:
             held_for = self._tx
             holds.add(self.path, self._files)
         self._disconnect()
 
     def reconnect(self) -> None:
-        # Not only at the next call: a child that has inherited a connection of the application has
-        # no locks, and relies on this one to keep the log in place.
-        with suppress(sqlite3.Error, DurableError):  # the next call reports it
+        # Reconnect now, and not at the next call. A child process that has inherited one of the
+        # application's connections has no locks, and relies on this connection to keep the log in
+        # place.
+        with suppress(sqlite3.Error, DurableError):  # the next call reports the error
             self._opened()

@@ -11,7 +11,8 @@ from durable_sqlite._transaction import Tx
 type Check = tuple[Literal["good", "warning", "bad", "unknown"], str]
 
 _MEGABYTE = 1_000_000
-_LONG_LOG = 256 * _MEGABYTE  # the store empties it long before, unless a reader prevents that
+# The store truncates the log long before this size, unless a reader prevents that.
+_LONG_LOG = 256 * _MEGABYTE
 _LITTLE_SPACE = 100 * _MEGABYTE
 
 

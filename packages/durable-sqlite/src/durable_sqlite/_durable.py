@@ -316,7 +316,10 @@ class SqliteDurable(ClientHalf, Opened):
 
         def work(tx: Tx) -> list[Turn] | None:
             nonlocal least_room
-            least_room = 1  # or two callers with different limits would keep correcting each other
+            # After the first poll, the file's count of this worker's free slots may be anything
+            # from 1 to `limit`. Otherwise two callers with different limits would keep
+            # overwriting that count.
+            least_room = 1
             return _turns.begin(tx, request)
 
         def next_due(tx: Tx) -> int | None:
@@ -418,7 +421,7 @@ class SqliteDurable(ClientHalf, Opened):
         after: str | None = None,
         waiting: Sequence[Wait] = (),
     ) -> bool:
-        """Restarts the workflow, files, and lets the new iteration wait.
+        """Restarts the workflow, adds records as `file` does, and suspends the new iteration.
 
         Raises: `Fenced`, `NotEncodable`. [FIL-RESTART]
         """
@@ -557,7 +560,8 @@ class SqliteDurable(ClientHalf, Opened):
         if state is not None and state not in _catalog.STATES:
             raise ValueError(f"state must be one of {', '.join(_catalog.STATES)}, not {state!r}")
         filters = _search.Filters(prefix, state, dict(tags or {}), contains)
-        is_short = limit == 1 and state is None and not (tags or contains)  # as `status` asks
+        # This is the form of the query that `status` makes.
+        is_short = limit == 1 and state is None and not (tags or contains)
         return await self._connection.read(
             _search.workflows, self._queue, filters, after, limit, is_short=is_short
         )

@@ -146,7 +146,7 @@ It runs in the store's thread, and its result is recorded in the same transactio
 def check(effect: SqliteEffect) -> None:
     """Refuses what is not an ordinary function."""
     if type(effect) is FunctionType and not effect.__code__.co_flags & inspect.CO_COROUTINE:
-        return  # as nearly every step function is
+        return  # fast path for a plain function
     if not callable(effect):
         raise Misconfigured(
             "on SQLite a transactional step is a function that takes a cursor, not "
@@ -181,7 +181,7 @@ class Guard:
         _database: str | None,
         _trigger: str | None,
     ) -> int:
-        """Returns whether SQLite may prepare it."""
+        """Returns whether SQLite may prepare the statement."""
         if action == sqlite3.SQLITE_PRAGMA and first in _READ_BY_MODULES and second is None:
             return sqlite3.SQLITE_OK
         if self.effect and (
@@ -192,13 +192,13 @@ class Guard:
 
 
 class GuardedConnection(sqlite3.Connection):
-    """The store's connection.
+    """The store's connection, with a `Guard` as its authorizer.
 
-    Its guard is there from the start, so that turning it on for a step costs nothing.
+    The guard is installed from the start, so that turning it on for a step costs nothing.
     """
 
     def guarded(self) -> None:
-        """Sets the guard up."""
+        """Installs the `Guard` as the authorizer."""
         self.guard: Guard = Guard()
         self.set_authorizer(self.guard)
 

@@ -1,6 +1,6 @@
 """The calls of `Filer`, each inside one open transaction. [FIL-ATOMIC]
 
-A refusal comes before anything is written.
+A function that refuses a call does so before it writes anything.
 """
 
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ type Histories = Mapping[str, Mapping[str, Stored]]
 
 
 class Restart(NamedTuple):
-    """How a turn ends. `first` has the records that the next iteration begins with."""
+    """The arguments of a restart. `first` has the records that the next iteration begins with."""
 
     first: Mapping[str, Stored]
     after: str
@@ -51,7 +51,7 @@ def file_and_restart(
     restart: Restart,
     finished: Histories,
 ) -> bool:
-    """Restarts, files and pauses. [FIL-RESTART] [FIL-RESTART-REPEAT]"""
+    """Does `restart`, `file` and `pause` in one commit. [FIL-RESTART] [FIL-RESTART-REPEAT]"""
     claim = _records.claim_to_restart(tx, holder.workflow, holder.token)
     if claim is None:
         return True
@@ -68,7 +68,7 @@ def _is_any_taken(tx: Tx, finished: Histories) -> bool:
 
 
 def _add_finished(tx: Tx, writer: Claim, finished: Histories) -> None:
-    """Writes whole histories. They were never open, so nothing closes them. [FIL-FINISHED]"""
+    """Writes whole histories, which never get a row in `workflow_open`. [FIL-FINISHED]"""
     for workflow, history in finished.items():
         for key, value in history.items():
             row = (workflow, key, value, tx.now, None, writer.token, writer.worker, None)

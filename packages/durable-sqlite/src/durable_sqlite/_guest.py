@@ -26,7 +26,10 @@ _WRITES = codes("INSERT UPDATE DELETE")
 
 
 class SqliteGuest:
-    """A `Guest`. It uses no connection of the store, and no event loop."""
+    """Implements `Guest`: runs the store's statements on the application's connections.
+
+    It uses no connection of the store, and no event loop.
+    """
 
     def __init__(self, connection: SqliteConnection, queue: str, coding: SqliteCoding) -> None:
         self.path: str = connection.path
@@ -42,7 +45,9 @@ class SqliteGuest:
         """Returns a client that writes in the connection's transaction. [DUR-JOINED]"""
         if not is_of_orm(connection):
             borrowed = Borrowed(connection)
-            if borrowed.connection is connection:  # no other thread is needed to look at it
+            # A plain sqlite3 connection can be checked right here. One of aiosqlite needs its own
+            # thread.
+            if borrowed.connection is connection:
                 borrowed.with_plain_text(partial(self._check, borrowed))
         return JoinedClient(connection, self, self._queue, self._coding)
 
@@ -79,7 +84,10 @@ class SqliteGuest:
         await self.write(borrowed, _streams.publish, workflow, holder.token, step, stored, keep)
 
     def check_files(self) -> None:
-        """Raises if this process has lost the log, as the application's connections then have."""
+        """Raises `FileLost` if the write-ahead log was deleted while this process had it open.
+
+        The application's connections then write to the deleted log too.
+        """
         self._store_file.check_current_database()
 
     async def write[*Ts, T](
@@ -92,14 +100,16 @@ class SqliteGuest:
         tx = self._check(borrowed)
         tx.execute(_sql.JOINED)
         try:
-            # After a read SQLite would not wait for the lock, and fail immediately.
+            # Take the write lock first. After a read, SQLite would fail immediately instead of
+            # waiting for it.
             tx.execute(_sql.LOCK)
             self._verify_schema(tx)
             _schema.adapt(tx)
             tx.tick()
             value = work(tx)
         except BaseException:
-            if tx.connection.in_transaction:  # else SQLite has rolled back all of it
+            # Otherwise SQLite has rolled back the whole transaction.
+            if tx.connection.in_transaction:
                 tx.execute(_sql.JOINED_UNDONE)
                 tx.execute(_sql.JOINED_KEPT)
             raise
@@ -243,7 +253,7 @@ class JoinedClient(ClientHalf):
             raise
 
     async def _disconnect_orm(self, borrowed: Borrowed) -> None:
-        """Makes an ORM's commit fail. Otherwise it would go on as if nothing was lost."""
+        """Closes an ORM's connection after a rollback, so that the ORM's commit fails."""
         if is_of_orm(self._connection):
             await borrowed.close()
             await abandon(self._connection)

@@ -14,8 +14,10 @@ from functools import partial
 from durable_sqlite._channel import Channel
 from durable_sqlite._notifications import POLL
 
-_LONGEST_POLL = 0.2  # seconds; a joined commit may wait so long while the first listeners are busy
-_REVIEW = 1.0  # seconds between two counts of the listeners ahead
+# Seconds. A commit of `joined` sends no notification, and may go unnoticed for so long while the
+# first listeners are busy.
+_LONGEST_POLL = 0.2
+_REVIEW = 1.0  # seconds between two runs of `_review`
 
 
 class IdleWorkers:
@@ -31,9 +33,11 @@ class IdleWorkers:
         self, path: str, is_waiting: Callable[[str], bool], wake: Callable[[str | None], None]
     ) -> None:
         self._path, self._is_waiting, self._wake = path, is_waiting, wake
-        self._everybody = Channel(path, "wakeups")  # for `nudge`
+        self._everybody = Channel(path, "wakeups")  # `nudge` notifies this channel
         self._channels: dict[str, Channel] = {}
-        self._has_waited: dict[str, bool] = {}  # since the last review, in each queue it listens to
+        # For each queue that this store listens to: whether a call has waited since the last
+        # `_review`.
+        self._has_waited: dict[str, bool] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._review_timer: asyncio.TimerHandle | None = None
         self.poll: float = POLL

@@ -1,6 +1,7 @@
-"""The hints that give a cached workflow to its keeper.
+"""Steers the next wakeup of a cached workflow to the worker that has it cached, its *keeper*.
 
-`migrations/0004_keepers.sql` describes the tables. A file without them has no keepers.
+Other workers leave the wakeup to the keeper for a short *grace* period, if the keeper has *room*:
+free slots. `migrations/0004_keepers.sql` describes the tables. A file without them has no keepers.
 """
 
 import os
@@ -21,31 +22,32 @@ class Hint(NamedTuple):
 
 
 class Keeper:
-    """One store as a keeper, with the hints of the turns that have not ended."""
+    """A worker that caches workflows, with what `prefer` has asked for each running turn."""
 
     def __init__(self) -> None:
         self.name: str = os.urandom(8).hex()
         self.hints: WeakKeyDictionary[Pass, Hint] = WeakKeyDictionary()
-        self.has_asked: bool = False  # until then the file has no row for it
+        # whether `prefer` was called; until then the file has no row for it
+        self.has_asked: bool = False
 
     def __repr__(self) -> str:
         return f"<Keeper {self.name}>"
 
     def prefer(self, holder: Pass, period: int) -> None:
-        """Notes a hint for the end of a turn."""
+        """Notes that this worker wants the workflow's next wakeup, for when the turn ends."""
         self.hints[holder] = Hint(self.name, period)
         self.has_asked = True
 
 
 def add(tx: Tx, queue: str, holder: Pass, hint: Hint) -> None:
-    """Makes the worker of a pass the keeper. Its turn ends, so it has room. [AFF-FIRST]"""
+    """Stores that a worker has a workflow cached. Its turn ends, so a slot is free. [AFF-FIRST]"""
     digest = zlib.crc32(holder.workflow.encode())
     tx.execute(_sql.ADD_CACHED, (holder.token, digest, hint.keeper, tx.now + hint.period))
     tx.execute(_sql.ADD_KEEPER, (hint.keeper, queue, tx.alive.name))
 
 
 class LeftWakeups:
-    """The wakeups that one `begin` leaves to their keepers."""
+    """The wakeups that one `begin` leaves to the workers that have their workflows cached."""
 
     def __init__(self) -> None:
         self.workflows: set[str] = set()
@@ -55,7 +57,7 @@ class LeftWakeups:
         return f"<LeftWakeups {self.workflows}>"
 
     def leave(self, tx: Tx, queue: str, workflow: str, keeper: str) -> bool:
-        """Leaves one more if its keeper has room for it, and returns whether it has. [AFF-ROOM]"""
+        """Leaves a wakeup to its keeper, or returns `False` if that is full. [AFF-ROOM]"""
         if keeper not in self._room:
             self._room[keeper] = _call(tx, queue, keeper)
         if not self._room[keeper]:
@@ -66,7 +68,7 @@ class LeftWakeups:
 
 
 def _call(tx: Tx, queue: str, keeper: str) -> int:
-    """Wakes a keeper, begins its grace, and returns its room. [AFF-GRACE]"""
+    """Wakes a keeper, starts its grace period, and returns its free slots. [AFF-GRACE]"""
     rows: list[tuple[str, int]] = tx.execute(_sql.CALL_KEEPER, (keeper, tx.now)).fetchall()
     ((process, room),) = rows
     if tx.alive.is_dead(process):
@@ -77,7 +79,7 @@ def _call(tx: Tx, queue: str, keeper: str) -> int:
 
 
 def answer(tx: Tx, keeper: str, room: int) -> None:
-    """Notes that a keeper has polled. [AFF-ABSENT]"""
+    """Notes that a keeper has polled, and how many free slots it has. [AFF-ABSENT]"""
     tx.execute(_sql.SET_ROOM, (keeper, room))
 
 

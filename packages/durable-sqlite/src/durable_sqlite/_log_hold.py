@@ -24,7 +24,7 @@ from durable_sqlite import _access, _file_locks
 from durable_sqlite._open_files import Descriptors, OpenFiles
 
 if sys.platform == "linux":
-    import _socket  # gevent does not patch this one
+    import _socket  # gevent patches `socket`, but not `_socket`
     import fcntl
 
 log = logging.getLogger("durable_sqlite")
@@ -35,7 +35,8 @@ class _Bytes(NamedTuple):
     length: int
 
 
-# These belong to SQLite's file format, as described in its `lockingv3.html` and `walformat.html`.
+# The bytes that SQLite locks. They belong to its file format: see `lockingv3.html` and
+# `walformat.html` in its documentation.
 _READING_DATABASE = _Bytes(0x40000002, 510)
 _USING_INDEX = _Bytes(128, 1)
 
@@ -45,8 +46,9 @@ _FAILED = (
     "connections before each fork"
 )
 
-_ever_held: set[tuple[int, str]] = set()  # the process, and the path of the database
-_warned: set[str] = set()  # paths
+# The process id and the path of each database that was held during a fork.
+_ever_held: set[tuple[int, str]] = set()
+_warned: set[str] = set()  # the paths for which `_FAILED` was logged
 
 
 def may_still_be_held(path: str) -> bool:
@@ -77,12 +79,14 @@ class LogHolds:
         try:
             self._hold(path, files)
         except OSError as error:
-            if error.errno is None:  # as the `TimeoutError` of a signal's handler
+            # Without an errno it is no failed system call, but for example a signal handler's
+            # `TimeoutError`.
+            if error.errno is None:
                 raise
             self._failures[path] = error
 
     def release(self) -> None:
-        """Ends the locks in the parent. In the child it only closes what that has inherited."""
+        """Ends the locks in the parent. In the child it only closes the inherited sockets."""
         self._releases.close()
 
     def warn_of_failures(self) -> None:
@@ -102,16 +106,19 @@ class LogHolds:
             _ever_held.add((self._process, path))
             self._keep_open(database, index)
             self._lock(database, _READING_DATABASE)
-            if _is_inherited(index):  # unlocking it could end the hold of the parent
+            # The parent process shares an inherited index, so it is never unlocked here: that could
+            # end the parent's lock.
+            if _is_inherited(index):
                 _file_locks.set_lock(index, fcntl.F_RDLCK, *_USING_INDEX)
             else:
                 self._lock(index, _USING_INDEX)
 
-    # Each release is noted before its action, because a signal's handler may raise between the two.
+    # Each method registers its cleanup before it acts, because a signal handler may raise between
+    # the two.
     if sys.platform == "linux":
 
         def _keep_open(self, database: int, index: int) -> None:
-            sender, receiver = _socket.socketpair()  # no program that is executed inherits them
+            sender, receiver = _socket.socketpair()  # these sockets are closed on exec
             self._releases.callback(sender.close)
             self._releases.callback(receiver.close)
             receiver.setblocking(False)
@@ -120,10 +127,10 @@ class LogHolds:
             sender.sendmsg([b"."], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, descriptors)])
 
         def _drop_files(self, receiver: _socket.socket) -> None:
-            # Closing the socket would leave them there until the child has closed it too. `recv`
-            # drops them without making descriptors.
+            # Closing the socket would keep the files open until the child has closed it too. A
+            # plain `recv` discards them without creating descriptors.
             if os.getpid() == self._process:
-                with suppress(OSError):  # they were not sent
+                with suppress(OSError):  # the files may not have been sent
                     receiver.recv(1)
 
         def _lock(self, descriptor: int, locked: _Bytes) -> None:
@@ -162,10 +169,17 @@ def _choose_database_descriptor(path: str, files: OpenFiles, found: Descriptors)
 
 
 def _open_new_descriptor(path: str, files: OpenFiles, found: Descriptors) -> int | None:
-    """Has SQLite open the database once more. It defers the close until its last lock is gone."""
+    """Makes SQLite open another descriptor of the database, and returns it.
+
+    It stays open after its connection is closed, because SQLite defers the close until the process
+    has no lock on the file.
+    """
     uri = _access.uri(path, "mode=ro")
-    with ExitStack() as connections, suppress(sqlite3.Error):  # as when the file has been moved
-        for _ in found.database:  # SQLite first reuses those whose close it has deferred
+    # Connecting may fail, as when the file has been moved.
+    with ExitStack() as connections, suppress(sqlite3.Error):
+        # Several connections may be needed: SQLite first reuses the descriptors whose close it has
+        # deferred.
+        for _ in found.database:
             connections.enter_context(closing(sqlite3.connect(uri, uri=True)))
             if new := set(files.find_descriptors().database) - set(found.database):
                 return new.pop()

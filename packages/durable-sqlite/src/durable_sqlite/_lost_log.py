@@ -41,13 +41,16 @@ def _save_commits(connection: sqlite3.Connection, files: OpenFiles) -> None:
 
 def _connect_read_only(path: str) -> sqlite3.Connection:
     connection = sqlite3.connect(_access.uri(path, "mode=ro"), timeout=0, uri=True)
-    with suppress(sqlite3.Error):  # it has its lock by then
+    with suppress(sqlite3.Error):  # Even if the read fails, the connection has taken its lock.
         connection.execute(_sql.ANY_READ).fetchall()
     return connection
 
 
 def _never_close(connection: sqlite3.Connection) -> None:
-    """A variable would not do: Python's exit clears it, perhaps before the application's."""
+    """Leaks a reference, so that the connection stays open even while Python exits.
+
+    A variable would be cleared at exit, perhaps before the application's connections are closed.
+    """
     with suppress(ImportError):
         import ctypes  # slow to import, and missing in a few builds
 

@@ -1,4 +1,4 @@
-"""What Linux's table of mounts says about the place of the file."""
+"""Checks the file system that holds the database, from Linux's table of mounts."""
 
 import logging
 import os
@@ -23,11 +23,11 @@ MOUNTED_ALONE = (
     "the file is mounted without its folder, so the latest commits are in a log that is lost with "
     "the container: mount the folder"
 )
-_warned: set[str] = set()  # the paths for which that was logged
+_warned: set[str] = set()  # the paths for which `MOUNTED_ALONE` was logged
 
 
 class PlaceCheck:
-    """Refuses a place where a file would be lost. Make it in the thread that makes the store."""
+    """Refuses a location where the file would be lost. Create it in the store's creating thread."""
 
     def __init__(self) -> None:
         self._file_mount = risks.Guard("file-mount")
@@ -36,7 +36,8 @@ class PlaceCheck:
     def run(self, path: str, *, may_write: bool) -> None:
         """Refuses a network file system, and a writable file that is in memory or mounted alone.
 
-        If one that is mounted alone passes, it warns once: a reader misses its latest commits.
+        If a file that is mounted without its folder is accepted, this warns once, because a reader
+        would miss its latest commits.
         """
         mounted = mounts()
         refuse_network(path, mounted)

@@ -4,7 +4,7 @@ import os
 import time
 
 POLL = 0.02  # seconds between two checks of the file
-_PAUSES = (0.02, 0.06, 0.18, 0.54)  # between the queries that follow a change
+_PAUSES = (0.02, 0.06, 0.18, 0.54)  # seconds between the queries that follow a change
 _RECENT = 1_500_000_000
 _AT_LEAST_EVERY = 5.0
 

@@ -51,12 +51,12 @@ def path_of(url: str) -> str:
 
     try:
         parts = urlsplit(url)
-    except ValueError:  # its text may repeat a password
+    except ValueError:  # the error's text may repeat a password
         raise Misconfigured(
             "this is not sqlite:///relative/path or sqlite:////absolute/path"
         ) from None
     if parts.scheme != "sqlite" or parts.netloc or parts.query or parts.fragment:
-        # and not all of it: a URL of another store has a password
+        # Show only the scheme, because a URL of another store may have a password.
         found = f"{parts.scheme}://…" if parts.scheme else "this"
         raise Misconfigured(
             f"{found} is not sqlite:///relative/path or sqlite:////absolute/path, and options are "

@@ -22,7 +22,7 @@ type _Identity = tuple[int, int]  # the device and the inode
 
 # On a FAT disk, other systems may give an empty file a new number when it grows, as the log does.
 _WATCHES_LOG = sys.platform == "linux"
-_WATCHES_INDEX = sys.platform != "win32"  # which deletes no open file
+_WATCHES_INDEX = sys.platform != "win32"  # Windows cannot delete an open file
 
 
 class FileLost(sqlite3.OperationalError):
@@ -49,7 +49,7 @@ class StoreFile:
         return f"<StoreFile {self.path!r}>"
 
     def check(self) -> None:
-        """Raises `FileLost` if this store or another one in the process has lost a file."""
+        """Raises `FileLost` if a file of this database was removed or replaced while open."""
         if self._lost:
             raise FileLost(self._lost)
         if self._database not in (None, _identity_of(self.path)):
@@ -66,7 +66,8 @@ class StoreFile:
             try:
                 files.check_log_and_index()
             except FileLost:
-                if files in _files_of(database):  # or their last connection has just been closed
+                # If their last connection was closed just now, the log was deleted normally.
+                if files in _files_of(database):
                     raise
 
     def add_connection(self, connection: sqlite3.Connection, *, is_writable: bool) -> OpenFiles:
@@ -78,7 +79,9 @@ class StoreFile:
         return files
 
     def remove_connection(self, connection: sqlite3.Connection) -> None:
-        """Forgets a connection that is about to be closed. What it has lost stays an error."""
+        """Forgets a connection that is about to be closed. A lost file stays an error for the
+        store.
+        """
         files = _connections[connection].files
         was_reported = bool(files.lost)
         try:
@@ -120,7 +123,8 @@ class OpenFiles:
         self.database: _Identity | None = _identity_of(path)
         self._log = _identity_of(self._log_path) if has_log and _WATCHES_LOG else None
         self._index = _identity_of(self._index_path) if has_log and _WATCHES_INDEX else None
-        self._modified: int | None = None  # the database, when its log was last seen
+        # The database's modification time at the last check that found its log in place.
+        self._modified: int | None = None
         self.lost: str = ""
 
     def __repr__(self) -> str:
@@ -132,7 +136,7 @@ class OpenFiles:
         return own == (other._path, other.database, other._log, other._index)
 
     def check(self) -> None:
-        """Raises `FileLost` unless all three are in place."""
+        """Raises `FileLost` unless the database, its log and its index are all at their paths."""
         modified = self._check_database()
         self.check_log_and_index()
         self._modified = modified
@@ -192,7 +196,7 @@ class OpenFiles:
         return list(_connections.copy().values()).count(own)
 
     def find_descriptors(self) -> Descriptors:
-        """Returns those that this process has of the three files. Raises: `OSError`."""
+        """Returns this process's descriptors of the three files. Raises: `OSError`."""
         scan = _scan_descriptors()
         return Descriptors(
             database=_descriptors_of(self.database, scan),
@@ -211,7 +215,8 @@ class OpenFiles:
         return found.st_mtime_ns
 
     def _lose(self, path: str) -> NoReturn:
-        self._check_database()  # which is the cause, if it has gone too
+        # If the database has gone too, report that, because it is the cause.
+        self._check_database()
         self.lost = self.lost or (
             f"{path!r} was removed or replaced while it was open, so writes would be lost: restart "
             "this process, and check the database with PRAGMA integrity_check. Either something "
@@ -223,7 +228,7 @@ class OpenFiles:
 
 class _User(NamedTuple):
     files: OpenFiles
-    process: int  # which has opened the connection
+    process: int  # the id of the process that opened the connection
 
 
 # A forked process must not close its parent's connections, so this also keeps them from the garbage
@@ -248,7 +253,7 @@ def _scan_descriptors() -> dict[int, os.stat_result]:
     """Returns the file of each descriptor of this process. Raises: `OSError` without /proc."""
     files: dict[int, os.stat_result] = {}
     for descriptor in map(int, os.listdir("/proc/self/fd")):
-        with suppress(OSError):  # it has been closed
+        with suppress(OSError):  # the descriptor has been closed
             files[descriptor] = os.fstat(descriptor)
     return files
 

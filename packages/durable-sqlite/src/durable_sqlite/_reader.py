@@ -40,7 +40,7 @@ class Reader:
             self._send_soon()
             self._reads.append((future, work))
         else:
-            self.send()  # those came first
+            self.send()  # send the queued short reads first, to keep the order
             self._thread.call(partial(self._run, [(future, work)], {}))
         return cast("asyncio.Future[T]", future)
 
@@ -81,7 +81,7 @@ class Reader:
         except Exception as error:
             if len(asked) == 1:
                 return [self._failed(asked[0][0], error)]
-            # repeat each alone: perhaps only one of them caused the error
+            # Repeat each lookup alone: perhaps only one of them caused the error.
             return [answer for one in asked for answer in self._look_up(work, [one])]
         return [
             (future, partial(future.set_result, found.get(workflow))) for future, workflow in asked

@@ -10,7 +10,7 @@ from durable_sqlite._connection import SqliteConnection
 from durable_sqlite._transaction import Tx
 
 _PART = 200  # workflows that are deleted in one commit
-_PARTS = 5  # commits in a row, after which the worker takes work first
+_PARTS = 5  # commits in a row, after which the worker takes work before it deletes more
 _MINUTE = timedelta(minutes=1)
 
 
@@ -31,7 +31,7 @@ class Retention:
         return f"<Retention of {self._period} microseconds>"
 
     async def expire(self) -> float:
-        """Deletes some if it is time, and returns the monotonic time at which to call again."""
+        """Deletes a few batches if that is due. Returns the monotonic time of the next call."""
         now = time.monotonic()
         if now >= self._next:
             self._next = now + self._interval

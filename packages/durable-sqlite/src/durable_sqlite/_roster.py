@@ -22,9 +22,10 @@ def announce(
 def announce_first(
     tx: Tx, worker: str, queue: str, concurrency: int, names: Sequence[str] | None, keep: int
 ) -> None:
-    """Also forgets the workers whose clock was over a day ahead of this one's.
+    """Like `announce`, but also deletes the workers whose clock was over a day ahead.
 
-    One that was killed would look alive until that date. One that runs announces itself again.
+    Such a worker would look alive until that date, even if it was killed. One that is still running
+    announces itself again.
     """
     for statement in _sql.FORGET_FUTURE_PROFILES, _sql.FORGET_FUTURE_WORKERS:
         tx.execute(statement, (tx.now + LONGEST_RESUMED_LEAD,))

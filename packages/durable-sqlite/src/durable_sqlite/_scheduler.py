@@ -68,7 +68,9 @@ class SqliteScheduler:
         """
         check_workflow(workflow)
         check_ahead(ahead)
-        # A late wakeup is harmless, and a split store has written the value that it is for.
+        # A plain wakeup is written even if its caller is cancelled: it is harmless when late, and a
+        # split store has already written the value that it is for. A late `revive` could hit a
+        # later run.
         write = self.connection.write_unfenced if revive else self.connection.write
         await write(_wakeups.make_due, workflow, self.queue, revive, micros(ahead))
 
@@ -91,7 +93,7 @@ class SqliteScheduler:
         if row is None:
             return None
         (receipt,) = _claims.numbers(tx, 1)
-        tx.changes.due.add(self.queue)  # another consumer has to look for more
+        tx.changes.due.add(self.queue)  # wake another consumer, since more may be due
         return _wakeups.take(tx, self.queue, row, receipt, micros(self._lease))
 
     def _requeue(self, tx: Tx, delivery: Delivery | None) -> None:

@@ -1,7 +1,7 @@
-"""The senders' ids of messages that a restart has removed, inside an open transaction.
+"""Remembers the `once` ids of messages that a restart has removed, to recognize repeats.
 
-No index has their age. So the first restart in each hour begins a search for the old ones, and
-each restart takes it a page further.
+Everything runs inside an open transaction. No index has the age of the ids. So the first restart in
+each hour begins a search for the old ones, and each restart takes it a page further.
 
 Clauses: [DUR-RESTART-ONCE] [CKP-APPEND-ABOVE]
 """
@@ -10,16 +10,19 @@ from durable_sqlite import _sql
 from durable_sqlite._transaction import Tx
 
 _HOUR = 3_600_000_000  # microseconds
-_KEPT = 7 * 24 * _HOUR  # at least, after the restart
+_KEPT = 7 * 24 * _HOUR  # an id is remembered for at least so long after the restart
 _KEPT_BY_ENTITY = 24 * _HOUR
-_PAGE = 1_000  # ids
-_FOR_EACH_NEW = 4  # further ids, so that a search ends however many messages come meanwhile
+_PAGE = 1_000  # ids that one restart checks for their age
+# Further ids to check for each new one, so that a search ends however many messages arrive
+# meanwhile.
+_FOR_EACH_NEW = 4
 
 
 def remember(tx: Tx, workflow: str, last: str, *, is_entity: bool = False) -> None:
-    """Remembers the ids of the messages up to `last` and the highest key, and forgets old ids.
+    """Remembers the ids of the messages up to `last` and the highest key, and deletes old ids.
 
-    `is_entity` is for an entity whose records may not show that.
+    `is_entity` says that the workflow is an entity, in case its records do not show that. An
+    entity's ids are kept for a shorter time.
     """
     after = _find_start(tx, workflow)
     added = tx.execute(_sql.SENT, (tx.now, workflow, last)).rowcount

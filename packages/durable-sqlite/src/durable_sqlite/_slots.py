@@ -54,7 +54,7 @@ def check_holder(tx: Tx, workflow: str, token: int, step: str) -> None:
 
 
 def remove_ended(tx: Tx, slot: Slot, reserved: int = 0) -> None:
-    """Removes all expired slots of a limit, or enough to free a page beyond `reserved`.
+    """Removes a limit's expired slots. It may stop once `reserved` plus a page are free.
 
     Clauses: [PLC-END]
     """

@@ -12,7 +12,7 @@ from durable_sqlite._transaction import Tx
 
 
 class Encoded(NamedTuple):
-    """A valid `Start` as the file holds it. `loaded` is its input as that will come back."""
+    """A checked `Start`, as the file stores it. `loaded` is its input, decoded again."""
 
     workflow: str
     value: Stored
@@ -48,7 +48,7 @@ def encode(start: Start, queue: str, coding: SqliteCoding) -> Encoded:
 
 
 def start_many(tx: Tx, starts: Sequence[Encoded]) -> list[Stored | None]:
-    """Starts workflows. Returns for each `None`, or the input that it has if that differs.
+    """Starts workflows. Returns for each its earlier input if that differs, or else `None`.
 
     Clauses: [STA-ATOMIC] [STA-ONCE]
     """
@@ -56,7 +56,7 @@ def start_many(tx: Tx, starts: Sequence[Encoded]) -> list[Stored | None]:
     for start in starts:
         stored = _start_once(tx, start)
         others.append(None if stored == start.value else stored)
-        tx.tick()  # they are taken in this order
+        tx.tick()  # each start gets a later time, so they run in this order
     return others
 
 
@@ -77,7 +77,7 @@ def _start_once(tx: Tx, start: Encoded) -> Stored | None:
 
 
 def _was_only_supplied(tx: Tx, workflow: str) -> bool:
-    """Returns whether nothing has woken a workflow for the input that it has."""
+    """Returns whether a workflow's input was stored by `supply`, which does not wake it."""
     idle = tx.execute(_sql.IDLE, (workflow,)).fetchone()
     if idle is None:
         return False
@@ -120,7 +120,7 @@ def prioritize(tx: Tx, workflow: str, ahead: int) -> None:
 
 
 def _stop_ending_pass(tx: Tx, workflow: str) -> None:
-    """Releases the claim of a pass that would finish without a look at the inbox. [STA-ENDING]"""
+    """Releases the claim of a pass that would finish without reading the inbox. [STA-ENDING]"""
     claim = _claims.find(tx, workflow)
     if claim is None or not claim.held:
         return
@@ -140,7 +140,8 @@ def _begin_anew(tx: Tx, start: Encoded, coding: SqliteCoding) -> None:
     (token,) = _claims.numbers(tx, 1)
     life, _ = coding.encode(start.workflow, LIFE, token)
     _records.clear(tx, start.workflow)
-    tx.execute(_sql.DISCARD_CLAIM, (start.workflow,))  # with its tags and its priority
+    # Triggers also delete the workflow's tags and its priority.
+    tx.execute(_sql.DISCARD_CLAIM, (start.workflow,))
     _records.write(tx, start.workflow, LIFE, life, None)
     _start(tx, start, was_woken=True)
 

@@ -9,7 +9,7 @@ from durable_sqlite._transaction import Tx
 
 
 def tag(tx: Tx, holder: Pass, tags: Mapping[str, str | None]) -> None:
-    """Changes tags as the holder. [TAG-SET]"""
+    """Changes tags as the holder of the claim. [TAG-SET]"""
     claim = _claims.unless_fenced(tx, holder.workflow, holder.token)
     if claim is None:
         raise Fenced(holder.workflow, holder.token, next(iter(tags), ""))

@@ -44,7 +44,7 @@ class FileThread:
         await done.wait()
 
     async def end(self) -> None:
-        """Lets it close the file, and waits for that."""
+        """Lets the thread close the file and end, and waits for that."""
         thread, self._thread = self._thread, None
         if thread is not None:
             loop, closed = asyncio.get_running_loop(), asyncio.Event()
@@ -52,7 +52,7 @@ class FileThread:
             self._calls.put(partial(Handover(loop, is_awaited=False).give, closed.set))
             self.stop()
             await closed.wait()
-            thread.join()  # it has nothing left to do
+            thread.join()  # immediate: the thread has nothing left to do
 
 
 class Handover:
@@ -64,10 +64,11 @@ class Handover:
 
     def __init__(self, loop: asyncio.AbstractEventLoop, *, is_awaited: bool) -> None:
         self._loop, self._is_awaited = loop, is_awaited
-        # not a queue: after a signal `SimpleQueue.get` may ignore its timeout
+        # A lock and not a queue, because `SimpleQueue.get` may ignore its timeout after a signal.
         self._coming = threading.Lock()
         self._coming.acquire()
-        # the thread takes it when it is in time, and the loop when it stops waiting
+        # Decides the race: the thread takes this lock if its result comes in time, and the event
+        # loop when it stops waiting.
         self._first = threading.Lock()
 
     def give(self, answer: Callable[[], None]) -> None:
@@ -95,16 +96,16 @@ class Handover:
 def _run(calls: queue.SimpleQueue[Callable[[], object] | None], database: Database) -> None:
     while (call := calls.get()) is not None:
         call()
-        del call  # it refers to the store, which nobody may need any more
+        # Drop the reference to the store, so that an unused store can be garbage collected.
+        del call
     database.close()
 
 
 def copy_error(error: BaseException, path: str) -> BaseException:
     """Returns a copy of a SQLite error, with the path in its message.
 
-    Other errors are returned unchanged.
-
-    An exception that is raised in two places gathers the traces of both.
+    Each caller needs a copy, because an exception that is raised in two places gathers both
+    tracebacks. Other errors are returned unchanged.
     """
     if not isinstance(error, sqlite3.Error) or not hasattr(error, "sqlite_errorcode"):
         return error

@@ -10,10 +10,12 @@ from functools import partial
 from durable_core.backend.microseconds import moment
 from durable_sqlite._process_lock import Alive
 
-LONGEST_RESUMED_LEAD = 86_400_000_000  # a day
+# A day, in microseconds. A stored time that is further ahead of the machine's clock is ignored.
+LONGEST_RESUMED_LEAD = 86_400_000_000
 
-# freezegun's counter stands still, and counts from 1970, which would move an open store's clock by
-# decades. It may have replaced the function before this import, and does not look into a `partial`.
+# The real performance counter. freezegun's stands still and counts from 1970, which would move an
+# open store's clock by decades. freezegun may have replaced the function before this import, and it
+# does not patch one inside a `partial`.
 _read_counter: Callable[[], int] = partial(
     getattr(sys.modules.get("freezegun.api"), "real_perf_counter_ns", time.perf_counter_ns)
 )
@@ -30,7 +32,9 @@ class Clock:
     """
 
     def __init__(self) -> None:
-        self._last = (0, _read_counter())  # one value, as several threads read the clock
+        # The last time, and the counter at that moment. One tuple, so that threads see a consistent
+        # pair.
+        self._last = (0, _read_counter())
 
     def __repr__(self) -> str:
         return f"<Clock at {self._last[0]}>"
@@ -44,7 +48,9 @@ class Clock:
         if now < continued:
             self._last = (continued, steady)
             return continued
-        self._last = (now, _read_counter())  # `steady` would count a stall twice
+        # Read the counter again: with `steady`, a stall between the two reads would be counted
+        # twice.
+        self._last = (now, _read_counter())
         return now
 
     def resume_from(self, last: int) -> None:
@@ -63,7 +69,8 @@ class Changes:
 
     def __init__(self) -> None:
         self.due: set[str] = set()  # the queues in which a wakeup may be due, or due earlier
-        self.left_to_keepers: set[str] = set()  # those in which one waits for a certain worker
+        # The queues in which a wakeup is left to the worker that has its workflow cached.
+        self.left_to_keepers: set[str] = set()
         self.ended: set[str] = set()  # the workflows that finished or failed
         self.published: dict[str, int] = {}  # the last number of each stream that grew
 
@@ -71,7 +78,7 @@ class Changes:
         return f"<Changes due={self.due} ended={self.ended} published={self.published}>"
 
     def add(self, later: Changes) -> None:
-        """Adds those of a later transaction."""
+        """Adds the changes of a later transaction."""
         self.due |= later.due
         self.left_to_keepers |= later.left_to_keepers
         self.ended |= later.ended
@@ -99,7 +106,7 @@ class Tx:
         return f"<Tx at {self.now}>"
 
     def tick(self) -> None:
-        """Reads the clock, which other threads read too."""
+        """Advances `now` to the store's clock, and by at least one microsecond."""
         self.now = max(self.now + 1, self._clock.read())
 
 
@@ -109,10 +116,10 @@ def clock() -> int:
 
 
 def moment_or_none(at: int | None) -> datetime | None:
-    """Returns the instant, where there is one."""
+    """Converts microseconds to a `datetime`, and keeps `None`."""
     return None if at is None else moment(at)
 
 
 def duration(took: int | None) -> timedelta | None:
-    """Returns the duration of so many microseconds, where there is one."""
+    """Converts microseconds to a `timedelta`, and keeps `None`."""
     return None if took is None else timedelta(microseconds=took)

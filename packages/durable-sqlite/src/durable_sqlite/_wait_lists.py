@@ -142,7 +142,7 @@ def _join(tx: Tx, name: str, workflow: str, queue: str, asks: int | None) -> Sta
 
 
 def _advance(tx: Tx, slots: Sequence[Slot], patience: int) -> None:
-    """Wakes those for whom there is a slot, and sets the timer of the next.
+    """Wakes as many waiters as there are free slots, and sets a timer for the one after them.
 
     Clauses: [LIM-WAKE] [LIM-NEXT] [LIM-OVERDUE] [LIM-GONE]
     """

@@ -15,13 +15,16 @@ from durable_sqlite._notifications import POLL, LogWatcher
 from durable_sqlite._reader import Reader
 from durable_sqlite._transaction import Changes, Tx
 
-# Seconds between two queries, for each workflow that they check. So however many wait, the queries
-# take a small share of the time.
+# The pause between two queries, in seconds for each workflow that they check. So the queries take a
+# small share of the time, however many callers wait.
 _PAUSE_EACH = 0.000_04
 
 
 class Topic:
-    """Futures that each wait until a number of one workflow is above their own."""
+    """Futures that each wait until a workflow's number exceeds a threshold.
+
+    The number is that of its last stream entry, or 1 once the workflow has ended.
+    """
 
     def __init__(self, statement: str) -> None:
         self._statement = statement
@@ -35,7 +38,7 @@ class Topic:
         return dict(tx.execute(self._statement, (_sql.listed(workflows),)).fetchall())
 
     def add(self, workflow: str, future: asyncio.Future[None], after: int) -> None:
-        """Lets a future wait."""
+        """Registers a future, to be woken when the workflow's number exceeds `after`."""
         self.waiting.setdefault(workflow, {})[future] = after
 
     def remove(self, workflow: str, future: asyncio.Future[None]) -> None:
@@ -46,7 +49,7 @@ class Topic:
             del self.waiting[workflow]
 
     def wake(self, numbers: Mapping[str, int]) -> None:
-        """Wakes those that wait for these numbers."""
+        """Wakes the futures whose threshold is below their workflow's number."""
         for workflow, number in numbers.items():
             for future, after in self.waiting.get(workflow, {}).items():
                 if number > after:
@@ -90,7 +93,7 @@ class Watchers:
         self._poll_timer: asyncio.TimerHandle | None = None
         self._is_polling = self._is_querying = self._should_query = self._is_closed = False
         self._no_result: _NoResult | None = None
-        self.events: int = 0  # counts what may have woken a watcher
+        self.events: int = 0  # counts the events that may have woken a watcher
 
     def __repr__(self) -> str:
         return f"<Watchers of {self._count()} workflows>"
@@ -106,11 +109,14 @@ class Watchers:
         await self._wait(self._results, workflow, 0, seconds, is_checked=is_checked)
 
     async def entry(self, workflow: str, after: int, seconds: float) -> None:
-        """Returns when the stream has an entry after a number, as `result` does for a result."""
+        """Returns when the stream has an entry after a number, or the time is over."""
         await self._wait(self._streams, workflow, after, seconds, is_checked=False)
 
     def saw_no_result(self, workflow: str, events: int) -> None:
-        """Saves the next watcher a read. `events` is as it was before the read."""
+        """Notes that a read found no result, so that a wait just after it need not read again.
+
+        `events` is the value of `self.events` before the read.
+        """
         self._no_result = _NoResult(workflow, events, self._loop.time())
 
     def committed(self, changes: Changes) -> None:
@@ -168,7 +174,7 @@ class Watchers:
     def _polled(self, read: asyncio.Future[object]) -> None:
         self._is_polling = False
         if read.exception() is not None:
-            self._wake_all()  # they read for themselves, and get the error
+            self._wake_all()  # each caller then reads by itself, and gets the error
         elif read.result() != self._version:
             self._version = read.result()
             self.query()
@@ -202,7 +208,10 @@ class Watchers:
 
 
 def _version(tx: Tx) -> object:
-    """Returns what differs after a commit of another connection. Each connection counts anew."""
+    """Returns a value that changes whenever another connection commits.
+
+    It includes `tx`, because the versions of two connections cannot be compared.
+    """
     return tx, tx.execute(_sql.DATA_VERSION).fetchall()[0][0]
 
 

@@ -14,8 +14,8 @@ from durable_core.errors import Misconfigured
 from durable_sqlite import _sql
 from durable_sqlite._borrowed import Borrowed
 
-# SQLite's busy handler sleeps for up to 0.1 s, so a writer that uses it would miss the short gaps
-# between steps. Seconds for which steps may follow each other, and of the gap after that:
+# After steps have followed each other for `_BUSY` seconds, they pause for `_GAP`. SQLite's busy
+# handler sleeps for up to 0.1 s, so a writer that uses it would miss the short gaps between steps.
 _BUSY, _GAP = 1.0, 0.11
 
 
@@ -49,8 +49,9 @@ class StepTurns:
         if now - self._busy_since > _BUSY:
             await sleep(_GAP)
             self._busy_since = time.monotonic()
-        with suppress(sqlite3.Error):  # the step will meet it too, and count it as its failure
-            await self._flush()  # heartbeats among them
+        # The step will meet the same error, and count it as its failure.
+        with suppress(sqlite3.Error):
+            await self._flush()  # lets the store's pending writes, such as heartbeats, go first
 
 
 async def is_locked_by_caller(path: str) -> bool:
@@ -74,7 +75,8 @@ async def _has_lock(path: str, connection: OrmConnection) -> bool:
         if not borrowed.connection.in_transaction:
             return False
         return await borrowed.run(partial(_is_writing, borrowed.connection, path))
-    # It is closed, of another driver or bound to another thread. aiosqlite raises `ValueError`.
+    # The connection is closed, of another driver, or bound to another thread. aiosqlite raises
+    # `ValueError`.
     except Misconfigured, sqlite3.Error, ValueError:
         return False
 

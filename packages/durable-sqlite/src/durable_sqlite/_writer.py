@@ -21,10 +21,13 @@ _ASKED = attrgetter("asked")
 _GROUP = 256  # calls in one transaction at most
 # after so many transactions of one call each, the next call does not wait for others to join it
 _CHAIN = 3
-_MOMENT = 0.0003  # seconds that the event loop waits for such a call, where commits are quick
-_IN_A_ROW = 5  # one of so many calls is not waited for
-_LATE = 0.1  # seconds after which a call counts as having waited
-_TURNS = 3  # of the event loop, from a step's result until the workflow calls the next step
+# Seconds for which the event loop blocks to wait for a lone call, if commits do not wait for the
+# disk.
+_MOMENT = 0.0003
+_IN_A_ROW = 5  # one in so many lone calls does not block, so that other tasks can run
+_LATE = 0.1  # seconds after which a cancelled client call is dropped
+# Iterations of the event loop between a step's result and the workflow's call of the next step.
+_TURNS = 3
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -79,14 +82,15 @@ class Job(Generic[T_co]):  # noqa: UP046 - declares variance
             try:
                 raise self.error
             finally:
-                self.error = None  # it holds this frame, which holds it
+                self.error = None  # breaks the cycle of error, frame and job
         return cast("T_co", self.value)  # None only where the call returned it
 
 
 class ClientJob(Job[T_co]):
-    """A client's write, which is dropped if its caller has left while it waited for the lock.
+    """A client's write, which is dropped if its caller was cancelled while it waited for the lock.
 
-    Another process may have started the id anew meanwhile, and a `delete` would remove that run.
+    Another process may have started a new workflow with the id meanwhile, which a late `delete`
+    would remove.
     """
 
     def make(self, tx: Tx) -> None:
@@ -117,7 +121,7 @@ class Wait(Job[T_co]):
         super().__init__(loop, work, undo)
         self.next_due, self.nothing, self.deadline = next_due, nothing, deadline
         self.queue = queue
-        self.due: int | None = 0  # poll immediately
+        self.due: int | None = 0  # when there may be work; zero polls immediately
 
 
 class Writer:
@@ -142,15 +146,15 @@ class Writer:
     ) -> None:
         self._is_quick = is_quick  # whether a commit does not wait for the disk
         self._database, self._thread = database, thread
-        self._loop: asyncio.AbstractEventLoop  # `moved` says which, before anything is asked
+        self._loop: asyncio.AbstractEventLoop  # set by `moved`, before the first call
         self._tell_watchers: Callable[[Changes], None]
         self._watched = watched
         self.idle_workers = IdleWorkers(database.path, self._is_waiting, self._notified)
-        self._committed = Changes()  # by the work that the thread is doing
+        self._committed = Changes()  # what the thread's current work has committed
         self._jobs: list[Job[object]] = []
         self._waits: list[Wait[object]] = []
         self._working = self._gathering = False
-        self._should_poll: set[str] = set()  # the queues whose waiting calls have to
+        self._should_poll: set[str] = set()  # the queues whose waiting calls have to poll
         self._lone = 0  # how many transactions in a row had one call
         self._watcher = LogWatcher(database.path)
         self._timer: asyncio.TimerHandle | None = None
@@ -171,7 +175,8 @@ class Writer:
         else:
             self._jobs.append(job)
         if not self._working and not self._gathering:
-            # Others that were woken with this one may be about to write too.
+            # Wait one iteration of the event loop, because other tasks may be about to write too,
+            # unless the recent calls all came alone.
             self._send_after(int(self._lone < _CHAIN))
 
     def poll(self) -> None:
@@ -199,8 +204,8 @@ class Writer:
             self.poll()
             if not self._working:
                 return
-            # It asks the thread, and does not wait for `_answer`: that call may be lost when the
-            # handler of a signal raises.
+            # Wait for the thread itself, and not for `_answer`, whose call may be lost when a
+            # signal handler raises.
             sent = self._sent
             await self._thread.caught_up()
             if self._sent == sent:
@@ -227,7 +232,9 @@ class Writer:
         ):
             return
         count = 1
-        if len(self._jobs) > 1:  # up to the first that wants a transaction of its own, or that one
+        # Take the jobs before the first one that needs its own transaction, or that one alone if it
+        # comes first.
+        if len(self._jobs) > 1:
             count = (
                 next(
                     (
@@ -242,8 +249,8 @@ class Writer:
         jobs, self._jobs = self._jobs[:count], self._jobs[count:]
         should_poll, self._should_poll, self._working = self._should_poll, set(), True
         self._sent += 1
-        # A call that is awaited here returns without a turn of the event loop. Other tasks need
-        # turns, so not every call is.
+        # For a lone, quick write, the event loop blocks briefly instead of being woken later. That
+        # starves other tasks, so one in `_IN_A_ROW` calls does not block.
         is_awaited = (
             self._is_quick
             and self._lone >= _CHAIN
@@ -259,7 +266,8 @@ class Writer:
     ) -> None:
         """Wakes the callers, and continues with the calls that arrived meanwhile."""
         self._working = False
-        # one of these may have been given many workflows
+        # A wait that has ended may have taken many workflows, whose writes will come together. So
+        # it resets the count of lone calls.
         over = self._over() if self._waits else ()
         self._lone = 0 if over or len(jobs) > 1 else self._lone + len(jobs)
         for job in (*jobs, *over):
@@ -274,12 +282,11 @@ class Writer:
             self._wake_later()
 
     def _send_after(self, turns: int) -> None:
-        """Sends pending calls after `turns` turns of the event loop.
+        """Sends the pending calls after `turns` iterations of the event loop.
 
-        Callers that completed together thus stay together.
-
-        Otherwise they would soon split into two groups, and the thread and the event loop would
-        keep slowing each other down.
+        So callers that were answered together also share their next transaction. Otherwise they
+        would soon split into two groups, and the thread and the event loop would keep slowing each
+        other down.
         """
         self._gathering = turns > 0
         if self._gathering:
@@ -359,7 +366,8 @@ class Writer:
             if changed or due:
                 touched = changes.due | should_poll
                 self._due([wait for wait in waits if not wait.done and wait.queue in touched])
-        except BaseException as error:  # whatever it is, a caller waits for a result
+        # Catch everything, because the callers would otherwise wait forever.
+        except BaseException as error:
             self._database.close_if_broken(error)
             for job in (*jobs, *waits):
                 if not job.done:
@@ -393,7 +401,8 @@ class Writer:
         Returns whether other waits should poll again.
         """
         begun = False
-        # so nobody waits longer than twice the busy timeout [ANY-ENDS]
+        # The busy timeout counts from the newest call, so no call waits longer than twice that
+        # timeout. [ANY-ENDS]
         self._database.asked = max(map(_ASKED, jobs))
         try:
             with self._database as tx:
@@ -412,7 +421,7 @@ class Writer:
                 job.again()
             again = begun and bool(waits or len(jobs) > 1)
             for job in jobs:
-                if again:  # repeat each alone: perhaps only one of them caused the error
+                if again:  # repeat each call alone: perhaps only one caused the error
                     self._together((job,), ())
                 else:
                     job.fail(copy_error(error, self._database.path))

@@ -28,7 +28,7 @@ ROWS_VERSION = 1
 type _Row = tuple[object, ...]
 type _Batch = tuple[str, list[_Row], bool]
 
-_MOST_ROWS, _MOST_SIZE = 5_000, 4_000_000  # of a batch
+_MOST_ROWS, _MOST_SIZE = 5_000, 4_000_000  # the rows and the characters of one batch
 
 _LATEST = micros_at(datetime.max.replace(tzinfo=UTC))  # the store reads a later time as this one
 
@@ -77,7 +77,7 @@ class _Source:
     path: str
 
     async def estimate_rows(self) -> int:
-        """Counts the rows. Without records and entries it returns zero."""
+        """Counts the rows, or returns zero if the store has no records and no stream entries."""
         with _snapshot(self.path) as connection:
             counts: dict[str, int] = {
                 kind: connection.execute(f"SELECT count(*) FROM ({query})").fetchone()[0]
@@ -108,8 +108,8 @@ async def open_source(url: str, **options: object) -> AsyncGenerator[_Source]:
 
 
 def _check_has_store(path: str) -> None:
-    """Opening the store would change the journal mode of a file that was named by mistake."""
-    # The store explains a file that is missing or cannot be read.
+    """Refuses a file without the store's tables, before opening it changes its journal mode."""
+    # A missing or unreadable file is left to the store, which has clearer errors for that.
     with suppress(sqlite3.Error, OSError), closing(_connect_read_only(path)) as connection:
         if not connection.execute(_sql.SCHEMA_EXISTS).fetchall():
             raise SchemaMismatch(f"{path!r} has no durable tables: check the path")
@@ -133,7 +133,7 @@ def _snapshot(path: str) -> Generator[sqlite3.Connection]:
 
 
 def _check_version(connection: sqlite3.Connection, path: str) -> None:
-    """A later schema may hold what this code would leave behind."""
+    """Refuses a newer schema, which may hold data that this code would not copy."""
     version = connection.execute(_sql.SCHEMA_VERSION).fetchone()[0]
     if version > VERSION:
         raise SchemaMismatch(

@@ -70,7 +70,7 @@ class Dependents:
             self._connection.execute(f"DROP {one.kind} {_quoted(one.name)}")
 
     def attach(self) -> None:
-        """Creates them again on the new tables.
+        """Creates the application's indexes and triggers again, on the new tables.
 
         Raises: `SchemaMismatch` for what worked before and does not now.
         """
@@ -88,7 +88,7 @@ class Dependents:
     def _uses(self) -> list[tuple[str, str]]:
         """Returns statements that compile each view and trigger without running it.
 
-        SQLite checks them only then.
+        SQLite checks a view or a trigger only when it compiles a statement that uses it.
         """
         uses: list[tuple[str, str]] = []
         for one in self._objects:
