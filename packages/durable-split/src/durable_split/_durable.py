@@ -46,7 +46,7 @@ _CLEANUP_TIMEOUT = 5.0
 
 @dataclass(frozen=True, slots=True)
 class _SplitTurn(Turn):
-    """`claimed` is when the claim's reply arrived, in seconds of the durable's `monotonic`."""
+    """A turn with the time at which its claim was granted, by `SplitDurable.monotonic`."""
 
     claimed: float
 
@@ -74,28 +74,24 @@ class SplitDurable[E = Never]:
     * `result` and `watch` read the records, and `watch` polls at growing intervals of at most a
       second, which `describe` states.
     * [DUR-FINISH-UNREAD] `finish` checks for unread messages and then writes: a message that
-    arrives
-      in between is not seen.
+      arrives in between is not seen.
     * [DUR-RESTART] `restart` replaces the records and releases the claim in one commit, and then
-    acknowledges the delivery. After a crash in between, the workflow runs with its new input once
-    the
-      delivery's lease expires.
+      acknowledges the delivery. After a crash in between, the workflow runs with its new input once
+      the delivery's lease expires.
     * [DUR-ARRIVE-ASKED] Neither half keeps what a workflow waits for, so `arrive(asked=True)` is
       refused with `Misconfigured`.
     * [DUR-DELIVER-ASKED] `deliver(asked=True)` checks whether the workflow has ended and then
       writes. It cannot detect a repeat, so it refuses a repeat too once the workflow has ended.
     * A record that cannot be decoded fails the pass even if the workflow does not read it, and a
-    parent is not notified. If such a record arrives after the outcome, it hides the outcome, and
-    the
-      workflow counts as failed, until it can be decoded.
+      parent is not notified. If such a record arrives after the outcome, it hides the outcome, and
+      the workflow counts as failed, until it can be decoded.
     * [CKP-FOOTING] If the checkpointer is `Footed`, `pause` and `fail` first ask it whether the
       records of the pass are still there. A later loss does not undo the acknowledgement, so the
       workflow resumes only at its next wakeup.
     * Streams and limits are those of the checkpointer: ask `checkpointer` for them. If it is a
       `KeptSlots`, so is this store. There are no wait lists, so waiters have no order.
     * There is no catalog. Of what a pass reports when it ends only the reason of a failed workflow
-    is
-      kept, and not `waiting`, a traceback, or the failure of a workflow that is retrying.
+      is kept, and not `waiting`, a traceback, or the failure of a workflow that is retrying.
       [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
     * Each half says where it may be used and how long its calls may take. A call here usually makes
       up to five of them, one after the other; `begin` does so for each
@@ -109,8 +105,8 @@ class SplitDurable[E = Never]:
         drop: `KeptSlots.drop` of the checkpointer, if that has it.
     """
 
-    # Each half checks ids in its first call. This class checks what would otherwise be refused only
-    # after a write.
+    # The checkpointer and the scheduler validate ids at their first call. This class validates only
+    # the arguments that would otherwise be refused after a write has been made.
 
     def __init__(
         self,
@@ -123,7 +119,8 @@ class SplitDurable[E = Never]:
         self.monotonic: Callable[[], float] = monotonic
         self._has_reached_checkpointer = False
         if offers(self._checkpointer, KeptSlots):
-            # Attributes and not methods, so that the store has the protocol only if its half has.
+            # Attributes and not methods, so that this store is a `KeptSlots` only if its
+            # checkpointer is.
             self.kept: Callable[..., Awaitable[Sequence[KeptSlot]]] = self._checkpointer.kept
             self.drop: Callable[[str, KeptSlot], Awaitable[None]] = self._checkpointer.drop
 
@@ -385,9 +382,10 @@ class SplitDurable[E = Never]:
             self._has_reached_checkpointer = True
 
     async def _turn(self, delivery: Delivery, budget: timedelta, worker: str) -> Turn | None:
-        """Claims and loads what was taken.
+        """Claims and loads the workflow of a delivery, or returns `None`.
 
-        A finished workflow is acknowledged, a contended one put back.
+        The delivery is acknowledged if the workflow has finished, and requeued if another pass
+        holds it.
         """
         workflow, lease, holder = delivery.workflow, self._scheduler.lease, None
         try:
@@ -405,8 +403,8 @@ class SplitDurable[E = Never]:
             release = [] if holder is None else [partial(self._checkpointer.release, holder)]
             await _clean_up([*release, partial(self._put_back, delivery, lease / 2)])
             raise
-        # Without records the pass loads them itself, gets the same error, and fails with it as the
-        # reason.
+        # If a record cannot be decoded, the turn gets no records. The pass then loads them itself,
+        # meets the same error, and fails with that as its reason.
         records = found.records if found.error is None else None
         return _SplitTurn(
             replace(holder, at=max(holder.at, delivery.due)), delivery, records, claimed
@@ -421,8 +419,8 @@ class SplitDurable[E = Never]:
     async def _check_finish(self, turn: Turn, value: object, seen: str | None) -> None:
         """Refuses an unencodable result, unread messages, and a turn that ended in another way.
 
-        `extend` says whether the pass still has the claim, even an expired one. If not, `record`
-        will say whether it is superseded.
+        `extend` shows whether the pass still has the claim, even an expired one. If it has not and
+        an outcome exists, the later call of `record` decides whether the pass is fenced.
         """
         holder, workflow = turn.holder, turn.holder.workflow
         try:
@@ -446,7 +444,7 @@ class SplitDurable[E = Never]:
                 raise Unread(workflow)
 
     async def _check_asked(self, workflow: str, key: str | None = None) -> None:
-        """Refuses what a workflow that is unknown or has ended cannot read.
+        """Refuses a value or a message for a workflow that does not exist or has ended.
 
         Clauses: [DUR-DELIVER-ASKED] [DUR-ARRIVE-ENGINE]
         """

@@ -12,7 +12,7 @@ from durable_core.keys import OUTCOME
 class Readable:
     """The records after the first `skip`.
 
-    `error` says why the last skipped one cannot be decoded, if that is so.
+    `error` is set if the last skipped record cannot be decoded.
     """
 
     skip: int
