@@ -3,6 +3,7 @@
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
 
 from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.concurrency import together
@@ -22,7 +23,9 @@ from durable_core.contract import Listed
 from durable_core.engines.records import command_line
 from durable_flow._timeline.status import ended_at
 from durable_flow.runtime import status
-lazy from durable_flow.schedule import Scheduled
+
+if TYPE_CHECKING:  # `dataclass` would perform a lazy import, which slows every command
+    from durable_flow.schedule import Scheduled
 
 _RUNS = 5  # that are listed for a schedule
 _MOST_WITH_RUNS = 50  # schedules; the others show only the run that was started last
@@ -60,7 +63,7 @@ class ScheduleReport:
         pending: The requests to it that wait, if any.
     """
 
-    schedule: "Scheduled"  # noqa: UP037 - or `dataclass` would perform the lazy import
+    schedule: Scheduled
     other_queue: str
     is_overdue: bool
     obstacle: Obstacle | None = None
