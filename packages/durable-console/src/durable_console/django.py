@@ -72,7 +72,8 @@ def console_urls(
     built: dict[bool, tuple[Store, ASGIApp]] = {}
 
     def application(store: Store, writes: bool) -> ASGIApp:
-        if writes not in built or built[writes][0] is not store:  # it is another one after a fork
+        # Rebuild the console if the store object has changed, as it does after a process fork.
+        if writes not in built or built[writes][0] is not store:
             # Django has checked the host against ALLOWED_HOSTS, and `view` has checked the user.
             site = console(
                 store, name=name, may_write=writes, hosts=frozenset(), admit=admit_everyone
@@ -119,13 +120,17 @@ def _refuse(request: HttpRequest, login_url: str) -> HttpResponse:
     """Leads an anonymous visitor to the login page. Raises: `PermissionDenied` for others."""
     if not hasattr(request, "user") or request.user.is_authenticated:
         raise PermissionDenied
-    from django.contrib.auth.views import redirect_to_login  # which needs the apps loaded
+    # Imported here, because this module can be imported only after Django has loaded its apps.
+    from django.contrib.auth.views import redirect_to_login
 
     return redirect_to_login(_address_after_login(request), login_url)
 
 
 def _address_after_login(request: HttpRequest) -> str:
-    """A form is lost on the way. Its address then says so, and links to the page that had it."""
+    """Returns where the login redirects to.
+
+    A POST loses its form on the way. The form's address then says so, and links back to its page.
+    """
     if request.method != "POST":
         return request.get_full_path()
     path, mark, query = request.headers.get("referer", "").partition("?")
@@ -190,6 +195,7 @@ async def _respond(application: ASGIApp, scope: Scope, body: bytes) -> HttpRespo
             response.write(message.get("body", b""))
 
     await application(scope, incoming.get, send)
-    if location := response.get("Location"):  # Django's test client follows only this class
+    # Django's test client follows a redirect only if it is an `HttpResponseRedirect`.
+    if location := response.get("Location"):
         return HttpResponseRedirect(location, status=response.status_code, headers=response.headers)
     return response

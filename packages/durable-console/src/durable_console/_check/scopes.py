@@ -22,7 +22,9 @@ from durable_console._check.syntax import (
     walk,
 )
 
-_MOST_BINDINGS = 20  # for each use of a variable, or a long function would take quadratic time
+# At most this many assignments are examined for each use of a variable. Without a bound, a long
+# function would take quadratic time.
+_MOST_BINDINGS = 20
 _BRANCHING = (ast.If, ast.match_case, ast.ExceptHandler, *LOOPS, *TRIES)
 type Body = ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -125,7 +127,7 @@ class Scope:
 
     @cached_property
     def methods_called(self) -> set[str]:
-        """The names of the methods that it calls, or a function inside it."""
+        """The names of the methods that this scope calls, including its nested functions."""
         own = {call.func.attr for call in self.calls if isinstance(call.func, ast.Attribute)}
         return own.union(*(scope.methods_called for scope in self.inner.values()))
 
@@ -164,7 +166,7 @@ class Scope:
         return any(isinstance(ancestor, kind) for ancestor, _ in self.around(node))
 
     def are_alternatives(self, first: ast.AST, second: ast.AST) -> bool:
-        """Returns whether a branch keeps two nodes, in this order, from both running."""
+        """Returns whether `first` and the later `second` exclude each other, as if and else do."""
         around_second = dict(self.around(second))
         for node, child in self.around(first):
             if node in around_second:
@@ -209,7 +211,7 @@ class Scope:
     def _last_bindings(
         self, name: str, count: int, around_use: dict[ast.AST, ast.AST]
     ) -> Iterator[tuple[Scope, ast.AST]]:
-        """Goes back through the first `count` bindings, until one that every path has passed."""
+        """Yields a name's first `count` bindings backwards, up to one that is on every path."""
         for index in reversed(range(count)[-_MOST_BINDINGS:]):
             binding = self.bindings[name][index]
             parent = self.parents.get(binding)
@@ -249,7 +251,7 @@ def _bound_name(node: ast.AST) -> str | None:
             return f"self.{node.attr}"
         case ast.alias():
             return node.asname or node.name.partition(".")[0]
-        case ast.Call():  # these give a list another value
+        case ast.Call():  # `shuffle` and `sort` change a list, so they count as assignments
             if receiver(node, "shuffle") and node.args:
                 return variable_name(node.args[0])
             return variable_name(receiver(node, "sort"))

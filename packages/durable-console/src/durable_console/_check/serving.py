@@ -16,7 +16,7 @@ _LAST_WORDS = {"workflow", *(runner.rpartition(".")[2] for runner in _RUNNERS)}
 
 @dataclass(frozen=True)
 class Served:
-    """The workflow functions that each engine is given. Those of core are all `async def`."""
+    """The workflow functions that are passed to each engine. Core's are all `async def`."""
 
     by_core: set[Scope] = field(default_factory=set[Scope])
     by_flow: set[Scope] = field(default_factory=set[Scope])
@@ -42,7 +42,10 @@ def _may_be_workflow(function: Scope) -> bool:
 
 
 def _likely_calls(module: Scope) -> Iterator[tuple[Scope, ast.Call]]:
-    """Selects by spelling. To evaluate every call would parse all that the module imports."""
+    """Yields the calls whose last name is `serve`, `workflow` or the like.
+
+    Resolving every call instead would parse everything that the module imports.
+    """
     scopes = [module, *module.functions()]
     imports = (node for scope in scopes for node in scope.nodes if isinstance(node, ast.alias))
     words = _LAST_WORDS | {one.asname for one in imports if one.name in _LAST_WORDS}

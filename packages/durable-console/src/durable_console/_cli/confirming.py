@@ -12,12 +12,14 @@ from durable_console._service.text.formatting import count, first_few, one_line
 
 
 def explain(change: Confirmation) -> None:
-    """Prints what to know about these very runs, whether or not anybody is asked."""
+    """Prints the notes and cautions on the affected runs, even if no confirmation follows."""
     warn(*change.notes)
     for one in change.subjects:
         if one.caution and one.detail:
             warn(f"caution for {one.workflow}: {one.caution}", one.detail)
-        elif not change.is_spelled_out:  # or else only a person is told, with the question
+        elif not change.is_spelled_out:
+            # If the command itself spelled out the change, `approve` prints the detail, with its
+            # prompt.
             warn(one.detail)
     if unlisted := sum(1 for one in change.subjects if one.caution and not one.detail):
         warn(f"{count(unlisted, 'more has', 'more have')} a caution: --dry-run lists them")
@@ -26,7 +28,7 @@ def explain(change: Confirmation) -> None:
 def approve(
     change: Confirmation, *, yes: bool, dry_run: bool = False, is_filtered: bool = False
 ) -> None:
-    """Ends the command unless the change is to be made.
+    """Asks for confirmation if the change needs it, and exits on a "no" or a dry run.
 
     `is_filtered` asks about a harmless change too: nobody has seen yet what a filter selects.
     """
@@ -42,7 +44,7 @@ def approve(
 
 
 def _name_runs(change: Confirmation) -> str:
-    """Names the first runs, unless the question does."""
+    """Returns a sentence that names the first affected runs, or "" if the question does."""
     ids = [*(one.workflow for one in change.subjects), *change.others]
     if not ids or (len(ids) == 1 and ids[0] in change.what):
         return ""
@@ -50,13 +52,13 @@ def _name_runs(change: Confirmation) -> str:
 
 
 def ask(change: Confirmation, *, yes: bool, dry_run: bool = False) -> None:
-    """Explains a change, and ends the command unless it is to be made."""
+    """Prints the notes on a change, and then asks for confirmation as `approve` does."""
     explain(change)
     approve(change, yes=yes, dry_run=dry_run)
 
 
 async def ask_and_check(describe: Callable[[], Awaitable[Confirmation]], *, yes: bool) -> None:
-    """Is `ask` for a change that may come to do more while its question is open."""
+    """Like `ask`, but refuses the change if its effects have grown while the prompt was open."""
     shown = await describe()
     ask(shown, yes=yes)
     current = await describe()

@@ -15,7 +15,7 @@ from durable_core import Store
 
 
 async def try_again(store: Store, run: HeldRun, *, dry_run: bool) -> None:
-    """Spares it the rest of its backoff."""
+    """Makes a held workflow run now, without waiting for the rest of its backoff."""
     if dry_run:
         click.echo(f"would retry {one_line(run.workflow)}")
     else:
@@ -27,10 +27,11 @@ async def try_again(store: Store, run: HeldRun, *, dry_run: bool) -> None:
 
 
 async def force(store: Store, run: HeldRun, *, dry_run: bool, yes: bool) -> None:
-    """Says what it would go on without, and asks."""
+    """Asks for confirmation, and then lets a held workflow continue without its recorded call."""
     change = overrides.of_forcing_held(run)
     ask(change, yes=yes, dry_run=dry_run)
-    handle = await WorkflowHandle.open(store, run.workflow)  # the question may have been open long
+    # Read the workflow again, because it may have changed while the prompt was open.
+    handle = await WorkflowHandle.open(store, run.workflow)
     await handle.force(run.at.call)
     soon = await describe_next_pass(store, run.listed)
     click.echo(one_line(f"forced {change.what}: it runs {soon}"))

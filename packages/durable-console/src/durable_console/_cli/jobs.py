@@ -46,7 +46,7 @@ async def withdraw(store: Store, workflow: str, yes: bool) -> None:
 async def retry_cancelled(
     store: Store, member: Member, *, is_safe: bool, ask: Callable[[Confirmation], None]
 ) -> None:
-    """Is `retry` for a job or a workflow that has ended as cancelled."""
+    """Implements `durable retry` for a job or a workflow that has ended as cancelled."""
     workflow = member.workflow
     if why := why_not_rerun(workflow, member.records):
         raise Trouble(f"{workflow} has not failed, but was cancelled, and cannot run again: {why}")

@@ -34,7 +34,8 @@ lazy from durable_flow.schedule import schedules
 lazy from durable_flow.worker._frameworks import load_framework
 lazy from durable_flow.worker._targets import WorkflowFunction, import_target, load_workflows
 
-type Function = WorkflowFunction  # which `dataclass` can look at without that import
+# A lazy alias, so that `dataclass` can read the annotation without importing the engine.
+type Function = WorkflowFunction
 
 _MOST_NAMES = 10
 
@@ -55,7 +56,7 @@ class Functions:
         return function or self.fallback
 
     def is_failure_handler(self, name: str) -> bool:
-        """Returns whether a worker derives this function from a job. It has one step."""
+        """Returns whether a name is that of a job's `on_failure`, which has only one step."""
         return name not in self.named and job_name(name) in self.named
 
 
@@ -99,9 +100,11 @@ def replay(
     """
     if finished:
         refuse_queue("a finished workflow belongs to no queue")
-    if len(targets) > 1 and "/" in targets[-1] and not prefix:  # no module has such a name
+    # The last argument is an id or a prefix, because no module name has a slash.
+    if len(targets) > 1 and "/" in targets[-1] and not prefix:
         *targets, prefix = targets
-    # Before the event loop runs, as in a worker: an import may use Django's ORM or `asyncio.run`.
+    # Import before the event loop runs, as a worker does: a module may use Django's ORM or
+    # `asyncio.run` on import.
     functions = _load_functions(targets, serves_all=bool(prefix))
     check = _Check(functions, ignored, as_json=as_json)
     run = partial(check.run, prefix=prefix, finished=finished, limit=limit)
@@ -125,9 +128,9 @@ class _Check:
         self._checked = 0
         self._failed = 0
         self._of_later_release = 0
-        self._left_out = Counter[str]()  # by name, for lack of a function
-        self._stranded = Counter[str]()  # those of them that have not finished
-        self._scheduled = Counter[str]()  # the schedules of each name that has no function
+        self._left_out = Counter[str]()  # workflows that the code has no function for, by name
+        self._stranded = Counter[str]()  # the part of `_left_out` that has not finished
+        self._scheduled = Counter[str]()  # active schedules that have no function, by name
 
     async def run(self, store: Store, *, prefix: str, finished: bool, limit: int | None) -> None:
         """Prints the problems and a summary. Raises unless the code may be deployed."""
@@ -214,9 +217,10 @@ def _list_counts(counts: Counter[str]) -> str:
 
 
 def _load_functions(targets: Sequence[str], *, serves_all: bool) -> Functions:
-    """Imports the functions as the worker command does.
+    """Imports the workflow functions as the worker command does.
 
-    A single one also serves the ids that `serve` would give it, or with `serves_all` every id.
+    If the only target is a function, it also runs the ids without a slash, as under `serve`. With
+    `serves_all`, it runs every id.
     """
     make_working_directory_importable()
     try:
@@ -246,7 +250,7 @@ async def _workflows_to_check(
         return
     if prefix and not await store.workflows(prefix=prefix, limit=1):
         raise Trouble(f"there is no workflow whose id begins with {prefix}")
-    # a list for each state would miss the workflows that change their state meanwhile
+    # List all states in one scan. A scan for each state would miss workflows that change meanwhile.
     async for one in queries.all_in(store, None, prefix):
         is_wanted = finished or one.state != "finished"
         if is_wanted and not _is_elsewhere(one) and not one.workflow.startswith(keys.OWN_WORKFLOWS):

@@ -10,7 +10,7 @@ from durable_console._service.run_view import RunView, read_descendants
 from durable_core import Store
 
 _DESCENDANTS_SHOWN = 20
-_DESCENDANTS_OF_LARGE = 3  # the advice counts them by cause
+_DESCENDANTS_OF_LARGE = 3  # for very many children, whose failures the advice counts by cause
 
 
 async def print_run(
@@ -21,7 +21,8 @@ async def print_run(
         print_json(run_fields(view))
         return
     click.echo(workflow_text.workflow(view, values=values, is_full=is_full))
-    # They are read only now, so that a child that cannot be decoded does not hide its parent.
+    # Read the descendants after printing the run, so that an undecodable child cannot hide its
+    # parent.
     most = _DESCENDANTS_OF_LARGE if view.recovery.is_large else _DESCENDANTS_SHOWN
     if found := await read_descendants(store, view, most):
         click.echo(workflow_text.descendants(view, found, is_full=is_full))

@@ -59,7 +59,7 @@ def console_(
     It prints an address with a new token, which a browser needs for access. It is read-only unless
     you pass --write. It shows all queues; --queue names the one in which it retries, forks and
     deletes."""
-    if not host.strip():  # a socket would listen on every address
+    if not host.strip():  # with an empty host, the socket would listen on every address
         raise click.UsageError("--host is empty: name an address, or 0.0.0.0 for all of them")
     if no_token and host not in _LOCAL:
         raise click.UsageError(
@@ -81,7 +81,7 @@ async def serve(
     store: Store, url: str, *, host: str, port: int, token: str | None, may_write: bool, opens: bool
 ) -> None:
     """Serves until Ctrl+C. Raises: `OSError` where the port is taken."""
-    # the other commands start faster without these
+    # Imported here, so that the other commands start faster.
     import uvicorn
 
     from durable_console._web import audit, console
@@ -117,8 +117,12 @@ async def serve(
 
 @contextmanager
 def _open_privately(address: str) -> Generator[None]:
-    """Opens a page that leads to the address, because every user can read a command line."""
-    with tempfile.TemporaryDirectory(prefix="durable-console-") as folder:  # only for its owner
+    """Opens the address in a browser, through a temporary file that redirects to it.
+
+    The address has the token, and other users could read it in the browser's command line.
+    """
+    # Only its owner can read this folder.
+    with tempfile.TemporaryDirectory(prefix="durable-console-") as folder:
         page = Path(folder, "console.html")
         redirect = f'<meta http-equiv="refresh" content="0; url={html.escape(address)}">'
         page.write_text(f"<!doctype html>{redirect}", encoding="utf-8")
@@ -130,7 +134,7 @@ def _name_in(url: str) -> str:
     """Returns the name of a URL's file or database, or else of its host, and never of its login."""
     _, _, rest = (url and urls.normalize(url)).partition("://")
     address, _, query = rest.partition("?")
-    if "@" in query:  # either a part of the password, or the end of the login
+    if "@" in query:  # the "?" may be inside a password, so no part of the URL is safe to show
         return ""
     hosts, _, path = address.rpartition("@")[2].partition("/")
     database = path.rpartition("/")[2]

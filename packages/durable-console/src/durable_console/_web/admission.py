@@ -40,7 +40,8 @@ def check_admit(admit: object) -> None:
             "admit must be a function that takes the request and returns True or False, and not "
             f"a {type(admit).__name__}"
         )
-    # It would get the marker itself, or the request, and either passes for a user or a token.
+    # Such a parameter would get its `Depends(...)` object, or the request. Either is truthy, and
+    # could be mistaken for a user or a token.
     if name := next(_parameters_for_fastapi(admit), None):
         raise TypeError(
             "admit gets only the request, and FastAPI does not fill in its parameter "
@@ -52,7 +53,7 @@ def _parameters_for_fastapi(function: Callable[..., object]) -> Iterator[str]:
     """Yields the parameters that have `Depends`, `Header` or the like."""
     try:
         parameters = signature_of(function).parameters
-    except ValueError:  # it is built in
+    except ValueError:  # a built-in function has no signature
         return
     hints: dict[str, object] = {}
     with suppress(Exception):  # an annotation may name what is imported only for type checkers
@@ -66,7 +67,7 @@ def _parameters_for_fastapi(function: Callable[..., object]) -> Iterator[str]:
 
 
 async def is_admitted(admit: Admit, request: Request) -> bool:
-    """Runs a plain function in a thread. Raises: the function's `HTTPException`."""
+    """Calls `admit`, in a thread if it is synchronous. Raises: its `HTTPException`."""
     try:
         if inspect.iscoroutinefunction(admit):
             answer: object = admit(request)

@@ -12,7 +12,7 @@ from durable_flow.inputs._answers import read_field
 from durable_flow.runtime._interface.operators import check_type
 from durable_flow.runtime.client.answer_types import AnswerField, answer_type
 
-# before the name of a field, which may be "key" or "workflow" like the form's own inputs
+# Prefixes the input of each field, whose name may clash with the form's own "key" or "workflow".
 PREFIX = "field:"
 
 
@@ -36,7 +36,8 @@ async def _read_answer(handle: WorkflowHandle, key: str, form: FormData) -> obje
     value: object
     if any(name.startswith(PREFIX) for name in form):
         value = _answer_from_fields(workflow, key, wait_type, form)
-    elif refusal.lower() not in ("", "yes", "true"):  # an agent would read those as approval
+    elif refusal.lower() not in ("", "yes", "true"):
+        # A typed reason is sent as a refusal, unless an agent would read that text as an approval.
         value = refusal
     elif text := str(form.get("value", "")):
         with about("value"):

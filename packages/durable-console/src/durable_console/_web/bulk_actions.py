@@ -32,13 +32,16 @@ from durable_core import Store
 
 log: logging.Logger = logging.getLogger("durable_console")
 
-_KEPT_JOBS = 20  # that have ended
+_KEPT_JOBS = 20  # how many ended bulk actions stay listed
 _KEPT_PREVIEWS = 5
 _BATCH = 20
 
 
 class BulkActions:
-    """`entries` has the latest actions first. Only the process that runs one knows of it."""
+    """Previews and runs bulk actions.
+
+    `entries` has the latest first. They are kept in memory, so only this process knows of them.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -48,7 +51,7 @@ class BulkActions:
         self.acts: Mapping[str, Act] = {"bulk": self._apply, "revive-group": self._retry_cause}
 
     async def show_jobs(self, _: QueryParams) -> Mapping[str, object]:
-        """Returns the variables of the page that lists them."""
+        """Returns the template variables of the page that lists the bulk actions."""
         return {"entries": self.entries}
 
     async def show_preview(self, query: QueryParams) -> Mapping[str, object]:
@@ -124,21 +127,24 @@ class BulkActions:
         workflows = [one for one in counted if other_queues.can_change(self._store, one)]
         if not workflows:
             queries.check_queue(*counted)
-        await check_codec(self._store, workflows[0].workflow)  # the job could not show a refusal
+        # Check now, because the background job could not show a refusal.
+        await check_codec(self._store, workflows[0].workflow)
         noun = await noun_for(self._store, workflows)
         job = BulkJob("retry", workflows, noun=noun, is_safe=is_safe(form))
         await self._confirm(form, job)
         later = {one.workflow for one in failed} - {one.workflow for one in counted}
         entry = JobEntry(job, await self._store.scheduler.now(), cause, later)
-        for other in self.entries:  # nothing is awaited from here on, so two presses make one job
+        # Nothing is awaited between this check and `_begin`, so a double click starts only one job.
+        for other in self.entries:
             if other.cause == cause and other.job.is_running:
                 notice = "That press began nothing, because a retry of this cause was running."
                 return Done(page_of_failed(form, retry=other.id), notice)
-        self._begin(entry, batch_size=1)  # so that workers are not flooded
+        self._begin(entry, batch_size=1)  # one at a time, so that workers are not flooded
         return Done(page_of_failed(form, retry=entry.id))
 
     async def _confirm(self, form: FormData, job: BulkJob) -> None:
-        if job.action == "retry" and job.is_safe:  # it leaves out whatever would need a question
+        # A safe retry needs no confirmation: it leaves out every run that would.
+        if job.action == "retry" and job.is_safe:
             return
         notes = await job.examine(self._store)
         require_confirmation(form, await many.of_job(self._store, job, notes))

@@ -1,4 +1,4 @@
-"""The chart of a name's runs: a bar for each, as high as it took long."""
+"""The chart of a name's runs: a bar for each, whose height is its duration."""
 
 from collections.abc import Sequence
 from datetime import timedelta

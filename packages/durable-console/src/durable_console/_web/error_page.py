@@ -46,7 +46,9 @@ class ErrorPages:
 
         async def answer(request: Request) -> Response:
             try:
-                with about():  # a page refuses only what its address asks for
+                # A GET has no form, so each refusal is about its query, and the search can be
+                # offered again.
+                with about():
                     _check_address(request)
                     return await view(request)
             except Exception as error:
@@ -70,9 +72,12 @@ class ErrorPages:
     ) -> Response:
         """Answers a request that no route takes."""
         route = _route_of(request)
-        if depth := _depth_of(request):  # the menu and the styles have relative addresses
+        # Redirect to the console's own folder, because the menu and the styles use relative
+        # addresses.
+        if depth := _depth_of(request):
             return RedirectResponse(f"{'../' * depth}unknown", 307, HEADERS)
-        if route in actions:  # a login leads here if it has interrupted a form
+        # A GET of a form's address: the browser comes here after a login has interrupted the POST.
+        if route in actions:
             back = request.query_params.get("back", "")
             is_page = back.partition("?")[0] in views
             answer = self._render(ErrorPage(_WITHOUT_FORM, back if is_page else ""), 405)

@@ -46,14 +46,15 @@ class FailedView:
             since = await queries.moment(self._store, text, UTC)
         search, selection = await read_failures(self._store, request.query_params, since)
         groups, counts = await together(selection.groups(self._store), read_counts(self._store))
-        own = request.query_params.get("retry", "")  # which has led to this page
+        # the id of the bulk retry that has redirected here
+        own = request.query_params.get("retry", "")
         failed = {one.workflow for group in groups for one in group.workflows}
         retries = [
             entry.about_those_in(failed)
             for entry in self._bulk.entries
             if entry.id == own or (entry.cause and entry.job.is_running)
         ]
-        # the groups take turns, so that some of each are read
+        # Interleave the groups, so that the limited survey below reads some runs of each.
         turns = zip_longest(*(group.workflows for group in groups[:MOST_CAUSES]))
         shown = [one for turn in turns for one in turn if one is not None]
         examples = [group.workflows[0].workflow for group in groups[:MOST_CAUSES]]

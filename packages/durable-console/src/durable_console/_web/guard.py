@@ -20,7 +20,7 @@ HEADERS: Mapping[str, str] = {
         "data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
     ),
     "X-Content-Type-Options": "nosniff",
-    # with no-referrer a browser would not say where a form comes from either
+    # Not "no-referrer", with which a browser would also hide the origin of a form.
     "Referrer-Policy": "same-origin",
     "Cache-Control": "no-store",
 }
@@ -73,7 +73,8 @@ class Guard:
         try:
             if self._admit is None or await is_admitted(self._admit, request):
                 return None
-        except HTTPException as raised:  # it may ask for a password, or lead to the login page
+        except HTTPException as raised:
+            # `admit` may raise this to ask for a password, or to redirect to a login page.
             headers = {**HEADERS, **(raised.headers or {})}
             return PlainTextResponse(str(raised.detail), raised.status_code, headers)
         return _refusal("You may not use this console: its `admit` did not return True.", 403)
@@ -97,7 +98,8 @@ class Guard:
                 cookie,
                 self._token,
                 httponly=True,
-                samesite="lax",  # a link from another site must work; its forms are refused above
+                # A link from another site must work. Cross-site forms are refused above.
+                samesite="lax",
                 secure=request.url.scheme == "https",
             )
             return answer
@@ -106,7 +108,7 @@ class Guard:
 
 
 def _check_token(token: object) -> None:
-    """Refuses what an unset variable leaves behind. An error never quotes the token."""
+    """Refuses an empty or placeholder token, as from an unset variable. Errors never quote it."""
     if not isinstance(token, str):
         raise TypeError(f"the console's token must be a str, and not a {type(token).__name__}")
     bare = token.strip().strip("\"'").strip()
@@ -119,7 +121,7 @@ def _check_token(token: object) -> None:
 
 
 def _cookie_for(host: str) -> str:
-    """Browsers share cookies among ports, so two consoles on one machine need two names."""
+    """Returns the cookie's name. It includes the port, since browsers share cookies among ports."""
     port = re.search(r":(\d+)$", host)
     return f"{_COOKIE}-{port[1]}" if port else _COOKIE
 

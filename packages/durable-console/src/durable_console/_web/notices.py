@@ -33,7 +33,7 @@ def redirect(request: Request, done: Done) -> Response:
         _cookie_for(request),
         f"{_identify(target.path, target.query)}.{notice}",
         max_age=_SECONDS if notice else 0,
-        path=None,  # which browsers take for the folder of the console, wherever that is mounted
+        path=None,  # Without a path, browsers use the console's folder, wherever that is mounted.
         httponly=True,
         secure=request.url.scheme == "https",
     )
@@ -48,7 +48,10 @@ def notice_for(request: Request) -> str:
 
 
 def _cookie_for(request: Request) -> str:
-    """Browsers share cookies among ports, and with the paths below a console."""
+    """Returns a cookie name that is unique to this console's host, port and path.
+
+    Browsers share cookies among ports, and with the paths below a console.
+    """
     return f"durable-notice-{_digest((request.url.netloc, request.url.path.rpartition('/')[0]))}"
 
 

@@ -15,7 +15,7 @@ from durable_core import Store, keys
 
 class _Layout(NamedTuple):
     button: str
-    labels: Mapping[str, str]  # of the inputs that a person fills in
+    labels: Mapping[str, str]  # the label of each input that a person fills in
     method: str = "post"
 
 
@@ -64,7 +64,7 @@ class Typed(NamedTuple):
 
     @property
     def has_lines(self) -> bool:
-        """Whether an input for one line would lose something."""
+        """Whether the text has several lines, and so needs a text area."""
         return "\n" in self.text
 
 
@@ -94,7 +94,8 @@ def refused_form(method: str, action: str, given: Mapping[str, object]) -> Refus
         if name in layout.labels or name.startswith(PREFIX):
             label = layout.labels.get(name, name.removeprefix(PREFIX))
             refused.typed.append(Typed(name, label, str(value)))
-        elif method == "post" or name == "state":  # the rest of a search may be what is wrong
+        elif method == "post" or name == "state":
+            # A search drops its other hidden fields, because one of them may be the error.
             refused.hidden[name] = str(value)
     return refused if refused.typed else None
 
@@ -103,9 +104,10 @@ type _Act[T] = Callable[[FormData], Awaitable[T]]
 
 
 def with_blame[T](store: Store, acts: Mapping[str, _Act[T]]) -> dict[str, _Act[T]]:
-    """Wraps the handlers that do not mark their refusals.
+    """Wraps the form handlers that do not raise `Mistyped` themselves.
 
-    If the item of their form would still take it, a refusal was about the typed text.
+    If the step or schedule would still accept the action, a refusal must be about the typed text.
+    It then becomes `Mistyped`, so that the form is offered again.
     """
 
     def wrap(act: _Act[T], takes_it: Callable[[Store, FormData], Awaitable[bool]]) -> _Act[T]:
@@ -126,7 +128,7 @@ def with_blame[T](store: Store, acts: Mapping[str, _Act[T]]) -> dict[str, _Act[T
 
 async def _takes_result(store: Store, form: FormData) -> bool:
     one = (await WorkflowHandle.open(store, str(form.get("workflow", "")))).listed
-    if one is not None:  # if the step takes none, this says why
+    if one is not None:  # `find_target` raises, with the reason, if the step takes no result.
         await supplying.find_target(store, one, str(form.get("step", "")), is_safe=True)
     return one is not None
 

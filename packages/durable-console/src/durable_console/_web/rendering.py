@@ -20,8 +20,8 @@ from durable_core import Store
 
 PAGE_SIZE = 50
 MOST_RELATIVES = 200  # histories that a page reads for its advice, at each refresh
-CACHE_SECONDS = 60.0  # for what is suggested in a field, and the noun
-_MOST_SUGGESTED = 200  # names
+CACHE_SECONDS = 60.0  # how long suggestions, and the choice of "job" or "workflow", are cached
+_MOST_SUGGESTED = 200  # the most names that a field suggests
 
 
 class Renderer:

@@ -26,11 +26,13 @@ from durable_core import Store
 
 
 class Schedules:
-    """`show` reads the page, and `acts` handle its forms."""
+    """The page of schedules. `show` reads its data, and `acts` handle its forms."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._triggering = asyncio.Lock()  # or two presses at once would both find no trigger
+        # Without the lock, two concurrent clicks would both find no waiting trigger, and start two
+        # runs.
+        self._triggering = asyncio.Lock()
         self.acts: Mapping[str, Act] = {
             "pause-schedule": partial(self._pause_schedule, paused=True),
             "resume-schedule": partial(self._pause_schedule, paused=False),
@@ -73,7 +75,8 @@ class Schedules:
     async def _count_backfill(self, form: FormData) -> str:
         name = required(form, "name")
         period = await self._read_period(form.get("since"), form.get("until"))
-        await backfills.count(self._store, name, period)  # which may refuse
+        # Only to refuse an invalid backfill here. The next page counts again.
+        await backfills.count(self._store, name, period)
         ends = {"from": period.since.isoformat(), "to": period.until.isoformat()}
         return page_of_schedule(name, backfill=name, **ends)
 

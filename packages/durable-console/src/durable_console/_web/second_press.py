@@ -12,7 +12,7 @@ CONFIRMED = "confirmed"
 
 
 class Unconfirmed(Exception):
-    """Nothing was changed, and the answer to the form is the page of this confirmation."""
+    """Raised before a change that needs confirmation. The response is its confirmation page."""
 
     def __init__(self, change: Confirmation) -> None:
         super().__init__(change.question)

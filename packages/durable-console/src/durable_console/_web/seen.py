@@ -22,7 +22,7 @@ from durable_flow.runtime import status
 from durable_flow.runtime._interface.records import has_begun_again
 lazy from durable_flow.schedule import Scheduled
 
-# These are for one call of a run, and their handlers refuse a call that is no longer open.
+# Actions on one call of a run. Their handlers themselves refuse a call that is no longer open.
 _FOR_A_CALL = ("answer", "supply", "fork")
 
 
@@ -38,7 +38,10 @@ class Gone(Changed):
 
 
 class _Run(NamedTuple):
-    """The steps of an unfinished run are left out, or nobody could cancel a busy one."""
+    """The fingerprint of a run in a form's `seen` field.
+
+    It leaves out the steps of an unfinished run, or nobody could cancel a busy one.
+    """
 
     began: str
     life: str  # differs in each iteration of `Again`
@@ -57,7 +60,7 @@ class _Run(NamedTuple):
 
 
 def seen_run(view: RunView, workflow: str | None = None) -> str:
-    """Describes the run of a page, or the other `workflow` if the page shows its state."""
+    """Returns the `seen` field for a page's run, or for `workflow` if that is its open request."""
     if workflow in (None, view.workflow):
         return " ".join(_Run.of(view.listed, view.history))
     request = None if view.entity is None else view.entity.request
@@ -65,13 +68,13 @@ def seen_run(view: RunView, workflow: str | None = None) -> str:
 
 
 def seen_schedule(schedule: Scheduled) -> str:
-    """Describes whether a schedule is paused, and which runs it starts."""
+    """Returns the `seen` field of a schedule: whether it is paused, and a hash of its plan."""
     plan = schedule.cron, schedule.every, schedule.zone, schedule.input, schedule.overlap
     return f"{'paused' if schedule.paused else 'active'} {_digest((*plan, schedule.queue))}"
 
 
 def seen_cause(group: Group) -> str:
-    """Describes the failures of a cause by their number, and the time of the last."""
+    """Returns the `seen` field of a cause: the number of its failures, and the time of the last."""
     last = max((one.failed_at for one in group.workflows if one.failed_at), default=None)
     return f"{len(group.workflows)} {last.isoformat()}" if last else ""
 
@@ -139,7 +142,8 @@ async def _check_schedule(store: Store, name: str, seen: str) -> None:
     schedule = next(iter(await schedules(store, name)), None)
     if schedule is None:
         raise Changed(f"the schedule {name} has been deleted")
-    if schedule.state == "finished":  # the action says how to begin again
+    # The handler refuses a cancelled schedule, and says how to restart it.
+    if schedule.state == "finished":
         return
     _check_pause(f"the schedule {name}", seen, is_paused=schedule.paused)
     if seen_schedule(schedule) != seen:

@@ -26,7 +26,7 @@ async def start_from(store: Store, form: FormData) -> str:
             keys.check_queue(queue)
     with about("workflow"):
         workflow = await read_new_id(store, str(form.get("workflow", "")), queue=queue)
-    await check_codec(store, workflow)  # which no other text would cure
+    await check_codec(store, workflow)  # not blamed on an input: no text would fix it
     with about("value"):
         given = to_store(store, read_typed(value)) if value else None
     with about("tag"):

@@ -56,7 +56,8 @@ class Submissions:
             page = ConfirmationPage(asked.change, action, form)
             frame = await self._renderer.read_frame("confirm")
             return self._renderer.render(request, frame, page=page)
-        except BaseException as error:  # its message may repeat a value
+        except BaseException as error:
+            # Log only the exception's class, because its message may contain a workflow's values.
             audit.record(request, action, form, f"failed with {type(error).__name__}")
             if not isinstance(error, Exception):
                 raise

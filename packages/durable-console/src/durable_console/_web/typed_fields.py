@@ -1,4 +1,4 @@
-"""Marks the refusals that are about what a person has typed, and that other text may cure."""
+"""Marks the errors that are caused by a typed value, so that the form can be offered again."""
 
 from collections.abc import Generator
 from contextlib import contextmanager
@@ -8,7 +8,7 @@ from durable_core.errors import NotAsked, NotEncodable, NotParsed
 
 
 class Mistyped(ValueError):
-    """`field` is the name of the input, or "" if the message tells which one it is."""
+    """A typed value was refused. `field` names its input, or is "" if the message does."""
 
     def __init__(self, message: str, field: str = "") -> None:
         super().__init__(message)
@@ -17,7 +17,7 @@ class Mistyped(ValueError):
 
 @contextmanager
 def about(field: str = "") -> Generator[None]:
-    """Marks each refusal of a value in the block as one of this input."""
+    """Turns the refusal of a value in the block into a `Mistyped` for the input `field`."""
     try:
         yield
     except Mistyped, NotParsed, Referral:

@@ -1,4 +1,4 @@
-"""The rule for a question to an entity that keeps its slot, or holds up a key, while it waits."""
+"""The rule for an `ask` that blocks a worker's slot, or an entity's key, until the reply."""
 
 import ast
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ _IN_ENTITY = "send with `then`, or use `run.ask` in a workflow that `then` start
 
 
 def blocking_ask(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """An entity's `ask` in a workflow, and any question from a step or an entity."""
+    """Reports `entity.ask` in a workflow, and any `ask` from a step or from an entity."""
     is_plain = program.is_plain_entity(scope)
     if scope not in program.holders and not is_plain:
         return
@@ -68,10 +68,11 @@ def _leaves_slots_free(program: Program, scope: Scope, call: ast.Call) -> bool:
 
 
 def _find_ask(program: Program, asks: CallTest, scope: Scope, call: ast.Call) -> Site | None:
-    """Returns the `ask` that a call waits for, also as a step."""
-    if program.is_undo(scope, call) or program.is_finish(scope, call):  # `run.ask` can be neither
+    """Returns the `ask` that a call waits for, directly or inside the step that it runs."""
+    # `run.ask`, which the rule recommends, cannot replace a saga's undo or finish.
+    if program.is_undo(scope, call) or program.is_finish(scope, call):
         return None
-    if program.name(scope, call.func) == _PARTIAL:  # which calls nothing yet
+    if program.name(scope, call.func) == _PARTIAL:  # creating a partial calls nothing
         return None
     if program.kind(scope, call) not in ("step", "each"):
         return program.find_in_plain_code(asks, scope, call)
@@ -80,13 +81,18 @@ def _find_ask(program: Program, asks: CallTest, scope: Scope, call: ast.Call) ->
     if any(asks(program, scope, one) for one in (call, *partials)):
         return Site(scope, call)
     step = program.step_function(scope, call)
-    if step is None or not program.decorators(step) <= KEEP_ANNOTATION:  # a job may have a limit
+    # Another decorator may make the function a job with a concurrency limit, which leaves slots
+    # free.
+    if step is None or not program.decorators(step) <= KEEP_ANNOTATION:
         return None
     return program.find_in_plain_function(asks, step)
 
 
 def _asked_by(program: Program, scope: Scope, call: ast.Call) -> list[Scope]:
-    """Finds `client.ask(account)`, and `account.ask` also as the argument of another call."""
+    """Returns the entities that a call asks.
+
+    It recognizes `client.ask(account)` and `account.ask`, also as the argument of another call.
+    """
     asked = call.args[:1] if receiver(call, "ask") else []
     for part in call.func, *call.args:
         if isinstance(part, ast.Attribute) and part.attr == "ask":
@@ -100,7 +106,7 @@ def _asks_any_entity(program: Program, scope: Scope, call: ast.Call) -> bool:
 
 
 def _asks_in_default_queue(program: Program, scope: Scope, call: ast.Call) -> bool:
-    """An entity with a `queue=` may have workers of its own."""
+    """Returns whether a call asks an entity without `queue=`. The others may have own workers."""
     return any(
         all(lacks(options, "queue") for options in entity.decorator_calls)
         for entity in _asked_by(program, scope, call)

@@ -29,7 +29,7 @@ def awaitables_in(program: Program, scope: Scope, *nodes: ast.expr) -> list[Site
 
 
 def makes_coroutine(program: Program, scope: Scope, call: ast.Call) -> bool:
-    """Returns whether a call, or a `map`, surely gives a coroutine that is no call of the run."""
+    """Returns whether a call or a `map` surely gives a coroutine, other than a method of `Run`."""
     is_map = program.name(scope, call.func) == "map" and call.args
     maker = call.args[0] if is_map else call.func
     if function := program.function(scope, maker):

@@ -27,7 +27,7 @@ _TIMEOUT = re.compile(r"(asyncio\.timeout(_at)?|anyio\.(fail_after|move_on_after
 
 
 def skipped_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """`except asyncio.CancelledError` where `cancel` raises `Cancelled`."""
+    """Reports a cleanup under `except asyncio.CancelledError`: `cancel` raises `Cancelled`."""
     for node in scope.tries:
         outer = [
             one for one, child in scope.around(node) if isinstance(one, TRIES) and child in one.body
@@ -56,7 +56,7 @@ def _serves_own_cancellation(program: Program, scope: Scope, node: ast.Try | ast
         return False
     awaited = [one.value for one in walk(*node.body) if isinstance(one, ast.Await)]
     awaits_task = any(map(variable_name, awaited)) or not program.is_durable(scope, *node.body)
-    # a `cancel()` in the handler follows the exception, so it is not its cause
+    # A `cancel()` inside the handler runs after the exception, so it cannot be the cause.
     only_passes_on = any(receiver(call, "cancel") for call in calls_in(*node.handlers))
     return "current_task" in scope.methods_called or (awaits_task and not only_passes_on)
 
@@ -101,13 +101,17 @@ def _does_work(program: Program, scope: Scope, call: ast.Call) -> bool:
 def _is_unguarded(
     program: Program, scope: Scope, call: ast.Call, cleanup: ast.AST | None = None
 ) -> bool:
-    """Returns whether `Cancelled` at a call would end that cleanup, or else its function."""
-    if not isinstance(scope.parents[call], ast.Await):  # it may go to a shield
+    """Returns whether `Cancelled`, raised at a call, would leave `cleanup` uncaught.
+
+    Without `cleanup`, it returns whether the exception would leave the function.
+    """
+    # the awaitable may be passed to `asyncio.shield`
+    if not isinstance(scope.parents[call], ast.Await):
         return False
     for node, child in scope.around(call):
         if node is cleanup:
             break
-        if isinstance(node, ast.With):  # `suppress`, or a shielded scope of anyio
+        if isinstance(node, ast.With):  # it may be `suppress`, or a shielded scope of anyio
             return False
         if isinstance(node, TRIES) and child in node.body:
             caught = caught_by(program, scope, *node.handlers)
@@ -121,8 +125,9 @@ WORK = Search(_does_work)
 
 
 def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """A call in `finally` at which a cancellation ends the cleanup, with work left."""
-    if program.serves_only_core(scope):  # which has no cancellation, and refuses the remedy
+    """Reports a call in `finally` at which a cancellation would skip the rest of the cleanup."""
+    # Core's engine has no cancellation, and refuses the `asyncio.shield` that the rule recommends.
+    if program.serves_only_core(scope):
         return
     if program.is_always_under(is_shielded, scope):
         return

@@ -18,9 +18,10 @@ _DRAW = re.compile(r"(?:random|(?:random|secrets)\.SystemRandom\(\))\.(sample|sh
 
 
 class _Items(NamedTuple):
-    """A collection. `blamed` is the call of the plain helper that makes it.
+    """An expression from which the items of `run.each` or `run.children` come.
 
-    It `is_paired` if `zip` only adds its values to the items of another collection.
+    `blamed` is the call to report, if the expression is inside a helper without the run.
+    `is_paired` means that `zip` only adds its values to the items of another collection.
     """
 
     scope: Scope
@@ -31,7 +32,7 @@ class _Items(NamedTuple):
 
 
 def draws_for(program: Program, scope: Scope, call: ast.Call) -> Iterator[Site]:
-    """Yields the calls that draw the items, if this call is a fan-out."""
+    """Yields the calls that randomly pick or order the items of `run.each` or `run.children`."""
     if program.kind(scope, call) not in ("each", "children"):
         return
     left = [_Items(scope, node) for node in call.args[2:3]]
@@ -53,7 +54,9 @@ def _is_draw(program: Program, items: _Items, call: ast.Call) -> bool:
     method = _draw_method(program, items.scope, call)
     if method == "shuffle":
         return not items.is_sorted
-    if method == "choices":  # unlike those of a sample, its values do not depend on each other
+    # The values of `choices` are independent of each other, unlike those of `sample`. So they are
+    # harmless if `zip` only attaches one to each item.
+    if method == "choices":
         return not items.is_paired
     return method == "sample"
 
@@ -64,7 +67,7 @@ def _draw_method(program: Program, scope: Scope, node: ast.expr) -> str | None:
 
 
 def _sources(program: Program, items: _Items) -> Iterator[_Items]:
-    """Yields the collections that decide which items this one has."""
+    """Yields the expressions from which the collection `items` gets its items."""
     scope = items.scope
     match node := items.node:
         case ast.Name(ctx=ast.Load()):
@@ -83,7 +86,8 @@ def _sources(program: Program, items: _Items) -> Iterator[_Items]:
         case ast.Call() if unsorted := receiver(node, "sort"):
             yield items._replace(node=unsorted, is_sorted=True)
         case ast.Call() if helper := program.helper(scope, node):
-            if program.name(scope, node.func) == "map":  # its function makes one item
+            # The function of a `map` returns one item, and not the collection.
+            if program.name(scope, node.func) == "map":
                 return
             blamed = items.blamed or (None if helper in program.holders else Site(scope, node))
             for one in helper.nodes:

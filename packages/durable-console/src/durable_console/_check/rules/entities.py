@@ -7,11 +7,11 @@ from durable_console._check.program import Mistake, Program
 from durable_console._check.scopes import Scope
 from durable_console._check.syntax import FUNCTIONS, field_of
 
-_STATE = 2  # after the run or the request, and the message
+_STATE = 2  # the position of the state parameter, after the run or request and the message
 
 
 def rebound_state(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """An assignment to the parameter of the state, which the entity never sees."""
+    """Reports an assignment to an entity's state parameter: the new object is never saved."""
     if not program.is_entity(scope) or len(scope.parameters) <= _STATE:
         return
     name = scope.parameters[_STATE].arg
@@ -37,7 +37,10 @@ def _sharing(scope: Scope, name: str) -> Iterator[Scope]:
 
 
 def _rebinds(scope: Scope, binding: ast.AST) -> bool:
-    """`+=` and `|=` change a list or a dict in place, and a comprehension has its own variables."""
+    """Returns whether a binding gives the variable another object.
+
+    `+=` and `|=` change a list or a dict in place, and a comprehension has its own variables.
+    """
     if isinstance(binding, ast.arg | ast.Call):  # the parameter itself, or `state.sort()`
         return False
     match scope.parents[binding]:

@@ -1,4 +1,4 @@
-"""What the rules on failures and cancellations ask about a `try`."""
+"""Questions about `try` statements, shared by the rules on failures and cancellations."""
 
 import ast
 from collections.abc import Iterator
@@ -55,7 +55,7 @@ def classes(program: Program, scope: Scope, node: ast.expr) -> set[Value]:
         return classes(program, scope, node.left) | classes(program, scope, node.right)
     members = node.elts if isinstance(node, ast.Tuple) else [node]
     values = (program.of(scope, one) for one in members)
-    # an instance, such as a parameter of the type `tuple`, may hold any class
+    # A name with "(" is an instance, such as a parameter of type `tuple`, which may hold any class.
     return {None if isinstance(one, str) and "(" in one else one for one in values}
 
 

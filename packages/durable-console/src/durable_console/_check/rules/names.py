@@ -1,4 +1,4 @@
-"""The rule for a name that one run uses twice."""
+"""The rule for a name of a step or another call that one run uses twice."""
 
 import ast
 from collections import defaultdict
@@ -29,11 +29,14 @@ _FOR_SIGNAL = "return `Again` between the waits, or send messages and read them 
 class _Name(NamedTuple):
     text: object
     is_prefix: bool  # `run.each` and `run.children` add an index
-    is_signal: bool = False  # whose sender uses the name too
+    is_signal: bool = False  # the sender of a signal uses its name too, so an index is no remedy
 
 
 def repeated_name(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """A name that one run surely uses twice, or in each round of a loop that meets an error."""
+    """Reports a call name that one run surely uses twice.
+
+    That includes a call in a loop's `except`, which repeats its name whenever the error recurs.
+    """
     earlier: dict[tuple[object, bool], list[ast.Call]] = defaultdict(list)
     for call in scope.calls:
         for name in _fixed_names(program, scope, call):
@@ -101,9 +104,9 @@ def _may_free_name(program: Program, scope: Scope, call: ast.Call) -> bool:
 
 
 def _is_in_loop(scope: Scope, call: ast.Call) -> bool:
-    """Returns whether each round of a loop makes the call, and a second round can follow.
+    """Returns whether each iteration of a loop makes the call, and a second one can follow.
 
-    For a call in `except`, those are the rounds that meet the exception.
+    For a call in `except`, only the iterations that raise the exception count.
     """
     handler = attempt = None
     for node, child in scope.around(call):
@@ -129,7 +132,7 @@ def _is_in_loop(scope: Scope, call: ast.Call) -> bool:
 
 
 def _may_run_once(scope: Scope, handler: ast.ExceptHandler, call: ast.Call) -> bool:
-    """Returns whether a handler may end its loop, or keep later rounds from the call."""
+    """Returns whether a handler may end its loop, or keep later iterations from making the call."""
     loop = next((node for node, _ in scope.around(handler) if isinstance(node, LOOPS)), None)
     if loop is None or _always_leaves(handler.body):
         return True
@@ -143,13 +146,19 @@ def _may_run_once(scope: Scope, handler: ast.ExceptHandler, call: ast.Call) -> b
 
 
 def _counts_many_rounds(loop: ast.AST) -> bool:
-    """Returns whether a loop is over a range, in which an exit is likely for the last round."""
+    """Returns whether a loop is over a `range` of more than two, or of unknown length.
+
+    An early exit in such a loop is probably meant for the last iteration.
+    """
     counted = ast.unparse(loop.iter) if isinstance(loop, ast.For) else ""
     return counted.startswith("range(") and counted not in ("range(2)", "range(1, 3)")
 
 
 def _flags_set_by(handler: ast.ExceptHandler) -> Iterator[str]:
-    """Yields what a handler sets or clears. A counter or a call's result may let the loop go on."""
+    """Yields the variables and events that a handler sets or clears, which may end its loop.
+
+    Counters and awaited results are left out, because the loop may well continue after those.
+    """
     for statement in handler.body:
         match statement:
             case ast.Assign(value=ast.BinOp() | ast.Await()):

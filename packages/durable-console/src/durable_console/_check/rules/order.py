@@ -21,7 +21,7 @@ from durable_console._check.values import SET
 
 
 def set_order(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """A choice, or a series of calls, in the order of a set."""
+    """Reports code that picks an item, or makes durable calls, in the order of a set."""
     if scope not in program.holders:
         return
     for node in scope.nodes:
@@ -65,16 +65,16 @@ def _order_matters(program: Program, scope: Scope, node: ast.AST, items: ast.exp
     if isinstance(node, ast.Call) and program.kind(scope, node):
         return True
     if isinstance(items, ast.GeneratorExp) and items.generators[0].ifs:
-        return False  # a search, which may have one match
+        return False  # a filtered search may have only one match
     return not _is_harmless_choice(program, scope, node) and not _has_size_tested(scope, items)
 
 
 def _is_harmless_choice(program: Program, scope: Scope, node: ast.AST) -> bool:
     for ancestor, child in scope.around(node):
         if isinstance(ancestor, ast.Expr) and receiver(child, "result") is node:
-            return True  # it only raises a failure
+            return True  # an unused `result()` only raises the task's exception
         if isinstance(ancestor, ast.While) and not program.is_durable(scope, ancestor):
-            return True  # it empties the set
+            return True  # the loop takes all items, and makes no durable call
         if isinstance(ancestor, ast.Assign) and not program.is_durable(scope, ancestor):
             reads = scope.reads(ancestor.targets[0])
             if reads and all(_is_only_shown(*read) for read in reads):
@@ -123,10 +123,11 @@ def _chooses(program: Program, scope: Scope, loop: ast.For) -> bool:
     """Returns whether a loop ends early, and keeps something of the item at which it did."""
     match loop.body:
         case [ast.If(test=ast.Compare(ops=[ast.Eq() | ast.Is()]), orelse=[])]:
-            return False  # a search, which may have one match
+            return False  # a search for an equal item may have only one match
         case _:
             pass
-    has_caller = not program.is_declared(scope)  # no replay follows the workflow's own `return`
+    # The workflow function's own `return` is harmless, because no replay follows it.
+    has_caller = not program.is_declared(scope)
     breaks = contains(ast.Break, *loop.body) and not contains(LOOPS, *loop.body)
     kept = [
         node
@@ -151,7 +152,7 @@ def _variables(*nodes: ast.AST) -> set[str]:
 
 
 def as_completed(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """Coroutines for `asyncio.as_completed`, which starts them in the order of a set."""
+    """Reports coroutines passed to `asyncio.as_completed`, which starts them in a set's order."""
     for call in scope.calls:
         if program.name(scope, call.func) != "asyncio.as_completed":
             continue

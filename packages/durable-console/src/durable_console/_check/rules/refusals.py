@@ -1,4 +1,4 @@
-"""The rule for what core's small engine refuses, which it does only once a run gets there."""
+"""The rule for features that core's small engine lacks, and refuses only at run time."""
 
 import ast
 from collections.abc import Iterator
@@ -50,7 +50,7 @@ _FOR_WORKFLOWS = {
 
 
 def needs_flow(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """Something that only flow's engine can do, in a workflow of core's engine."""
+    """Reports a feature of flow's engine in a workflow that runs on core's engine."""
     if scope not in program.on_core:
         return
     for node in scope.nodes:
@@ -59,7 +59,7 @@ def needs_flow(program: Program, scope: Scope) -> Iterator[Mistake]:
 
 
 def _refused(program: Program, scope: Scope, node: ast.AST) -> str | None:
-    """Returns the words for what the engine would refuse at a node, if anything."""
+    """Describes what core's engine would refuse at a node, or returns `None`."""
     match node:
         case ast.Attribute(value=owner, attr=name, ctx=ast.Load()):
             is_of_flow = program.of(scope, owner) in RUNS and _is_only_of_flow(name)
@@ -136,7 +136,7 @@ def _concurrency(program: Program, scope: Scope, call: ast.Call) -> str | None:
 
 
 def _runs_call(program: Program, scope: Scope, *nodes: ast.expr) -> bool:
-    """Returns whether the awaitables that the nodes hold make a call of the run."""
+    """Returns whether the awaitables that the nodes hold make a call such as `run.step`."""
     return any(_makes_call(program, *one) for one in awaitables_in(program, scope, *nodes))
 
 
@@ -147,7 +147,10 @@ def _makes_call(program: Program, scope: Scope, call: ast.Call) -> bool:
 
 
 def _has_branch(program: Program, scope: Scope, gather: ast.Call) -> bool:
-    """Returns whether a gather makes calls of the run, and has a member that is surely none."""
+    """Returns whether a `gather` makes durable calls, and has a coroutine or `gather` as a member.
+
+    Core's engine accepts only direct calls there, such as `run.step(...)`.
+    """
     members = awaitables_in(program, scope, *gather.args)
     durable = [one.call for one in members if _makes_call(program, *one)]
     branches = [one.call for one in members if _is_branch(program, *one)]
@@ -160,7 +163,7 @@ def _is_branch(program: Program, scope: Scope, call: ast.Call) -> bool:
 
 
 def _starts_call(program: Program, scope: Scope, call: ast.Call) -> bool:
-    """Returns whether a call puts a call of the run into a task."""
+    """Returns whether a call starts a task that makes a durable call, such as `run.step`."""
     name = program.name(scope, call.func)
     if name == _START_SOON and call.args:
         function = program.function(scope, call.args[0])
@@ -171,7 +174,10 @@ def _starts_call(program: Program, scope: Scope, call: ast.Call) -> bool:
 
 
 def _is_gathered_bare(program: Program, scope: Scope, creation: ast.Call) -> bool:
-    """The engine takes a task of a bare call, if a gather gets it before it has begun."""
+    """Returns whether a task wraps a direct call such as `run.step`, and is passed to `gather`.
+
+    Core's engine accepts such a task, if `gather` gets it before it has begun.
+    """
     work = awaitables_in(program, scope, *creation.args[:1])
     if any(_is_branch(program, *one) for one in work):
         return False
@@ -181,12 +187,12 @@ def _is_gathered_bare(program: Program, scope: Scope, creation: ast.Call) -> boo
 
 
 def _limits_call(program: Program, scope: Scope, call: ast.Call) -> bool:
-    """Returns whether a call is a timeout around a call of the run."""
+    """Returns whether a call sets a timeout on a durable call, such as `run.step`."""
     name = program.name(scope, call.func)
     if name != _WAIT_FOR and name not in _TIMEOUTS:
         return False
     arguments = [*call.args, *(one.value for one in call.keywords)]
-    if any(is_literal(one, NoneType) for one in arguments):  # it has no limit
+    if any(is_literal(one, NoneType) for one in arguments):  # a timeout of `None` never fires
         return False
     if name == _WAIT_FOR:
         return _runs_call(program, scope, *call.args[:1])

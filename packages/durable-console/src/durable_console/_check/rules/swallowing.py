@@ -1,4 +1,4 @@
-"""The rule for code that takes `Cancelled` for an outcome, and goes on."""
+"""The rule for code that treats `Cancelled` as an ordinary result, and continues."""
 
 import ast
 from collections.abc import Iterator
@@ -32,7 +32,10 @@ _TASK_CANCEL = Search(lambda _program, _scope, call: receiver(call, "cancel"))
 
 
 def swallowed_cancellation(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """`gather(return_exceptions=True)`, `task.exception()`, or a bare `except`."""
+    """Reports code that swallows `Cancelled`.
+
+    That is `gather(return_exceptions=True)`, `task.exception()`, or a bare `except`.
+    """
     if program.is_always_under(_is_protected, scope):
         return
     for call in scope.calls:
@@ -77,7 +80,8 @@ def _is_protected(program: Program, scope: Scope, call: ast.Call) -> bool:
 def _gathers_exceptions(program: Program, scope: Scope, call: ast.Call) -> bool:
     if program.name(scope, call.func) != "asyncio.gather":
         return False
-    if program.serves_only_core(scope):  # which has no cancellation, and refuses the remedy
+    # Core's engine has no cancellation, and refuses the branches that the rule recommends.
+    if program.serves_only_core(scope):
         return False
     if not is_literal(option(call, "return_exceptions"), bool):
         return False
@@ -85,7 +89,8 @@ def _gathers_exceptions(program: Program, scope: Scope, call: ast.Call) -> bool:
         return True
     if any(_takes_result(program, scope, one) for one in scope.nodes if start(one) > start(call)):
         return False
-    # with its outcomes dropped, it may only wait for tasks that the function has cancelled
+    # A `gather` whose results are dropped is fine if it waits for tasks that the function has
+    # cancelled.
     earlier = (one for one in scope.calls if start(one) < start(call))
     return not any(program.find(_TASK_CANCEL, scope, one) for one in earlier)
 
@@ -114,7 +119,8 @@ def _takes_exception(program: Program, scope: Scope, call: ast.Call) -> bool:
     if is_of_no_task or scope.is_inside(call, ast.Raise):
         return False
     later = [node for node in scope.nodes if start(node) > start(call)]
-    if _is_isinstance(scope.parents[call]):  # `Cancelled` then goes the way of a success
+    # After `isinstance(task.exception(), ...)`, `Cancelled` takes the same branch as a success.
+    if _is_isinstance(scope.parents[call]):
         return not any(_takes_result(program, scope, node) for node in later)
     for node in later:
         if _takes_result(program, scope, node):

@@ -9,7 +9,8 @@ from durable_console._check.syntax import field_of, option, receiver, variable_n
 
 CREATORS = ("asyncio.create_task", "asyncio.ensure_future")
 _COLLECTIONS = ("list", "set", "frozenset", "tuple", "sorted", "reversed", "enumerate", "zip")
-_UNTIL_ALL = ("ALL_COMPLETED", "FIRST_EXCEPTION")  # unless a task fails
+# values of `return_when` that wait for all tasks, unless one fails
+_UNTIL_ALL = ("ALL_COMPLETED", "FIRST_EXCEPTION")
 _ADDS = ("append", "add", "extend", "update", "insert")
 _LOOKS = ("done", "result", "exception", "cancelled", "get_name", "set_name", "remove", "discard")
 
@@ -17,11 +18,11 @@ _LOOKS = ("done", "result", "exception", "cancelled", "get_name", "set_name", "r
 class Use(Enum):
     """What a function does with a task at one place."""
 
-    AWAIT = auto()  # until the task has ended
-    RACE = auto()  # waits for it, and may go on before it has ended
+    AWAIT = auto()  # waits until the task has ended
+    RACE = auto()  # waits for the task, but may continue before it has ended
     CANCEL = auto()
     LOOK = auto()
-    ESCAPE = auto()  # hands it to other code, which may do anything
+    ESCAPE = auto()  # passes the task to other code, which may do anything with it
 
 
 def uses_of(program: Program, scope: Scope, creation: ast.Call) -> dict[ast.AST, Use]:
@@ -92,7 +93,8 @@ def _follow(program: Program, scope: Scope, value: ast.AST) -> tuple[ast.AST, Us
                 return node, Use.ESCAPE, []
             case ast.Compare() | ast.stmt():
                 return node, Use.LOOK, []
-            case _:  # a display, an element, or a conversion
+            # A literal collection, an item of one, or a conversion: the enclosing node decides.
+            case _:
                 pass
     return value, Use.ESCAPE, []
 
@@ -114,7 +116,10 @@ def _passed_to(
 
 
 def _may_end_early(scope: Scope, wait: ast.Call) -> bool:
-    """A wait in a loop is taken to go on until all tasks have ended."""
+    """Returns whether `asyncio.wait` may leave tasks running.
+
+    In a `while` loop it is assumed to be repeated until all tasks have ended.
+    """
     until = option(wait, "return_when")
     is_race = until is not None and not ast.unparse(until).endswith(_UNTIL_ALL)
     has_timeout = any(one.arg == "timeout" for one in wait.keywords)

@@ -39,7 +39,7 @@ _UNDECLARED_CHILD = Search(_is_undeclared_child, through=_passes_cancellation_on
 
 
 def abandoned_child(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """A child without `cancellable=` whose call the workflow cancels before further work."""
+    """Reports a child without `cancellable=` whose call is cancelled before further steps."""
     for call in scope.calls if scope in program.holders else ():
         child = program.find(_UNDECLARED_CHILD, scope, call)
         if child is None or is_shielded(program, scope, call):
@@ -57,7 +57,7 @@ def abandoned_child(program: Program, scope: Scope) -> Iterator[Mistake]:
 def _stops_of(program: Program, scope: Scope, inner: ast.AST) -> Iterator[ast.AST]:
     """Yields the timeouts, groups and calls of `cancel` that may cancel what a node awaits."""
     for node, _ in scope.around(inner):
-        if is_saga(program, scope, node):  # it stops its children itself
+        if is_saga(program, scope, node):  # a saga stops its children itself
             return
         if is_timeout(program, scope, node) and not _ends_saga(program, scope, node):
             yield node
@@ -72,7 +72,7 @@ def _stops_of(program: Program, scope: Scope, inner: ast.AST) -> Iterator[ast.AS
             yield from () if _ends_saga(program, scope, node) else (node,)
         if name in (*CREATORS, f"{_GROUP}.create_task"):
             yield from _stops_of_task(program, scope, node)
-        if name in CREATORS:  # the blocks around its creation do not cancel it
+        if name in CREATORS:  # a task is not cancelled by the blocks around its creation
             return
 
 
@@ -123,7 +123,7 @@ def _is_survived_group(program: Program, scope: Scope, group: ast.AST) -> bool:
 
 
 def _goes_on_after(program: Program, scope: Scope, node: ast.AST, child: ast.AST) -> bool:
-    """Returns whether a statement swallows a failure of its child, or does work for it."""
+    """Returns whether a statement swallows an exception from `child`, or runs steps after one."""
     if _calls_of_suppress(program, scope, node):
         return True
     if not isinstance(node, TRIES) or child not in node.body:
@@ -166,7 +166,7 @@ def _is_same_child(program: Program, scope: Scope, call: ast.Call, child: ast.Ca
 
 
 def left_task(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """A task with steps or children that is neither awaited nor cancelled."""
+    """Reports a task with steps or children that is neither awaited nor cancelled."""
     for call in scope.calls if scope in program.holders and _may_return(scope) else ():
         if _leaves_branch_running(program, scope, call):
             yield Mistake(

@@ -41,7 +41,7 @@ _STEP = Search(_is_step)
 
 
 def unretried_step(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """A step without `retry=`, whose exception passes through a `finally` with a step."""
+    """Reports a step without `retry=` whose exception passes through a `finally` with a step."""
     if scope not in program.on_core:
         return
     for call in scope.calls:

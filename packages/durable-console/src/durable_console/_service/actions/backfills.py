@@ -12,7 +12,7 @@ _EARLIEST = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class Field(NamedTuple):
-    """What the operator has typed, and what the form or the command calls it."""
+    """A text that the operator has typed, and the name of its form field or option."""
 
     label: str
     text: str
@@ -61,14 +61,14 @@ async def count(store: Store, typed: str, period: Period) -> BackfillCount:
 
 
 async def request(store: Store, typed: str, period: Period) -> None:
-    """Has a schedule start the runs of a period."""
+    """Asks a schedule to start the runs of a period."""
     from durable_flow.schedule import backfill
 
     await backfill(store, (await read_changeable(store, typed)).name, *period)
 
 
 async def stop(store: Store, typed: str) -> BackfillCount | None:
-    """Has a schedule drop what is left of its backfills, and returns that, if there is any."""
+    """Asks a schedule to drop the rest of its backfills. Returns the count of that rest, if any."""
     from durable_flow.schedule import stop_backfill
 
     schedule = await read_changeable(store, typed)
@@ -78,7 +78,7 @@ async def stop(store: Store, typed: str) -> BackfillCount | None:
 
 
 def describe_late_stop(name: str) -> str:
-    """Says that `stop` has found nothing."""
+    """Returns the message for a `stop` that found no backfill in progress."""
     return (
         f"nothing was stopped, because no backfill of {name} has a run left to start. Runs that "
         "have been started continue, unless you cancel them"

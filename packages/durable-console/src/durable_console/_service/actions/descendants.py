@@ -22,7 +22,7 @@ from durable_flow.runtime._interface.histories import Inspection
 
 type Children = Literal["delete", "keep"]
 
-_AT_ONCE = 50  # workflows that are read, or deleted
+_AT_ONCE = 50  # how many workflows are read or deleted concurrently
 
 
 class _Relative(NamedTuple):
@@ -38,7 +38,8 @@ async def find_descendants(
 ) -> dict[str, str]:
     """Returns the parent of each descendant, from the top down.
 
-    Those of an entity's key are the descendants of its requests, which go with the key anyway.
+    For an entity's key, it returns the descendants of its requests. The requests themselves are
+    left out, because deleting the key deletes them anyway.
     """
     return {
         one.workflow: one.parent
@@ -72,8 +73,8 @@ def describe_left(parents: Mapping[str, str]) -> str:
 async def delete_descendants(store: Store, workflow: str, former: FormerChildren) -> int:
     """Deletes the descendants of a workflow that is deleted next, and counts their records.
 
-    The lowest go first, so that a repeated call finds the rest. Before that, each member gets the
-    marker of a deletion, or it would take the end of its child for a failure, and compensate.
+    The lowest go first, so that a repeated call finds the rest. Before that, each member is marked
+    as being deleted. Otherwise it would treat its child's deletion as a failure, and compensate.
     """
     levels = [level async for level in _read_levels(store, [workflow], former, marks=True)]
     records = 0
@@ -110,11 +111,15 @@ async def _read_levels(
 async def _read(
     store: Store, one: _Relative, former: FormerChildren, *, marks: bool
 ) -> list[_Relative] | None:
-    """Returns whom a workflow names, or `None` if it is gone or is the child of another."""
-    with suppress(NotParsed):  # which its deletion then reports
+    """Returns the children of a workflow, or the requests of an entity's key.
+
+    The result is `None` if the workflow is gone, or has another parent than `one.parent`. With
+    `marks`, an unfinished workflow is first marked as being deleted.
+    """
+    with suppress(NotParsed):  # the deletion reports an undecodable workflow later
         records = await store.checkpointer.load(one.workflow)
         is_named_as_child = bool(one.parent) and not one.is_request
-        # A fork names the finished children of its original too.
+        # A fork's history also names the finished children of its original, which are not its own.
         if not records or (is_named_as_child and history.parent_of(records) != one.parent):
             return None
         if marks and keys.OUTCOME not in records:

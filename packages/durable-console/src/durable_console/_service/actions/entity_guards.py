@@ -25,7 +25,7 @@ async def check_start(store: Store, workflow: str) -> None:
 
 
 async def check_cancel(store: Store, workflow: str) -> None:
-    """Refuses a line, which would ignore the cancellation."""
+    """Refuses to cancel an entity's key, which would ignore the cancellation."""
     if await read_role(store, workflow) == "line":
         raise Referral(
             f"{workflow} is an entity, which a cancellation does not affect, so nothing was "
@@ -37,7 +37,7 @@ async def check_cancel(store: Store, workflow: str) -> None:
 
 
 async def check_answer(store: Store, workflow: str) -> None:
-    """Refuses a line, which waits for no signal."""
+    """Refuses a signal for an entity's key, which never waits for one."""
     if await read_role(store, workflow) == "line":
         raise ValueError(
             f"{workflow} is an entity, which takes no signal: send it a message with "
@@ -46,7 +46,7 @@ async def check_answer(store: Store, workflow: str) -> None:
 
 
 async def check_send(store: Store, workflow: str) -> None:
-    """Refuses a request, and a key that only the entity's own `send` can begin."""
+    """Refuses a message for a request, or for a new key, which only the application can create."""
     if await read_role(store, workflow) == "request":
         raise ValueError(
             f"{workflow} is a request of an entity: send the message to {line_of(workflow)}"
@@ -69,7 +69,11 @@ class Spared(NamedTuple):
     def among(
         cls, matching: Sequence[Listed], roles: Mapping[str, Role], *, with_requests: bool
     ) -> Spared:
-        """A finished line has no state, and a finished request is only a receipt."""
+        """Picks the unfinished keys of entities and, if `with_requests`, their unfinished requests.
+
+        Finished ones need no protection: such a key has no state, and such a request is only a
+        receipt.
+        """
         unfinished = [one.workflow for one in matching if one.state != "finished"]
         lines = [one for one in unfinished if roles.get(one) == "line"]
         requests = [one for one in unfinished if roles.get(one) == "request"]
@@ -77,11 +81,11 @@ class Spared(NamedTuple):
 
     @property
     def ids(self) -> list[str]:
-        """Those of both kinds."""
+        """The ids of the spared keys and requests."""
         return [*self.lines, *self.requests]
 
     def describe(self, action: str) -> str:
-        """Returns a sentence on them, or ""."""
+        """Returns a sentence on what was left out, or ""."""
         if not self.ids:
             return ""
         kinds = [

@@ -1,4 +1,4 @@
-"""Checks the name of a step to give up. With a misspelt one, the real step would go on."""
+"""Checks the step name of `cancel --give-up`. With a typo, the real step would keep running."""
 
 from collections.abc import Sequence
 from difflib import get_close_matches
@@ -28,12 +28,13 @@ async def check_step(store: Store, workflows: Sequence[Listed], give_up: str) ->
     for one in workflows:
         try:
             records = await store.checkpointer.load(one.workflow)
-        except NotParsed:  # which must not keep the other selected workflows from being cancelled
+        except NotParsed:  # one undecodable workflow must not block the cancellation of the others
             continue
         if give_up == WHOLE_REQUEST and ignores_cancel(records):
             return
         awaited = _awaited_steps(records)
-        # a saga lists its undos only once it is being undone
+        # A saga records its undos only once it starts undoing, so until then accept any undo's
+        # name.
         is_future_undo = give_up.startswith(UNDO) and not decisions_in(records)
         if give_up in awaited or is_future_undo:
             return

@@ -8,7 +8,7 @@ from durable_core import Store
 
 
 async def withdraw(store: Store, job: str) -> str:
-    """Returns the value of the `Withdrawal`."""
+    """Cancels a job unless it has begun, and returns the `Withdrawal` as text, such as "begun"."""
     from durable_flow.jobs import _withdrawing
 
     await check_codec(store, job)
@@ -16,7 +16,7 @@ async def withdraw(store: Store, job: str) -> str:
 
 
 async def rerun(store: Store, job: str) -> bool:
-    """Returns whether the job had ended as cancelled. Raises: `Misconfigured`."""
+    """Runs a cancelled job again, and returns whether it was one. Raises: `Misconfigured`."""
     from durable_flow.jobs import _rerunning
 
     await check_codec(store, job)

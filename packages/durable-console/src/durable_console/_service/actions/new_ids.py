@@ -1,7 +1,7 @@
 """Reads the id that somebody has typed for a new workflow, and refuses one that could not run.
 
 The console does not have the application's code. So it refuses a name only if the store has no
-workflow of it, no worker has announced it, and something shows that it is a slip.
+workflow of that name, no worker has announced it, and there is evidence of a typo.
 """
 
 from durable_console._service.actions import entity_guards
@@ -18,7 +18,7 @@ _MOST_NAMED = 5
 
 
 async def read_new_id(store: Store, typed: str, *, queue: str = "", source: str = "") -> str:
-    """Returns the id without what was pasted around it. Raises: `ValueError`.
+    """Returns a typed id without surrounding quotes and white space. Raises: `ValueError`.
 
     Args:
         store: The store that is to hold the workflow.
@@ -32,7 +32,8 @@ async def read_new_id(store: Store, typed: str, *, queue: str = "", source: str 
     workflow = bare(typed)
     if workflow != typed and await status(store, typed):
         return typed
-    if source and await read_role(store, source):  # no id would do, which the fork says
+    # An entity's key or request cannot be forked under any id. The fork itself reports that.
+    if source and await read_role(store, source):
         return workflow
     await entity_guards.check_start(store, workflow)
     if not await store.workflows(prefix=f"{body_of(workflow)}/", limit=1):
@@ -64,12 +65,15 @@ async def _check_new_name(store: Store, workflow: str, queue: str, source: str) 
 
 
 def _has_function_of(source: str, workflow: str) -> bool:
-    """The function with the name "" runs all ids without a slash."""
+    """Returns whether two ids select the same workflow function.
+
+    All ids without a slash do: they run the function with the name "".
+    """
     return body_of(source) == body_of(workflow) or name_of(source) == name_of(workflow) == ""
 
 
 def _names_of_workers(fleet: Fleet, queue: str) -> list[str]:
-    """Returns the functions of a queue's live workers, or none unless all have named theirs."""
+    """Returns the functions of a queue's live workers, or [] unless all have announced theirs."""
     found = set[str]()
     for one in fleet.serving(queue):
         if one.profile is None or one.profile.names is None or fleet.has_unplaced:

@@ -22,7 +22,7 @@ async def check(store: Store, typed: str) -> Scheduled:
     Raises: `ValueError` if an earlier trigger still waits, or the overlap policy would skip it.
     """
     one = await schedules.read_changeable(store, typed)
-    if one.state == "failed":  # which refuses every request
+    if one.state == "failed":  # a failed schedule refuses the trigger itself
         return one
     last = await unended_run(store, one)
     unended = "" if last is None else last.workflow

@@ -1,8 +1,8 @@
-"""The rule on which changes a person has to confirm. The CLI and the pages only render it.
+"""Decides which changes a person has to confirm. The CLI and the web console only render that.
 
-A change is confirmed if it overrides a refusal, drops work, or cannot be undone. Starting a run, an
-answer to its question, a plain retry and a pause are none of these: they add to what the
-application does by itself.
+A change is confirmed if it overrides a refusal, drops work, or cannot be undone. Starting a run,
+sending a signal, a plain retry and a pause are none of these: they add to what the application
+does by itself.
 
 | Module | Has |
 | --- | --- |

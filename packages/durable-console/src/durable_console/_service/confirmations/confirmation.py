@@ -30,20 +30,20 @@ class Subject:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Confirmation:
-    """A change that has not been made yet. Without a hazard, nobody is asked about it.
+    """A change that has not been made yet. It needs confirmation only if it has `hazards`.
 
     Attributes:
         verb: With `what`, it makes the question: "cancel", "order/7".
         label: The text of the button that makes the change.
         effect: What the change does, in general.
-        subjects: What it is for.
-        others: The ids of further runs that it reaches now, such as descendants.
+        subjects: The runs that it acts on.
+        others: The ids of further runs that it affects, such as descendants.
         notes: What is easily missed about these very runs.
-        decisive: What else has to stay as it is until the second press, beside the hazards.
+        decisive: What must not change between the prompt and the confirmation, beside the hazards.
             It leaves out what changes while a run works, or nobody could cancel a busy one.
-        size: How much it drops, which may only shrink until then.
+        size: How much work it drops. That may only shrink between the prompt and the confirmation.
         is_spelled_out: Whether its command line names all that it does, so that a script is not
-            asked. That is not so if it runs a cleanup, or reaches other runs.
+            asked. That is not so if it runs a cleanup, or affects other runs.
     """
 
     verb: str
@@ -60,7 +60,7 @@ class Confirmation:
 
     @property
     def question(self) -> str:
-        """Such as "Cancel order/7?"."""
+        """The question to confirm, such as "Cancel order/7?"."""
         return f"{self.verb.capitalize()} {self.what}?"
 
     @property
@@ -70,11 +70,11 @@ class Confirmation:
 
     @property
     def token(self) -> str:
-        """Stands for what a person was shown."""
+        """A fingerprint of what a person was shown, for `is_covered_by` to compare later."""
         return f"{self._digest}.{self.size}"
 
     def is_covered_by(self, token: str) -> bool:
-        """Returns whether it does no more than the change whose token this is."""
+        """Returns whether this change does no more than the one that was shown with `token`."""
         digest, _, size = token.partition(".")
         return digest == self._digest and size.isdecimal() and self.size <= float(size)
 

@@ -27,7 +27,8 @@ _GIVES_UP = (
     "even if the workflow has compensated already."
 )
 _DISMISSES = "It ends as cancelled even if its cleanup fails. Undo by hand what is left."
-_FOR_CHILDREN: Mapping[Children | None, tuple[str, str]] = {  # a label, and a sentence
+# For each choice about a deleted workflow's children: the button's label, and the effect.
+_FOR_CHILDREN: Mapping[Children | None, tuple[str, str]] = {
     None: ("Delete permanently", ""),
     "keep": ("Delete, and keep its descendants", "Its children keep their inputs and results."),
     "delete": (
@@ -39,7 +40,7 @@ _FOR_CHILDREN: Mapping[Children | None, tuple[str, str]] = {  # a label, and a s
 
 
 def giving_up_of(step: str) -> str:
-    """Returns what the question of a cancellation adds for a step to give up, which may be ""."""
+    """Returns " and give up the step ..." for a cancellation's prompt, or "" if there is none."""
     return f" and give up the step {step!r}" if step not in ("", WHOLE_REQUEST) else ""
 
 
@@ -69,9 +70,9 @@ async def of_cancellation(
 
 
 async def _name_cancellation(store: Store, one: Listed, give_up: str) -> tuple[str, str]:
-    """Returns the label of its button, and its effect."""
+    """Returns the label of a cancellation's button, and a sentence on its effect."""
     if await read_role(store, one.workflow) == "request":
-        # the notes have the effect, which depends on its progress
+        # The effect depends on the request's progress, so the notes describe it.
         return ("Skip the request" if give_up else "Cancel the request"), ""
     if give_up:
         return f"Give up the step {give_up!r}", _GIVES_UP
@@ -95,7 +96,10 @@ def of_withdrawal(job: str) -> Confirmation:
 
 
 class Deletion(NamedTuple):
-    """`undecided` has the parent of each descendant, unless `children` said what to do with it."""
+    """The confirmation of a deletion, and the descendants that the operator must decide about.
+
+    `undecided` maps each descendant to its parent. It is empty once the operator has chosen.
+    """
 
     confirmation: Confirmation
     undecided: Mapping[str, str]
@@ -138,12 +142,12 @@ async def of_deletion(
 
 
 def with_descendants(number: int) -> str:
-    """Returns what the question of a deletion adds for so many descendants."""
+    """Returns ", with N descendants" for a deletion's prompt, or "" if there are none."""
     return f", with {count(number, 'descendant')}" if number else ""
 
 
 def hazards_of_deleting(*runs: Listed) -> tuple[Hazard, ...]:
-    """A finished run has no work left to drop."""
+    """Returns the hazards of deleting runs. It drops no work if all of them have finished."""
     return (Hazard.IS_FINAL,) if all(one.state == "finished" for one in runs) else ENDS_WORK
 
 
@@ -173,14 +177,14 @@ def of_purge(scope: str) -> Confirmation:
 
 
 def _may_be_in_saga(one: Listed) -> bool:
-    """A saga in which nothing has failed stores no sign of itself."""
+    """Returns whether a run could be inside a saga, which records nothing until a step fails."""
     is_in_flight = one.moved is not None and one.state not in ("finished", "failed")
     return is_in_flight and all(wait.key != JOB_STEP for wait in one.waiting)
 
 
 async def _subject(families: Families, one: Listed) -> Subject:
-    """The id of an entity's request does not say which message it handles."""
-    with suppress(Unreadable, *DAMAGED):  # a note says so
+    """Returns a run as a `Subject`. For an entity's request, it adds the message, unlike the id."""
+    with suppress(Unreadable, *DAMAGED):  # the notes report an unreadable or damaged run
         member = await families.read(one.workflow, one)
         if member is not None and member.request is not None:
             message = member.request.message

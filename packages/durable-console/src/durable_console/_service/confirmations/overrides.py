@@ -1,4 +1,4 @@
-"""What to confirm before a run goes on in a way that the engine would not take by itself."""
+"""What to confirm before an operator retries, forces or forks a run, or supplies a result."""
 
 import json
 from collections.abc import Sequence
@@ -36,9 +36,9 @@ _FORCES = (
 async def of_retry(
     store: Store, job: BulkJob, notes: Sequence[str] = (), *, is_complete: bool = False
 ) -> Confirmation:
-    """Describes a retry that was examined. It is harmless unless it is forced, or a run is overdue.
+    """Describes a retry after `BulkJob.examine`. It has hazards only if forced or overdue.
 
-    Only with `is_complete` does each of very many runs say what it would repeat.
+    In a large batch, only the first runs say what they would repeat, unless `is_complete` is set.
     """
     survey = job.survey or Survey()
     deadlines = survey.deadlines(job.workflows, job.noun)
@@ -46,7 +46,7 @@ async def of_retry(
     if job.is_named and job.workflows:
         what = counted = job.workflows[0].workflow
     overdue = sorted(one.workflow for one in job.workflows if one.workflow in survey.overdue)
-    named = what if job.is_named else ""  # a filter's runs are compared with their count
+    named = what if job.is_named else ""  # a filter's selection is checked separately
     plain = Confirmation(
         verb="retry",
         what=what,
@@ -144,7 +144,8 @@ async def of_fork(store: Store, one: Listed, new: str, before: str) -> Confirmat
 def _calls_in(records: History) -> list[str]:
     """Returns the calls that have a result or a child, without a saga's undos and markers."""
     children = Inspection(records).started_children
-    calls = dict.fromkeys([*children, *records])  # a long list still shows children
+    # Children come first, so that they are still named when a long list is shortened.
+    calls = dict.fromkeys([*children, *records])
     own = (call for call in calls if not keys.is_reserved(call))
     return [call for call in own if not call.startswith((UNDO, _MARKER))]
 
@@ -167,10 +168,10 @@ async def of_supply(store: Store, target: Target, value: object) -> Confirmation
     """Describes the record of a result in place of the call's own."""
     caller = target.caller
     overdue: list[str] = []
-    with suppress(Unreadable):  # then it stays failed, with a caution
+    with suppress(Unreadable):  # an unreadable family stays failed anyway, with a caution
         if not target.is_pivot and target.call not in target.member.children:
             overdue = await Families(store).find_overdue(caller)
-    # quotation marks tell the text "7" from the number
+    # Quote a string, so that the text "7" looks different from the number 7.
     text = json.dumps(value, ensure_ascii=False) if isinstance(value, str) else as_text(value)
     result = shortened(text, 2_000)
     return Confirmation(

@@ -7,7 +7,7 @@ from durable_core import Store
 from durable_core.contract import Roster, offers
 from durable_core.errors import Misconfigured
 
-_SILENT_FOR = timedelta(minutes=2)  # a worker that polls is noted at least once a minute
+_SILENT_FOR = timedelta(minutes=2)  # the store notes a polling worker at least once a minute
 _MOST_SKEW = timedelta(seconds=2)
 
 
@@ -31,7 +31,7 @@ async def find_worker(store: Store) -> str | None:
     for profile in profiles:
         if profile.is_active:
             return profile.worker
-    # `settle`, and the workers of early releases, announce neither their start nor their end.
+    # Some workers, such as those of `settle`, are not on the roster. Look for their heartbeats.
     stopped = {profile.worker for profile in profiles}
     now = await store.scheduler.now()
     for seen in await store.workers():

@@ -14,7 +14,7 @@ from durable_core.errors import Misconfigured
 # Takes the name of a stage and its number of rows. What it yields takes the size of each batch.
 type Progress = Callable[[str, int], AbstractContextManager[Callable[[int], object]]]
 
-_PATIENCE = 900.0  # seconds between two batches
+_PATIENCE = 900.0  # the most seconds between two batches, before the copy times out
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class Copied:
 
 
 class _Tally:
-    """What one reading has seen. The checksum of each kind does not depend on the rows' order."""
+    """Counts and checksums of the rows of one read of a store. Row order does not affect them."""
 
     def __init__(self) -> None:
         self.rows = Counter[str]()
@@ -52,7 +52,7 @@ class _Tally:
 
 
 async def copy(source: Source, target: Target, progress: Progress) -> Copied:
-    """Gives the target everything or nothing.
+    """Copies all rows in one transaction, so that the target gets everything or nothing.
 
     Raises: `Misconfigured`, `SchemaMismatch`, `TimeoutError`.
     """

@@ -13,8 +13,8 @@ from durable_flow._timeline.waits import running_steps
 from durable_flow.entities._records.seen import is_cancel_ignored
 from durable_flow.runtime.history.reader import Reader
 
-_STOPPING = timedelta(seconds=5)  # after the request, in which a step may end by itself
-_SAMPLING = timedelta(seconds=2)  # by which a worker may report the start of a step too late
+_STOPPING = timedelta(seconds=5)  # how long after a cancellation a step may take to stop
+_SAMPLING = timedelta(seconds=2)  # how late a worker may report the start of a step
 
 
 async def find_cancelling(store: Store, workflows: Sequence[str]) -> set[str]:
@@ -32,7 +32,7 @@ async def _find_requested(store: Store, workflows: Sequence[str]) -> set[str]:
         return await may_have_record(store, keys.CANCEL, workflows)
     found = set[str]()
     for workflow in workflows:
-        with suppress(NotParsed):  # without the codec, the list has to do without the mark
+        with suppress(NotParsed):  # without the codec, the workflow is not shown as cancelling
             if await _has_cancellation(store, workflow):
                 found.add(workflow)
     return found
@@ -65,7 +65,8 @@ async def _outlives(store: Store, one: Listed, now: datetime) -> bool:
     request = history.get(keys.CANCEL)
     if request is None or now - request.at < _STOPPING:
         return False
-    if one.moved is None or one.moved > request.at:  # this pass runs the cleanup
+    # This pass began after the cancellation, so it runs the cleanup.
+    if one.moved is None or one.moved > request.at:
         return False
     if Reader({key: written.value for key, written in history.items()}).cancellation.is_pending:
         return True

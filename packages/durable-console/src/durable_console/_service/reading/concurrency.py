@@ -3,4 +3,4 @@
 import asyncio
 
 together = asyncio.gather  # noqa: TID251
-"""Not a task group, whose error would hide the one that callers explain, such as `NotParsed`."""
+"""Not a task group, whose `ExceptionGroup` would hide errors that callers catch, as `NotParsed`."""

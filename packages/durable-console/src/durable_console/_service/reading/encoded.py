@@ -1,4 +1,4 @@
-"""Stores with a custom codec: shows sealed texts, and refuses to write with a wrong codec."""
+"""For stores with a custom codec: decodes error texts, and refuses writes with a wrong codec."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
@@ -27,9 +27,10 @@ _IN_START_NOTES = frozenset(
 
 
 class Revealing:
-    """A store whose catalog shows sealed texts, or else how to read them.
+    """Wraps a store, and decodes the error texts that its codec has encoded ("sealed").
 
-    All other methods are the store's own.
+    A text that cannot be decoded is replaced by a hint to pass `--app`. All other methods are the
+    store's own.
 
     `is_codec_assumed` says that the store has the default codec only because nobody named the
     application's. `is_confined` says that the operator has named the only queue to change.
@@ -46,11 +47,13 @@ class Revealing:
 
     def __getattr__(self, name: str) -> object:
         found = getattr(self._store, name)
-        # not methods of this class, or every store would seem to have their protocols
+        # Optional methods are wrapped here. Defined on the class, they would make every store seem
+        # to have their protocols.
         if name == "locate":
             return partial(self._read_one, found)
         if name == "workflows":
-            return self._workflows  # `status` uses `look_up` only beside a method of this object
+            # `status` uses `look_up` only if `workflows` is a method of the same object.
+            return self._workflows
         is_list = name in ("queue_workflows", "workflows_by_name")
         return partial(self._read_page, found) if is_list else found
 
@@ -106,13 +109,10 @@ class Revealing:
 
 
 def revealing(store: Store, *, is_codec_assumed: bool = False, is_confined: bool = False) -> Store:
-    """Returns a store as the CLI and the web console use it.
-
-    One that it returned before stays as it is.
-    """
+    """Wraps a store in `Revealing`, as the CLI and the web console use it, unless it is wrapped."""
     if isinstance(store, Revealing):
         return store
-    # `__getattr__` has the other methods
+    # The cast holds because `__getattr__` forwards all other methods to the store.
     return cast(
         "Store", Revealing(store, is_codec_assumed=is_codec_assumed, is_confined=is_confined)
     )
@@ -185,9 +185,10 @@ async def _has_readable_records(store: Store, workflow: str, *, is_assumed: bool
 
 
 def _has_wrapped_start(history: Mapping[str, Written]) -> bool:
-    """Returns whether a codec has made other JSON of the note of a start. [RUN-CODEC-NOTE]
+    """Returns whether a codec has wrapped the start record in other JSON. [RUN-CODEC-NOTE]
 
-    The note is a dict. A codec that wraps values in a dict gives the input the same keys.
+    The plain record is a dict. A codec that wraps each value in a dict gives the start record and
+    the input the same keys.
     """
     if keys.STARTED not in history or keys.INPUT not in history:
         return False

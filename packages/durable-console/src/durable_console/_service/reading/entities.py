@@ -1,4 +1,7 @@
-"""Tells the lines and the requests of entities from other workflows, which no list does."""
+"""Recognizes the workflows of entities, which a store's lists do not mark.
+
+Each key of an entity has one workflow, with the role "line", and one "request" for each message.
+"""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -11,12 +14,15 @@ from durable_core.engines.stores import load_at_least
 from durable_flow.entities._records.roles import Role, role_of
 from durable_flow.entities._records.seen import is_busy_line, is_idle_line
 
-_AT_ONCE = 50  # reads
-_SAMPLE = 3  # runs that show whether a name is that of an entity
+_AT_ONCE = 50  # concurrent reads
+_SAMPLE = 3  # how many runs are read to tell whether a name is an entity's
 
 
 async def read_role(store: Store, workflow: str) -> Role | None:
-    """Returns which part of an entity a workflow is. `None` also stands for an unreadable one."""
+    """Returns "line" for an entity's key, "request" for its request, and otherwise `None`.
+
+    An unreadable workflow also gives `None`.
+    """
     if "/" not in workflow:
         return None
     try:
@@ -26,7 +32,7 @@ async def read_role(store: Store, workflow: str) -> Role | None:
 
 
 async def read_roles(store: Store, workflows: Sequence[str]) -> dict[str, Role]:
-    """Is `read_role` for each of some workflows, and leaves out those without a role."""
+    """Returns the role of each workflow that is an entity's key or request, by id."""
     roles: dict[str, Role] = {}
     for first in range(0, len(workflows), _AT_ONCE):
         batch = workflows[first : first + _AT_ONCE]
@@ -36,7 +42,7 @@ async def read_roles(store: Store, workflows: Sequence[str]) -> dict[str, Role]:
 
 
 async def screen_roles(store: Store, workflows: Sequence[Listed]) -> dict[str, Role]:
-    """Is `read_roles` for very many: it skips a name of which a few runs show no entity."""
+    """Like `read_roles`, for very many: it skips a name if a few of its runs show no entity."""
     by_name = defaultdict[str, list[Listed]](list)
     for one in workflows:
         by_name[name_of(one.workflow)].append(one)

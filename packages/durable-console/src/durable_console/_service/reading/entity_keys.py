@@ -15,11 +15,11 @@ from durable_flow.entities._records.listing import list_keys
 from durable_flow.entities._records.seen import is_idle_line
 from durable_flow.runtime import status
 
-_AT_ONCE = 25  # keys
+_AT_ONCE = 25  # how many keys are read concurrently
 
 
 class KeySeen(NamedTuple):
-    """The status of a key's line, and that of the request which it waits for."""
+    """The status of an entity key's workflow (`line`), and of the request that it waits for."""
 
     line: Listed
     request: Listed | None
@@ -31,12 +31,12 @@ class KeySeen(NamedTuple):
 
     @property
     def trouble(self) -> Listed | None:
-        """What holds it up: the line itself, or its request."""
+        """The failed or retrying workflow that holds up the key: its own, or its request."""
         return next((one for one in self if one is not None and one.state in FAILING), None)
 
     @property
     def condition(self) -> Literal["idle", "busy", "held up"]:
-        """As in `durable show`."""
+        """Whether the key is idle, busy, or held up by a failure, as `durable show` prints it."""
         if self.trouble is not None:
             return "held up"
         is_at_rest = self.line.state in ("waiting", "sleeping")
@@ -79,7 +79,7 @@ async def read_keys(store: Store, name: str, *, after: str | None, limit: int) -
 
 
 async def read_key(store: Store, name: str, key: str) -> KeySeen | None:
-    """Returns `None` for a key without a state or a message. Raises: `ValueError`."""
+    """Reads one key, or returns `None` if it has no state and no message. Raises: `ValueError`."""
     line = await _read_unfinished(store, line_id(name, key))
     if line is None:
         return None

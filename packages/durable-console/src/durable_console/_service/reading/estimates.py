@@ -46,5 +46,5 @@ async def read_backlogs(store: Queues) -> Backlogs:
 
 
 def about(is_estimate: bool) -> str:
-    """Returns what stands before a number."""
+    """Returns the prefix of a number: "about " for an estimate, and otherwise ""."""
     return "about " if is_estimate else ""

@@ -20,18 +20,21 @@ from durable_flow.runtime import history
 from durable_flow.runtime._interface.later_runs import has_waiting_key
 from durable_flow.runtime._interface.records import has_begun_again
 
-_PAGE = 200  # workflows
+_PAGE = 200  # workflows in one read
 
 
 def may_have_former_children(workflow: str, records: history.History) -> bool:
-    """Jobs, schedules and the keys of entities begin again too, but start no children."""
+    """Returns whether a workflow has restarted, and so may have children that it does not name.
+
+    Jobs, schedules and the keys of entities restart too, but start no children.
+    """
     if has_waiting_key(workflow) or workflow.startswith(keys.SCHEDULE):
         return False
     return has_begun_again(records) and role_of(records) != "line"
 
 
 class FormerChildren:
-    """One search of the store, which the question and the deletions of a command share."""
+    """Finds children from before a restart. A command's prompt and deletions share one search."""
 
     def __init__(self, *, searches: bool) -> None:
         self._searches = searches
@@ -42,7 +45,7 @@ class FormerChildren:
 
     @property
     def notes(self) -> list[str]:
-        """What to say before the question, if children may stay for want of a search."""
+        """A warning for the prompt, if children may stay because no search was made."""
         if not self._unsearched:
             return []
         first, others = min(self._unsearched), len(self._unsearched) - 1
@@ -83,6 +86,6 @@ async def _search(store: Store) -> dict[str, list[str]]:
 
 
 async def _parent_of(store: Store, workflow: str) -> str | None:
-    with suppress(NotParsed):  # it has another codec, which its parent would have too
+    with suppress(NotParsed):  # a workflow with another codec cannot be a child of ours
         return history.parent_of(await load_at_least(store.checkpointer, workflow, [keys.PARENT]))
     return None

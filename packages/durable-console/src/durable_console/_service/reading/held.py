@@ -16,13 +16,13 @@ from durable_core.contract import Listed, State
 from durable_flow.runtime._interface.histories import HeldAt, held_at
 
 QUICK = 2
-"""The pages of each state that the overview reads in full. It asks again and again."""
+"""How many pages of each state the overview reads in full. It is few, since that page refreshes."""
 
 THOROUGH = 100
-"""The same for a command."""
+"""How many pages of each state a CLI command reads in full."""
 
 _PAGE = 1_000
-_SAMPLE = 100  # of each name, after those pages
+_SAMPLE = 100  # how many workflows of each name are read after the full pages
 _MOST_SAMPLES = 20
 
 
@@ -39,14 +39,14 @@ class HeldRun(NamedTuple):
 
 
 class HeldGroup(NamedTuple):
-    """The first of the runs of one name that are held alike, and how many they are."""
+    """The runs of one name that are held for the same reason: the first, and their number."""
 
     first: HeldRun
     number: int
 
     @property
     def others(self) -> int:
-        """How many they are without the first."""
+        """The number of runs in the group, not counting the first."""
         return self.number - 1
 
 
@@ -58,32 +58,37 @@ class HeldRuns(NamedTuple):
 
     @classmethod
     def among(cls, workflows: Sequence[Listed], *, are_all: bool = True) -> HeldRuns:
-        """Picks them from some statuses."""
+        """Picks the held workflows from a list of statuses."""
         return cls([HeldRun(one, at) for one in workflows if (at := held_at(one))], are_all)
 
     @property
     def groups(self) -> list[HeldGroup]:
-        """One for each name, error and call, the largest first."""
+        """The runs grouped by name, error and call, the largest group first."""
         numbers = Counter((name_of(one.workflow), one.at) for one in self.runs)
         first = {(name_of(one.workflow), one.at): one for one in reversed(self.runs)}
         return [HeldGroup(first[cause], number) for cause, number in numbers.most_common()]
 
 
 async def find_held(store: Store, queue: str = "", *, pages: int = QUICK) -> HeldRuns:
-    """Searches all queues, or one."""
-    found: dict[str, HeldRun] = {}  # one that changes its state meanwhile may come twice
+    """Returns the held workflows of one queue, or by default of all."""
+    # By id, because a workflow that changes its state during the search may be listed twice.
+    found: dict[str, HeldRun] = {}
     are_all = True
     for state in MAY_BE_HELD:
         in_state = await _search(store, state, queue, pages)
         found |= {one.workflow: one for one in in_state.runs}
         are_all = are_all and in_state.are_all
-    if are_all:  # an attempt may have ended since the retrying ones were read
+    # Read the retrying ones again: a running attempt may have ended after their first read.
+    if are_all:
         found |= {one.workflow: one for one in (await _search(store, "retrying", queue, 1)).runs}
     return HeldRuns([found[workflow] for workflow in sorted(found)], are_all)
 
 
 async def _search(store: Store, state: State, queue: str, pages: int) -> HeldRuns:
-    """After so many pages the names take turns, so that the backlog of one hides no other."""
+    """Returns the held workflows in one state.
+
+    After `pages` full pages it only samples each name, so that one name's backlog hides no other.
+    """
     found: list[HeldRun] = []
     after: str | None = None
     has_skipped = False

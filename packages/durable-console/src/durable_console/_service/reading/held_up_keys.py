@@ -17,9 +17,9 @@ from durable_core.contract import Listed, State
 from durable_flow.entities._records.forms import line_of
 
 _PAGE = 200
-_MOST_PAGES = 10  # of each state
+_MOST_PAGES = 10  # for each state
 _MOST_NAMES = 50
-_ENOUGH = 20  # runs of a name, after which the end of a page skips its others
+_ENOUGH = 20  # after this many runs of one name, the search skips to the next name
 
 
 class HeldUpKeys(NamedTuple):
@@ -35,7 +35,7 @@ class HeldUpKeys(NamedTuple):
 
     @property
     def line(self) -> str:
-        """The id of that key."""
+        """The workflow id of the key that `first` holds up."""
         return line_of(self.first.workflow)
 
     @property
@@ -50,14 +50,17 @@ class HeldUpKeys(NamedTuple):
 
 
 class HeldUp(NamedTuple):
-    """One entry for each entity. Unless `are_all`, an entity may be missing."""
+    """The held up keys, with one entry for each entity. Unless `are_all`, some may be missing."""
 
     entities: Sequence[HeldUpKeys]
     are_all: bool
 
 
 class Sample(NamedTuple):
-    """The first runs of each name in a state, the names with more, and whether none is missing."""
+    """The first runs of each name in one state.
+
+    `cut_short` has the names with further runs. `has_all_names` is false if a name may be missing.
+    """
 
     runs: Sequence[Listed]
     cut_short: Set[str]
@@ -67,9 +70,10 @@ class Sample(NamedTuple):
 async def find_held_up_keys(
     store: Store, queue: str = "", retrying: Sample | None = None
 ) -> HeldUp:
-    """Searches all queues, or one. A run that has only just begun to retry does not count.
+    """Returns the held up keys of one queue, or by default of all.
 
-    `retrying` spares a read, if the caller has it.
+    A run that has only just begun to retry does not count. `retrying` saves a read, if the caller
+    already has that sample.
     """
     began_before = await store.scheduler.now() - LATE
     by_name = defaultdict[str, list[Listed]](list)
@@ -81,7 +85,8 @@ async def find_held_up_keys(
         cut_short |= sample.cut_short
         are_all = are_all and sample.has_all_names
         for one in sample.runs:
-            if state == "failed":  # a line never is
+            # only a request can fail permanently, never the key's own workflow
+            if state == "failed":
                 may_hold_up = one.workflow != line_of(one.workflow)
             else:
                 may_hold_up = one.first is not None and one.first <= began_before
@@ -100,7 +105,7 @@ async def find_held_up_keys(
 
 
 async def sample_by_name(store: Store, state: State, queue: str = "") -> Sample:
-    """Searches all queues, or one."""
+    """Returns the first runs of each name in a state, in one queue or by default in all."""
     catalog = name_catalog(store)  # `workflows` may not know the states in other queues
     runs: list[Listed] = []
     skipped = set[str]()

@@ -17,12 +17,12 @@ _MOST_PAGES = 10
 
 
 class IdleKeys(NamedTuple):
-    """The idle keys without a timer.
+    """The number of idle entity keys without a timer, which a store counts as waiting.
 
     Attributes:
         others: How many other workflows wait.
-        is_estimate: Whether `number` is what the store's count leaves of those.
-        is_lower_bound: Whether there are too many of both, so that `others` includes keys.
+        is_estimate: Whether `number` was computed as the store's count minus `others`.
+        is_lower_bound: Whether both kinds were too many to read, so that `others` includes keys.
     """
 
     number: int = 0
@@ -32,20 +32,20 @@ class IdleKeys(NamedTuple):
 
     @property
     def roughly(self) -> str:
-        """What stands before their number."""
+        """The prefix of their number: "at least ", "about " or ""."""
         if self.is_lower_bound:
             return "at least "
         return "about " if self.is_estimate else ""
 
     def subtracted_from(self, counts: Counts) -> Counts:
-        """Returns the counts without them."""
+        """Returns the counts with the idle keys taken out of "waiting"."""
         if not self.number:
             return counts
         return Counts({**counts, "waiting": self.others}, is_estimate=counts.is_estimate)
 
 
 async def count_idle_keys(store: Store, counts: Counts) -> IdleKeys:
-    """Counts them exactly, unless a name fills a page."""
+    """Counts the idle keys of entities. The count is exact unless one name fills a whole page."""
     waiting = counts["waiting"]
     if not waiting:
         return IdleKeys()
@@ -74,7 +74,10 @@ async def count_idle_keys(store: Store, counts: Counts) -> IdleKeys:
 
 
 def _is_in_other_state(store: Store, one: Listed) -> bool:
-    """A `Locator` lists the due, retrying and sleeping workflows of other queues as waiting."""
+    """Returns whether a workflow that is listed as waiting is really due, retrying or sleeping.
+
+    A store with the `Locator` protocol lists those of other queues as waiting.
+    """
     if not one.other_queue or not offers(store, Locator):
         return False
     return may_be_due(one) or not one.waiting or any(wait.due for wait in one.waiting)

@@ -10,9 +10,9 @@ from durable_flow.entities._records.forms import key_in, line_id
 
 
 async def find_key(store: Store, name: str, typed: str) -> KeySeen | None:
-    """The very text comes first: a key may end in a space, or begin with the entity's name.
+    """Returns the entity's key that a text means, or `None`. Raises: `ValueError`.
 
-    Raises: `ValueError`.
+    The exact text is tried first: a key may end in a space, or begin with the entity's name.
     """
     if found := await read_key(store, name, typed):
         return found
@@ -20,13 +20,14 @@ async def find_key(store: Store, name: str, typed: str) -> KeySeen | None:
     readings = [text]
     if text.lower().startswith(f"{name.lower()}/"):
         rest = text[len(name) + 1 :]
-        readings += [rest, key_in(f"{name}/{rest}")]  # also from the id of a request
+        # `key_in` also finds the key in a request's id
+        readings += [rest, key_in(f"{name}/{rest}")]
     else:
         readings.append(key_in(f"{name}/{text}") if "/" not in text else text)
     readings = [key for key in dict.fromkeys(readings) if key]
     for search in (read_key, _read_in_any_case):
         for key in readings:
-            with suppress(ValueError):  # that reading is no key
+            with suppress(ValueError):  # this candidate is not a valid key
                 if found := await search(store, name, key):
                     return found
     return None

@@ -8,7 +8,8 @@ from durable_core import Store, keys
 from durable_flow.entities._records.seen import is_busy_line, is_idle_line
 
 _PAGE = 10
-_PAGE_WITHOUT_NAMES = 200  # after an id without a slash, of which nothing can be skipped
+# The page size after an id without a slash, where the search cannot skip ahead to the next name.
+_PAGE_WITHOUT_NAMES = 200
 _MOST_SEARCHED = 300
 _MOST_SIMILAR = 10
 

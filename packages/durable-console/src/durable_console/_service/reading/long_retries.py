@@ -18,10 +18,10 @@ from durable_core.contract import Listed
 from durable_flow._timeline.streaks import estimate_pass_streak, read_step_streak
 
 LONG = timedelta(hours=2)
-"""`Retry()` gives up within 107 minutes. With that policy, such a run would have failed."""
+"""How long a run must fail to be reported. The default `Retry()` gives up within 107 minutes."""
 
 _PAGE = 200
-_PAGES_IN_FULL = 5  # after these, a name that fills a page gets no other
+_PAGES_IN_FULL = 5  # after these, a name that fills a page is skipped
 _MOST_PAGES = 20
 _MOST_HISTORIES = 50
 
@@ -34,16 +34,16 @@ class LongRetry(NamedTuple):
 
 
 class LongRetries(NamedTuple):
-    """One such run for each name, the longest first. Unless `are_all`, a name may be missing."""
+    """One long-failing run per name, the longest first. Unless `are_all`, some may be missing."""
 
     runs: Sequence[LongRetry]
     are_all: bool
 
 
 async def find_long_retries(store: Store, queue: str = "") -> LongRetries:
-    """Searches all queues, or one."""
+    """Returns the runs that have been failing for `LONG` or more, in one queue or in all."""
     runs, are_all = await _sample_retrying(store, queue)
-    # attempts that end in a timeout may take longer than the waits between them
+    # Add the due and running ones: a run whose attempts time out may spend little time as retrying.
     runs += await store.due(await store.scheduler.now(), limit=_PAGE)
     runs += await store.workflows(state="running", limit=_PAGE)
     if queue:

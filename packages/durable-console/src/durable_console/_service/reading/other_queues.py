@@ -39,7 +39,7 @@ def check_can_change(store: Store, one: Listed | None) -> None:
 async def make_due(
     store: Store, one: Listed, *, revive: bool = False, asked_at: datetime | None = None
 ) -> None:
-    """Is `Scheduler.make_due` in the workflow's own queue. Raises: `ValueError`."""
+    """Like `Scheduler.make_due`, but in the workflow's own queue. Raises: `ValueError`."""
     check_can_change(store, one)
     if revive:
         await note_revival(store, one.workflow, asked_at)
@@ -49,23 +49,27 @@ async def make_due(
         return
     if revive and offers(store, Reviver) and await store.revive(one.workflow):
         return
-    if any(wait.key == keys.INPUT for wait in one.waiting):  # the value below would be its input
+    # The workflow still waits for its input, so the `None` that is sent below would become that.
+    if any(wait.key == keys.INPUT for wait in one.waiting):
         queries.check_queue(one)
-    # An input that is recorded stays, and its repetition wakes the workflow. [DUR-ARRIVE-QUEUE]
+    # Sending the input again wakes the workflow in its own queue, and leaves the recorded input as
+    # it is. [DUR-ARRIVE-QUEUE]
     try:
         await store.arrive(one.workflow, keys.INPUT, None, asked=True)
     except NotAsked as refused:
-        if refused.state not in (None, "finished"):  # it was started without an input
+        # The workflow was started without an input, so it cannot be woken in this way.
+        if refused.state not in (None, "finished"):
             queries.check_queue(one)
 
 
 async def _request_pass(store: Store, one: Listed) -> None:
-    """Keeps a worker from postponing the wakeup that follows. [RUN-WORK-THROTTLE-URGENT]
+    """Records a request that stops a worker from postponing the next wakeup.
 
-    It also makes a `run.ask` of a cached workflow look at its request.
-    Test: `test_the_advised_wake_reaches_a_cached_workflow`.
+    The request also makes a cached workflow in `run.ask` check for its reply.
+    [RUN-WORK-THROTTLE-URGENT] Test: `test_the_advised_wake_reaches_a_cached_workflow`.
     """
-    may_ask = any(wait.type == SNOOZE for wait in one.waiting)  # or it is a job that snoozes
+    # A `run.ask` waits by snoozing, and so does a job that snoozes.
+    may_ask = any(wait.type == SNOOZE for wait in one.waiting)
     if one.state == "failed" or (one.attempt == 1 and not may_ask):
         return
     with suppress(NotParsed):  # a client with another codec must not write to this history
@@ -76,7 +80,10 @@ async def _request_pass(store: Store, one: Listed) -> None:
 
 
 async def locate(store: Store, page: Sequence[Listed]) -> list[Listed]:
-    """Corrects a page of a `Locator`, which lists a failed workflow of another queue as waiting."""
+    """Looks up the true state of listed workflows that may have failed in another queue.
+
+    A store with the `Locator` protocol lists those as waiting.
+    """
     if not offers(store, Locator):
         return list(page)
     return [
@@ -85,7 +92,10 @@ async def locate(store: Store, page: Sequence[Listed]) -> list[Listed]:
 
 
 async def locate_backlog(store: Store, page: Sequence[Listed]) -> list[Listed]:
-    """Corrects the workflows that `locate` leaves alone, for a page that is about to be shown."""
+    """Looks up the true state of listed workflows that have not run yet, which `locate` skips.
+
+    That costs a read for each, so it is for a page that is about to be shown.
+    """
     if not offers(store, Locator):
         return list(page)
     located = [await store.locate(one.workflow) or one if may_be_due(one) else one for one in page]
@@ -93,15 +103,16 @@ async def locate_backlog(store: Store, page: Sequence[Listed]) -> list[Listed]:
 
 
 async def in_own_queue(store: Store, one: Listed) -> Listed:
-    """Is `place_by_name` for one status."""
+    """Returns one status with its true queue and state, as `place_by_name` does for a page."""
     (placed,) = await place_by_name(store, [one])
     return placed
 
 
 async def place_by_name(store: Store, page: Sequence[Listed]) -> list[Listed]:
-    """Corrects a page of a `Locator`, which may learn a workflow's queue only at its first pass.
+    """Corrects the queue and state of listed workflows that have not run yet.
 
-    Until then it shows the workflow as waiting, and only the list by name has it as due.
+    A store with the `Locator` protocol may learn a workflow's queue only at its first pass. Until
+    then it shows the workflow as waiting, and only the list by name has it as due.
     """
     catalog = name_catalog(store)
     if catalog is None or not offers(store, Locator):
@@ -115,7 +126,8 @@ async def place_by_name(store: Store, page: Sequence[Listed]) -> list[Listed]:
         if len(named) < size:
             break
         rest = [workflow for workflow in unread[1:] if workflow > named[-1].workflow]
-        # the ids of a backlog follow each other, and those of a search may be far apart
+        # Size the next read by how many wanted ids this one covered: a backlog's ids are adjacent,
+        # but search results may be far apart.
         size = min(len(rest), 4 * (len(unread) - len(rest)))
         unread = rest
     return [placed.get(one.workflow, one) if _has_not_run(one) else one for one in page]
@@ -138,5 +150,5 @@ def _has_not_run(one: Listed) -> bool:
 
 
 def _may_have_failed(one: Listed) -> bool:
-    # a backlog has not run, and so costs no lookups
+    # A workflow that has not run cannot have failed, so a backlog costs no lookups.
     return bool(one.other_queue) and one.state == "waiting" and one.moved is not None

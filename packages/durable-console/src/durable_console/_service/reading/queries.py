@@ -47,12 +47,12 @@ STUCK: tuple[State, ...] = ("failed", "retrying", "due", "waiting")
 FAILING: tuple[State, ...] = ("failed", "retrying")
 MAY_BE_HELD: tuple[State, ...] = ("retrying", "due", "running")
 
-# one branch may ask while another works
+# The states in which a workflow may wait for a signal. One branch may wait while another runs.
 MAY_ASK: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")
 
 _PAGE = 1_000
 _SAMPLE = 100
-_PAGES_OF_KEYS = 3  # of idle entities, among which a request may ask
+_PAGES_OF_KEYS = 3  # extra pages of idle entity keys, among which a request may wait for a signal
 _MOST_SHOWN = 200
 
 
@@ -90,7 +90,7 @@ class Asking:
         return f"{self.number('workflow waits', 'workflows wait')} for a signal"
 
     def number(self, one: str = "waits", many: str = "wait") -> str:
-        """Returns how many they are, with a noun or a verb."""
+        """Returns the number of workflows, followed by the singular or the plural of a word."""
         number = formatting.count(len(self.workflows), one, many)
         return number if self.are_all else f"at least {number}"
 
@@ -104,10 +104,11 @@ class Question(NamedTuple):
 
 
 class Limits(NamedTuple):
-    """The first limits that are in use, and whether there are more.
+    """The first concurrency and rate limits that are in use, and whether there are more.
 
     `kept_for` has the children for which a failed or deleted holder keeps its slot, by the name of
-    the limit, the workflow and the step. `sizes` has those that the slots of attempts say, by name.
+    the limit, the workflow and the step. `sizes` has, for each limit, the sizes that its holders
+    have declared.
     """
 
     limits: Sequence[LimitSeen]
@@ -157,9 +158,9 @@ async def wait_type(store: Store, workflow: str, key: str) -> str:
 async def latest(
     store: Store, *, before: tuple[datetime, str] | None = None, limit: int
 ) -> list[Listed]:
-    """Returns what changed last.
+    """Returns the workflows that changed last.
 
-    Where there is room, those that no worker has taken yet come first.
+    If the first page has room, workflows that no worker has taken yet come first.
     """
     moved = list(await store.recent(before=before, limit=limit))
     if before is not None or len(moved) == limit:
@@ -276,7 +277,7 @@ async def asking(
                 size = _PAGE
                 pages_of_keys += 1
             elif body_of(page[0].workflow) == body:
-                after = f"{body}0"  # no character is between a slash and a zero
+                after = f"{body}0"  # "0" follows "/", so this skips all other ids of this name
                 are_all = False
     return Asking(found, are_all)
 
@@ -288,7 +289,7 @@ async def has_open_question(store: Store, one: Listed) -> bool:
     """
     asked = {wait.key for wait in one.waiting if wait.kind == "value"}
     if asked and one.state in ("running", "retrying"):
-        with suppress(NotParsed):  # without the codec, what the store lists has to do
+        with suppress(NotParsed):  # without the codec, rely on the waits that the store lists
             asked -= (await store.checkpointer.load(one.workflow)).keys()
     return bool(asked)
 
@@ -320,11 +321,13 @@ def asked(history: Mapping[str, Written], key: str) -> Question:
         case {"kind": str(kind), "tool": str(tool), "arguments": object() as arguments}:
             return Question(kind, tool, arguments)
         case _:
-            node = key.removesuffix("/answer")  # of a graph
+            # the wait may be for the interrupt of a LangGraph node
+            node = key.removesuffix("/answer")
     match history[node].value if node in history else None:
         case {"interrupt": [object() as question]}:
             return Question("interrupt", node, question)
-        case {"interrupt": object(), "text": str(text)}:  # JSON has no such value
+        # A question that JSON cannot represent is recorded as text.
+        case {"interrupt": object(), "text": str(text)}:
             return Question("interrupt", node, text)
         case _:
             return Question("", "", None)
@@ -402,7 +405,7 @@ def declared_name(seen: LimitSeen) -> str:
 
 
 def is_rate(seen: LimitSeen) -> bool:
-    """Returns whether the slots are those of a rate, which only time frees."""
+    """Returns whether a limit is a rate limit, whose slots are freed only by time."""
     return bool(period_of(seen.name))
 
 
@@ -412,7 +415,7 @@ def _sizes_in(seen: LimitSeen) -> set[int]:
 
 
 def with_plain_steps(seen: LimitSeen) -> LimitSeen:
-    """Leaves only the step in the name of each slot. That of a rate has a counter, and no step."""
+    """Reduces each holder's slot name to its step, or to "" for a rate limit, which has none."""
     holders = [
         (workflow, "" if is_rate(seen) else split_size(slot)[0]) for workflow, slot in seen.holders
     ]

@@ -7,7 +7,7 @@ from durable_console._service.reading.spellings import bare, find_name
 from durable_console._service.reading.typed_ids import look_up
 from durable_core import Store, keys
 
-_PUNCTUATION = ".,:;"  # which follows an id in a sentence, or in a line of a log
+_PUNCTUATION = ".,:;"  # may follow an id that was copied from a sentence or a log
 
 
 class Term(NamedTuple):
@@ -41,5 +41,5 @@ def _id_in_address(text: str) -> str:
 
 
 def _without_punctuation(text: str) -> str:
-    """An id that does end in it is still found, because no search is for a whole id."""
+    """Strips trailing punctuation. An id that ends in it is still found, by prefix or substring."""
     return bare(text.rstrip(_PUNCTUATION) or text)

@@ -19,14 +19,14 @@ class SharedError(NamedTuple):
 
     @property
     def number(self) -> str:
-        """How many they are."""
+        """The number of runs as text, with "at least " if there may be more."""
         return f"{'' if self.are_all else 'at least '}{grouped(len(self.group.workflows))}"
 
 
 def shared_errors(retrying: Sample, *, but: Container[str] = ()) -> list[SharedError]:
-    """Returns the largest groups first, `but` none of some names whose trouble is known.
+    """Returns the errors that `MANY` or more retrying runs share, the largest group first.
 
-    Held runs are reported by themselves.
+    `but` has names to leave out, whose trouble is already known. Held runs are reported separately.
     """
     failing = [one for one in retrying.runs if one.reason and not held_at(one)]
     runs = [one for one in failing if queries.name_of(one.workflow)]

@@ -14,12 +14,14 @@ from durable_console._service.reading.search import WorkflowFilter
 from durable_console._service.reading.typed_ids import look_up
 from durable_core import Store, keys
 
-_SAMPLE = 1_000  # ids that show a spelling in mixed case: the latest, and the first
+# How many of the latest ids, and of the first, are searched for a spelling in mixed case.
+_SAMPLE = 1_000
 _MOST_NAMES = 300
 _MOST_TRIED = 8
-_SECONDS = 0.25  # for each
+_SECONDS = 0.25  # the time limit for trying one spelling
 _QUOTES = ('""', "''", "``", "\u201c\u201d", "\u2018\u2019")
-_INVISIBLE = "\u200b\u200e\u200f\u202a\u202c\u2060\u2066\u2068\u2069\ufeff"  # from chats and mails
+# Invisible characters that come along with text copied from chats and mails.
+_INVISIBLE = "\u200b\u200e\u200f\u202a\u202c\u2060\u2066\u2068\u2069\ufeff"
 
 
 def bare(typed: str) -> str:
@@ -42,7 +44,7 @@ async def respell(store: Store, typed: WorkflowFilter) -> WorkflowFilter | None:
     if not (typed.name or typed.prefix or typed.contains or typed.tags):
         return None
     tried = [typed]
-    with suppress(ValueError):  # another case may be longer than a store allows
+    with suppress(ValueError):  # changing the case can make a text longer than a store allows
         async for other in _spellings(store, typed):
             if other not in tried and len(tried) <= _MOST_TRIED:
                 tried.append(other)
@@ -79,7 +81,7 @@ async def _spellings(store: Store, typed: WorkflowFilter) -> AsyncIterator[Workf
 
 
 def _as_in(ids: Iterable[str], given: WorkflowFilter) -> Iterator[WorkflowFilter]:
-    """Yields the filter in the case of each id that it would match in any case."""
+    """For each id that matches if case is ignored, yields the filter in that id's spelling."""
     prefix, contains = given.prefix.lower(), given.contains.lower()
     for workflow in ids:
         lowered = workflow.lower()
@@ -123,7 +125,7 @@ class _Names:
 
 
 async def _as_id(store: Store, text: str) -> str:
-    """Encodes the key in the id of an entity, as logs do not."""
+    """Percent-encodes an entity's key within an id, since logs print the key unencoded."""
     if not text or len(text.encode()) > keys.MAX_BYTES:
         return text
     return (await look_up(store, text)).to_read

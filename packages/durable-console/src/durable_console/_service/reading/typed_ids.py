@@ -1,4 +1,4 @@
-"""Finds the key of an entity, or its request, whose id was typed with the key as it is.
+"""Finds an entity's key, or its request, from an id that was typed without percent-encoding.
 
 An id has `%2F` for a slash in the key, and `%25` for a percent sign. So `repository/acme/shop` may
 stand for the key `acme/shop`, or be the id of the request `shop` of the key `acme`.
@@ -12,17 +12,18 @@ from durable_core import NotParsed, Store, keys
 from durable_core.engines.stores import load_at_least
 from durable_flow.entities._records.forms import key_in, line_id, line_of
 
-_MOST_READINGS = 5  # of where the key ends and the `once` begins
+_MOST_READINGS = 5  # how many slashes are tried as the end of the key
 
 
 @dataclass(frozen=True, slots=True)
 class TypedId:
-    """What a text stands for.
+    """The workflow ids that a typed text may mean.
 
     Attributes:
-        encoded: The id that it stands for as a key, or as a key and a `once`, if that exists.
+        encoded: The id of the entity's key or request that the text means once encoded, if that
+            exists.
         exists: Whether a workflow has the very text as its id. Known only with `encoded`.
-        is_ambiguous: Whether it has another such reading, or could be an id that has been deleted.
+        is_ambiguous: Whether the text has a second such reading, or could be a deleted id.
     """
 
     text: str
@@ -36,14 +37,17 @@ class TypedId:
         return self.encoded if self.encoded and not self.exists else self.text
 
     def to_change(self) -> str:
-        """Returns the id to change. Raises: `ValueError`, or a second `delete` would hit a key."""
+        """Returns the id to change. Raises: `ValueError` if the text is ambiguous.
+
+        Otherwise, repeating the `delete` of a request could erase an entity's key.
+        """
         if self.is_ambiguous:
             raise ValueError(f"nothing has the id {self.text}, so nothing was changed: {self.hint}")
         return self.to_read
 
     @property
     def hint(self) -> str:
-        """Names the encoded id, or is empty."""
+        """A phrase that names the encoded id, or ""."""
         if not self.encoded:
             return ""
         key = f"the key {key_in(self.encoded)!r}"
@@ -53,7 +57,7 @@ class TypedId:
 
 
 async def look_up(store: Store, text: str) -> TypedId:
-    """Reads nothing unless the text has a percent sign or a second slash."""
+    """Resolves a typed id. It reads the store only for a percent sign or a second slash."""
     readings = await _find_encoded(store, text)
     if not readings:
         return TypedId(text)
@@ -67,7 +71,7 @@ async def look_up(store: Store, text: str) -> TypedId:
 
 
 async def id_meant_by(store: Store, selection: WorkflowFilter) -> str:
-    """Returns the encoded id for which a filter has found nothing, or ""."""
+    """For a filter that found nothing, returns an id that matches once it is encoded, or ""."""
     whole = selection.prefix.removesuffix("/") or selection.contains
     if readings := await _find_encoded(store, whole):
         return readings[0]

@@ -1,4 +1,4 @@
-"""Finds the requests and the workflows that wait for each other. [RUN-ENTITY-CIRCLE]"""
+"""Finds deadlocks between an entity's request and a workflow. [RUN-ENTITY-CIRCLE]"""
 
 from dataclasses import replace
 from typing import NamedTuple
@@ -11,7 +11,7 @@ from durable_flow.entities._records.circles import Circle, find_circle
 from durable_flow.entities._records.forms import line_of
 from durable_flow.entities._records.seen import is_busy_line
 
-MOST_SEARCHED = 20_000  # sleeping workflows
+MOST_SEARCHED = 20_000  # the most sleeping workflows that one search reads
 _PAGE = 1_000
 _AT_ONCE = 50
 
@@ -25,7 +25,7 @@ class Circles(NamedTuple):
 
 
 async def search(store: Store, selection: WorkflowFilter) -> Circles:
-    """Follows the open request of each key that waits for one."""
+    """Searches for deadlocks, starting from the open request of each busy entity key."""
     if not {"sleeping", "waiting"} & {*selection.states}:
         return Circles([], [], is_complete=True)
     requests, is_complete = await _open_requests(store)

@@ -16,7 +16,7 @@ from durable_flow.runtime._interface.operators import request_force
 async def describe_repeats(families: Families, one: Listed) -> str:
     """Names each call that a forced retry runs again, and says if the workflow will fail again."""
     sentences: list[str] = []
-    with suppress(Unreadable):  # a caution says so
+    with suppress(Unreadable):  # a caution reports an unreadable relative
         if (member := await families.read(one.workflow, one)) is not None:
             sentences = [await _of_calls(families, member), await _of_failing(families, member)]
     effect = " ".join(filter(None, sentences))
@@ -34,7 +34,8 @@ async def _of_calls(families: Families, member: Member) -> str:
 async def _of_failing(families: Families, member: Member) -> str:
     """Says why even a forced retry fails again and what helps, or returns ""."""
     workflow = member.workflow
-    if member.cancelled_by_force or await families.is_overdue(member):  # which ends it
+    # A cancellation or a deadline ends the workflow, so it does not fail again.
+    if member.cancelled_by_force or await families.is_overdue(member):
         return ""
     for hazard in await find_hazards(families, member.listed):
         if hazard.takes_result and hazard.cause in ("unknown outcome", "torn step"):
@@ -52,7 +53,7 @@ async def _of_failing(families: Families, member: Member) -> str:
 
 
 async def override_refusals(families: Families, one: Listed) -> None:
-    """Leaves the requests with which a retry of a workflow goes on in spite of refusals."""
+    """Records requests that make workers run a forced retry which they would else refuse."""
     for workflow in await refusals_to_override(families, one):
         await check_codec(families.store, workflow)
         await request_force(families.store, workflow)

@@ -1,4 +1,4 @@
-"""The ways on for a held workflow. They depend on the class of its error."""
+"""What an operator can do about a held workflow. That depends on the class of its error."""
 
 from dataclasses import replace
 
@@ -47,7 +47,7 @@ def effect_of_force(held: HeldAt) -> str:
 
 
 def refusal_of_force(workflow: str, held: HeldAt) -> str:
-    """Returns why a workflow that only needs other code is not forced."""
+    """Returns why a held workflow that only a code change can help is not forced."""
     return (
         f"{workflow} is {describe(held)}. A forced retry cannot help that, so nothing was changed. "
         + ". ".join(changes_of_code(held))
@@ -55,7 +55,7 @@ def refusal_of_force(workflow: str, held: HeldAt) -> str:
 
 
 def summarize(group: HeldGroup, *, are_all: bool = True) -> str:
-    """Returns a few sentences on runs that are held alike, with the ways on."""
+    """Describes runs that are held for the same reason, and how to make them continue."""
     workflow, held = group.first.workflow, group.first.at
     subject = f"{workflow} is"
     if group.number > 1:
@@ -68,7 +68,7 @@ def summarize(group: HeldGroup, *, are_all: bool = True) -> str:
 
 
 def add_advice(member: Member, held: HeldAt, recovery: Recovery) -> None:
-    """Puts the ways on first. The usual offer of a retry would not mention them."""
+    """Replaces the usual retry offer with the remedies for a held workflow, listed first."""
     workflow = member.workflow
     others = [one for one in recovery.actions if one.kind != "retry"]
     if held.may_force and any(key.startswith(FORCED) for key in member.just_supplied):

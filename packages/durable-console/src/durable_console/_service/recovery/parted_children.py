@@ -1,7 +1,8 @@
-"""Finds the children that a lost write has parted from their parents.
+"""Finds the children that have lost touch with their parents, because a write was lost.
 
-A child's start and its report are writes to another workflow, and nobody sends them twice. So if a
-failover loses one, and keeps the write after it, the parent waits forever. [RUN-CHILD-LOST]
+A child's start and the report of its end are writes to another workflow, and nobody sends them
+twice. So if a failover loses one, and keeps the write after it, the parent waits forever.
+[RUN-CHILD-LOST]
 
 No grace period is needed, because a parent records a child after the start, and a child reports
 before its end. It is enough to read the parent once more after the child.
@@ -29,14 +30,14 @@ _CONCURRENT_READS = 50
 _MOST_READ = 1_000  # whole histories, in each of the two rounds
 _MOST_LOOKUPS = 200  # for more children, a list of the failed workflows is cheaper
 _PAGE = 1_000
-_MOST_PAGES = 20  # of each state
+_MOST_PAGES = 20  # for each state
 
 
 class Loss(Enum):
-    """What the store lacks."""
+    """What the store has lost between a parent and its child."""
 
     REPORT = auto()  # the child has ended, and the parent has no record of that
-    CHILD = auto()  # it never started, or has finished and passed its retention
+    CHILD = auto()  # the child never started, or has finished and been purged
     INPUT = auto()  # the start stopped halfway, so the child cannot have run
     LINK = auto()  # the child runs, and does not know its parent
     WAKEUP = auto()  # a cancelled parent has yet to notice that no child is left
@@ -52,7 +53,7 @@ class PartedChild(NamedTuple):
 
 
 class Parted(NamedTuple):
-    """The parted children, by their parents. Unless `is_complete`, there may be more."""
+    """The children that each parent waits for in vain. Unless `is_complete`, there may be more."""
 
     children: Mapping[str, Sequence[PartedChild]]
     is_complete: bool
@@ -64,7 +65,10 @@ def may_wait_for_child(one: Listed) -> bool:
 
 
 async def find_parted(store: Store, workflows: Sequence[Listed]) -> Parted:
-    """Reads a few records of each parent, and asks for the states of the children in bulk."""
+    """Returns the children that some workflows wait for in vain, because a write was lost.
+
+    It reads a few records of each parent, and asks for the states of the children in bulk.
+    """
     parents = list(filter(may_wait_for_child, workflows))
     awaited, has_read_all = await _read_awaited(store, parents)
     children = {child for of_parent in awaited.values() for child in of_parent}
@@ -112,12 +116,15 @@ def _hides_waits(one: Listed) -> bool:
 
 
 def _may_be_cancelled(one: Listed) -> bool:
-    """Until its children have ended, a cancelled workflow waits for a time without a deadline."""
+    """Returns whether a status looks like that of a cancelled parent that waits for its children.
+
+    Such a parent is listed with a wait of the kind "time" that has no due time.
+    """
     return any(wait.kind == "time" and wait.due is None for wait in one.waiting)
 
 
 def _is_cancelling(records: Mapping[str, object]) -> bool:
-    """Such a parent waits for all its children, also for those whose calls it has dropped."""
+    """Returns whether a parent is being cancelled, and so waits for every child that it started."""
     return Reader(records).cancellation.is_pending
 
 
@@ -162,7 +169,7 @@ def _awaited_children(one: Listed, records: Mapping[str, object]) -> dict[str, s
 
 
 async def _screen(store: Store, children: Sequence[str]) -> tuple[set[str], bool]:
-    """Returns the children that may not be at work, and whether those are all."""
+    """Returns the children that may not be running properly, and whether that set is complete."""
     if not offers(store.checkpointer, RecordSearch):
         return set(children), True
     at_work = set(children)
@@ -174,14 +181,17 @@ async def _screen(store: Store, children: Sequence[str]) -> tuple[set[str], bool
 
 
 async def _failed_among(store: Store, children: set[str]) -> tuple[set[str], bool]:
-    """A failure leaves no record under a known key, so this asks the catalog."""
+    """Returns the children that have failed, and whether that set is complete.
+
+    It asks the catalog, because a failure leaves no record under a known key.
+    """
     if len(children) <= _MOST_LOOKUPS:
         pairs = await _read_each(partial(status, store), list(children))
         return {child for child, one in pairs if one is not None and one.state == "failed"}, True
     listed, are_all = await _list_among(store, "failed", children)
-    if offers(store, Locator):  # it lists what has failed in another queue as waiting
+    if offers(store, Locator):  # such a store lists failed workflows of other queues as waiting
         waiting, are_all_waiting = await _list_among(store, "waiting", children)
-        # a workflow that has failed waits for nothing
+        # Only a workflow without waits can have failed, so look up only those.
         listed += await other_queues.locate(store, [one for one in waiting if not one.waiting])
         are_all = are_all and are_all_waiting
     return {one.workflow for one in listed if one.state == "failed"}, are_all
@@ -204,7 +214,7 @@ async def _list_among(store: Store, state: State, children: set[str]) -> tuple[l
 
 
 async def _check(store: Store, one: Listed, suspects: Collection[str]) -> list[PartedChild]:
-    """Returns the parted children of one parent. Raises: `NotParsed`."""
+    """Returns the suspects for which one parent really waits in vain. Raises: `NotParsed`."""
     losses = {child: await _find_loss(store, one, child) for child in suspects}
     if not any(losses.values()):
         return []
@@ -243,13 +253,18 @@ async def _is_cancelled(store: Store, one: Listed) -> bool:
 
 
 def _for_cancelled(one: Listed, parted: Sequence[PartedChild], awaited: int) -> list[PartedChild]:
-    """A cancelled parent starts only shielded children. Any pass lets it do without the others."""
+    """Reduces the lost children of a cancelled parent to those that need a repair.
+
+    Such a parent starts only shielded children. It gives up the other unstarted ones at its next
+    pass.
+    """
     shielded = _child_calls(one)
     unwanted = [
         each
         for each in parted
         if each.loss in (Loss.CHILD, Loss.INPUT) and each.call not in shielded
     ]
-    if len(unwanted) == awaited and one.due is None:  # nothing else would bring that pass
+    # Nothing else would trigger that pass, so the parent needs a wakeup.
+    if len(unwanted) == awaited and one.due is None:
         return [each._replace(loss=Loss.WAKEUP) for each in unwanted]
     return [each for each in parted if each not in unwanted]

@@ -1,4 +1,4 @@
-"""What `durable wake` does about the children that a lost write has parted from their parent."""
+"""How `durable wake` repairs a parent that waits for a child in vain, because a write was lost."""
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
@@ -17,7 +17,8 @@ from durable_flow.runtime._interface.operators import repeat_report
 START_CHILDREN = "--start-children"
 MAY_RUN_AGAIN = "A child that has finished and passed its retention would then run again."
 
-_SHORTEST_RETENTION = timedelta(hours=1)  # that is likely: only workers know the real one
+# Assume that finished workflows are kept at least this long. Only workers know the real retention.
+_SHORTEST_RETENTION = timedelta(hours=1)
 
 
 def describe(parent: str, parted: Sequence[PartedChild]) -> str:

@@ -1,7 +1,8 @@
 """Finds the parents that wait in vain for a child.
 
-One cause is a lost write: see `parted_children`. The other concerns revived parents. A store may
-hold a parent that looked just before the end of its revived child was stored, and has no wakeup.
+One cause is a lost write: see `parted_children`. The other concerns retried parents. A store may
+hold a parent that checked its retried child just before the child's end was stored, and that has
+no wakeup left.
 """
 
 from collections import Counter, defaultdict
@@ -29,16 +30,16 @@ CAUTION = "That may run a failed child again, so first check the effect of any l
 
 _IDLE: tuple[State, ...] = ("waiting", "sleeping")
 _SUSPENDED: tuple[State, ...] = (*_IDLE, "retrying")
-_WAKEUP = timedelta(seconds=2)  # after its end, in which a child may still wake its parent
-_LATEST_LOOK = timedelta(hours=1)  # within which a parent asks again by itself
+_WAKEUP = timedelta(seconds=2)  # how long after its end a child may still wake its parent
+_LATEST_LOOK = timedelta(hours=1)  # a parent that is due within this time is not stuck
 _PAGE = 1_000
-_MOST_PAGES = 20  # of each state
+_MOST_PAGES = 20  # for each state
 _MOST_PAGES_OF_NAME = 10
-_MOST_READ = 1_000  # histories
+_MOST_READ = 1_000  # the most histories that one search reads
 
 
 class RevivedParent(NamedTuple):
-    """A parent, and the child for which it waits. `end` is a predicate: "has failed"."""
+    """A retried parent, and the child that it waits for. `end` is a phrase like "has failed"."""
 
     parent: str
     child: str
@@ -55,7 +56,7 @@ class RevivedParent(NamedTuple):
 
 
 class PartedParent(NamedTuple):
-    """A parent, and the children from which lost writes have parted it."""
+    """A parent, and the children that it waits for in vain because of lost writes."""
 
     parent: str
     children: Sequence[PartedChild]
@@ -122,8 +123,9 @@ async def _list_parents(store: Store, state: State) -> tuple[list[Listed], bool]
         after = page[-1].workflow
         name = name_of(after)
         pages_by_name[name] += 1
-        if name and pages_by_name[name] == _MOST_PAGES_OF_NAME:  # it must not hide the other names
-            after, has_skipped = f"{name}0", True  # no character is between a slash and a zero
+        # Skip the rest of this name, so that it does not hide the other names.
+        if name and pages_by_name[name] == _MOST_PAGES_OF_NAME:
+            after, has_skipped = f"{name}0", True  # "0" is the character after "/"
     return parents, False
 
 
@@ -132,7 +134,7 @@ def _child_calls(one: Listed) -> list[str]:
 
 
 async def _screen(store: Store, parents: Sequence[Listed]) -> Sequence[Listed]:
-    """Leaves out the parents that were never revived, if that is cheaper than to read them."""
+    """Leaves out the parents that were never retried, if that is cheaper than reading them."""
     by_call = defaultdict[str, list[str]](list)
     for one in parents:
         for call in _child_calls(one):

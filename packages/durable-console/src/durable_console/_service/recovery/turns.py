@@ -11,12 +11,12 @@ lazy from durable_flow.schedule._records import schedule_name_of
 
 
 async def add_advice(families: Families, one: Listed, recovery: Recovery) -> None:
-    """Leads to the run that is ahead, or else to the schedule."""
+    """Adds a pointer to the run that this one waits for, or else to its schedule."""
     name = schedule_name_of(one.workflow)
     store = families.store
     if name is None or not awaited_turn(one) or not offers(store, Catalog):
         return
-    from durable_flow.schedule import schedules  # its import is slow
+    from durable_flow.schedule import schedules  # imported here, because that import is slow
 
     holder = keys.SCHEDULE + name
     found = await schedules(families.store, name)

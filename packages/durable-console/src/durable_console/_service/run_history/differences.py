@@ -6,7 +6,7 @@ from typing import cast
 from durable_console._service.text.formatting import as_arguments, as_text
 from durable_console._service.text.prefixes import common_prefix
 
-_MOST_SHARED = 16  # characters at the start of texts that are shown although all have them
+_MOST_SHARED = 16  # A common prefix of up to this many characters is shown. A longer one is cut.
 _SEPARATORS = "/\\ "
 
 
@@ -20,7 +20,8 @@ def tell_apart(inputs: Sequence[object]) -> list[str]:
 
 def _without_nulls(value: object) -> object:
     if isinstance(value, list):
-        return [_without_nulls(item) for item in cast("list[object]", value)]  # of any codec
+        # Depending on the codec, the items may be of any type.
+        return [_without_nulls(item) for item in cast("list[object]", value)]
     if not isinstance(value, dict):
         return value
     members = _members_of(cast("object", value)).items()
@@ -28,7 +29,8 @@ def _without_nulls(value: object) -> object:
 
 
 def _members_of(value: object) -> Mapping[object, object]:
-    return cast("Mapping[object, object]", value) if isinstance(value, dict) else {}  # as above
+    # Depending on the codec, the keys and values may be of any type.
+    return cast("Mapping[object, object]", value) if isinstance(value, dict) else {}
 
 
 def _count_distinct(values: Sequence[object]) -> int:
@@ -36,7 +38,7 @@ def _count_distinct(values: Sequence[object]) -> int:
 
 
 def _differences(values: Sequence[object]) -> Sequence[object]:
-    """Reduces what the runs have in one place. `None` stands for a run that has nothing there."""
+    """Reduces the runs' values of one field to what differs. `None` means that a run lacks it."""
     if _count_distinct([value for value in values if value is not None]) < 2:
         return values
     if any(isinstance(value, dict) for value in values):

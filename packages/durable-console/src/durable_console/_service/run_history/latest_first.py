@@ -1,4 +1,4 @@
-"""Walks over all runs of a name, the latest first, and can go on in a later request.
+"""Walks over all runs of a name, the latest first, and can resume in a later request.
 
 A catalog lists ids only in ascending order. So generated keys, which sort by time, are read in
 windows of time from the present backwards. All other keys are listed whole, sorted by the time of
@@ -21,17 +21,18 @@ from durable_console._service.text.prefixes import common_prefix
 from durable_core import Store
 from durable_core.contract import Listed
 
-_MOST_SORTED = 20_000  # runs with other keys, in one part
+_MOST_SORTED = 20_000  # the most runs with non-generated keys that are sorted as one part
 _PAGE = 1_000
-_WINDOW = 250  # runs
-_FILLED = 0.8  # of a window: each read costs a whole page, also what lies beyond the window
-_PROBE = 20  # runs of a first read
+_WINDOW = 250  # how many runs a window of time may hold
+# How full a window should be. Each read costs a whole page, even the part beyond the window.
+_FILLED = 0.8
+_PROBE = 20  # the size of a first, small read
 _TICK = timedelta(milliseconds=1)
 _FIRST_SPAN = timedelta(minutes=1)
 _LATEST = datetime(2200, 1, 1, tzinfo=UTC)
 _LOWEST_KEY = GENERATED.cursor(EARLIEST)
 _IN_NO_ID = re.compile(r"[\0\ud800-\udfff]")
-_TOP = "g"  # sorts after every place
+_TOP = "g"  # sorts after every generated key
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +85,7 @@ class Position:
 
 
 class Stop(NamedTuple):
-    """A run, and the position from which a walk goes on behind it."""
+    """A run, and the position from which a walk resumes after it."""
 
     listed: Listed
     position: Position
@@ -141,8 +142,9 @@ async def _find_highest_key(store: Store, name: str) -> str:
 
 
 async def _list_part(store: Store, name: str, position: Position) -> tuple[list[Listed], str]:
-    """Returns the runs of a part that no window has, and its last key if another part follows."""
-    is_new = position.place == _TOP  # otherwise its end is fixed, whatever was enqueued since
+    """Returns one part of the runs with non-generated keys, and its last key if more follow."""
+    # A part that is resumed keeps its end, whatever was enqueued since.
+    is_new = position.place == _TOP
     found: list[Listed] = []
     after = f"{name}/{position.part_after}" if position.part_after else None
     size = _PROBE
@@ -188,7 +190,7 @@ async def _read_window(
     prefix = f"{name}/{common_prefix([first, last])}"
     found: list[Listed] = []
     after = f"{name}/{first}"
-    size = _PROBE  # many windows are empty
+    size = _PROBE  # start with a small read, because many windows are empty
     while True:
         page = await store.workflows(prefix=prefix, after=after, limit=size)
         within = [one for one in page if _key_of(one) <= last]

@@ -20,7 +20,8 @@ _QUOTES = (
     "„“",
     "\N{LEFT SINGLE QUOTATION MARK}\N{RIGHT SINGLE QUOTATION MARK}",
 )
-_FIELD = re.compile(r"""["']?([^=:]*?)["']?\s*[=:](.*)""", re.S)  # also as `show` prints it
+# Matches `name=value`, and also `"name": value` as `durable show` prints it.
+_FIELD = re.compile(r"""["']?([^=:]*?)["']?\s*[=:](.*)""", re.S)
 _FIELD_AMONG_WORDS = re.compile(r"""(?<!\S)(\w[\w.-]*=(?:"[^"]*"|'[^']*'|[^\s,"]+)),?(?!\S)""")
 _CONDITION = re.compile(r"\w[\w.-]*\s*=\s*[^\s=]")
 _WORD = re.compile(r"""(?:\w[\w.-]*\s*=\s*)?(?:"[^"]*"|'[^']*'|\S+)""")
@@ -29,12 +30,13 @@ _AS_TYPED = {"'": "\u2018\u2019", '"': "\u201c\u201d", "-": "\u2010\u2013\u2014\
 _SPACES = re.compile(r"\s{2,}|[^\S ]")
 _NUMBER = re.compile(r"-?\d+(\.\d+)?")
 _MOST_WHOLE = 100  # characters of a value that is shown whole
-_AROUND = 25  # characters on each side of a match in a longer one
+_AROUND = 25  # characters shown on each side of a match in a long value
 
 
 class _Field(NamedTuple):
-    """A scalar, with its innermost name. `path` has each name between dots. `path` and `text` are
-    folded.
+    """A scalar in a run's input or context, with the name of its innermost field.
+
+    `path` has each enclosing name between dots. `path` and `text` are normalized by `_folded`.
     """
 
     name: str
@@ -63,7 +65,7 @@ class SearchText:
 
     @property
     def words(self) -> list[str]:
-        """A text for each word and condition if some words count as a phrase, or else the text."""
+        """The separate words and conditions if the text has a phrase, or else the whole text."""
         words = [word for found in _WORD.findall(self.typed) if (word := found.strip(","))]
         return words if len(words) > max(len(self._terms), 1) else [self.typed]
 
@@ -106,7 +108,8 @@ class _Term:
             self.unseen_field = ""
             if not _NUMBER.fullmatch(text):
                 spellings = spellings | self._values
-            elif self._values & {text, text.removesuffix(".0")}:  # user=4 is not user 42
+            elif self._values & {text, text.removesuffix(".0")}:
+                # A number must match whole, so that user=4 does not find user 42.
                 return text
         return next((spelling for spelling in spellings if spelling in text), "")
 
@@ -114,11 +117,13 @@ class _Term:
 def has_field(value: object, name: str) -> bool:
     """Returns whether a value has a field of that name at any depth, even a null or empty one."""
     if isinstance(value, Mapping):
-        fields = cast("Mapping[object, object]", value)  # of any codec
+        # Depending on the codec, the keys and values may be of any type.
+        fields = cast("Mapping[object, object]", value)
         names = {_folded(str(key)) for key in fields}
         return _folded(name) in names or has_field(list(fields.values()), name)
     if isinstance(value, list | tuple):
-        return any(has_field(item, name) for item in cast("Sequence[object]", value))  # as above
+        # Depending on the codec, the items may be of any type.
+        return any(has_field(item, name) for item in cast("Sequence[object]", value))
     return False
 
 
@@ -133,14 +138,17 @@ def _excerpt(part: object, folded: str, found: str) -> object:
 
 
 def _fields_in(name: str, path: str, value: object) -> Iterator[_Field]:
-    """Yields each scalar but null."""
+    """Yields each scalar in a nested value, except nulls."""
     if isinstance(value, Mapping):
-        for key, member in cast("Mapping[object, object]", value).items():  # of any codec
+        # Depending on the codec, the keys and values may be of any type.
+        for key, member in cast("Mapping[object, object]", value).items():
             yield from _fields_in(str(key), f"{path}{_folded(str(key))}.", member)
-            if name and member is not None:  # the keys of an argument may be data
+            # Search the keys of a nested dict too, because they may be data.
+            if name and member is not None:
                 yield _Field(name, path, key, _folded(as_text(key)))
     elif isinstance(value, list | tuple):
-        for item in cast("Sequence[object]", value):  # as above
+        # Depending on the codec, the items may be of any type.
+        for item in cast("Sequence[object]", value):
             yield from _fields_in(name, path, item)
     elif value is not None:
         yield _Field(name, path, value, _folded(as_text(value)))
@@ -152,7 +160,7 @@ def _spellings_of(typed: str) -> set[str]:
     found = {typed, bare, unquote(bare)}
     with suppress(ValueError):
         unescaped = str(json.loads(f'"{bare}"'))
-        if unescaped.isprintable():  # C:\temp has no tab
+        if unescaped.isprintable():  # do not read the \t of C:\temp as a tab
             found.add(unescaped)
     with suppress(ValueError):
         found |= {str(UUID(bare)), UUID(bare).hex}
@@ -166,7 +174,7 @@ def _folded(text: str) -> str:
     of direction, and a mail program curls apostrophes.
     """
     text = unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", text).casefold())
-    if not text.isascii():  # `translate` is many times slower
+    if not text.isascii():  # Use `replace` in a loop, because `str.translate` is many times slower.
         text = text.replace("i\N{COMBINING DOT ABOVE}", "i")  # what casefold makes of İ
         for typed, printed in _AS_TYPED.items():
             for character in printed:

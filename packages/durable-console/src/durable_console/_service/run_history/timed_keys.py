@@ -17,7 +17,8 @@ from durable_core.contract import Listed, State
 from durable_flow.jobs._records.ids import GENERATED_KEY, generated_cursor
 
 EARLIEST = datetime(2020, 1, 1, tzinfo=UTC)
-_AHEAD = timedelta(days=2)  # of the store's clock: a key may have the local time of any zone
+# How far a key's time may be ahead of the store's clock: it may be the local time of any zone.
+_AHEAD = timedelta(days=2)
 _FIRST_WINDOW = timedelta(minutes=1)
 _GROWTH = 4
 _MOST_READS = 60
@@ -48,7 +49,7 @@ GENERATED = KeyForm(GENERATED_KEY, generated_cursor)
 
 
 class Found(NamedTuple):
-    """Some workflows. Unless `are_last`, the search gave up."""
+    """The workflows that a search found. `are_last` is false if it gave up before the latest."""
 
     workflows: list[Listed]
     are_last: bool
@@ -63,9 +64,9 @@ async def last_by_key(
     """
     found: list[Listed] = []
     size = wanted + 1
-    end = now + _AHEAD  # from here on, all have been read
+    end = now + _AHEAD  # all runs after this time have been read
     since = now - _FIRST_WINDOW
-    crowded: datetime | None = None  # more than a page lies between this and `end`
+    crowded: datetime | None = None  # more than a page of runs lies between this and `end`
     for _ in range(_MOST_READS):
         first, last = f"{name}/{form.cursor(since)}", f"{name}/{form.cursor(end)}"
         prefix = common_prefix([first, last])

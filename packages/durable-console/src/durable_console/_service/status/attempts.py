@@ -42,7 +42,8 @@ def by_attempts(timeline: Timeline) -> Timeline:
         return timeline
     steps = [row for row in timeline.rows if row.name in (timeline.job_step, "running")]
     lost = lost_attempts_of_job(timeline)
-    own = set(map(id, steps + lost))  # a row may hold a value that has no hash
+    # Compare by identity, because a row may hold an unhashable value.
+    own = set(map(id, steps + lost))
     others = [
         replace(row, name="checkpoint") if row.name == _checkpoint_row(timeline) else row
         for row in timeline.rows
@@ -52,7 +53,8 @@ def by_attempts(timeline: Timeline) -> Timeline:
         replace(row, name=f"attempt {number}")
         for number, row in enumerate(_attempt_rows(steps, lost), 1)
     ]
-    if not is_job(timeline):  # its last failure follows from the attempts
+    # With only lost attempts, the row of the last failure comes after them, as their consequence.
+    if not is_job(timeline):
         return replace(timeline, rows=(*attempts, *others), passes=())
     return replace(timeline, rows=(*others, *attempts), passes=(), failed_step="")
 
@@ -66,7 +68,8 @@ def _attempt_rows(rows: list[Row], lost: list[Row]) -> Iterator[Row]:
     failed = [attempt for row in rows for attempt in row.attempts]
     ended = list(map(_row_of, failed))
     yield from sorted(lost + ended, key=lambda row: row.ended or _NEVER)
-    # the attempt that has finished, runs, waits for a limit, or has failed without a record
+    # The latest attempt has finished, is running, waits for a limit, or has failed without a
+    # record.
     latest = [row for row in rows if row.written is not None or not row.attempts]
     if latest:
         yield replace(latest[-1], attempts=())

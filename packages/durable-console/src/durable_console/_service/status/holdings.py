@@ -16,12 +16,12 @@ from durable_flow.limit._records import without_suffix
 from durable_flow.runtime import status
 from durable_flow.runtime._interface.holds import Held, hold_key, open_holds
 
-_MOST_LIMITS = 1_000  # that are searched for the slot of a running step
-_MOST_HOLDERS = 500  # workflows that are read for a list of limits
+_MOST_LIMITS = 1_000  # how many limits are searched for a running step's slot
+_MOST_HOLDERS = 500  # how many holders are read for a list of limits
 _AT_ONCE = 10
 
 type Holdings = Mapping[tuple[str, str, str], "Holding"]
-"""By the name of the limit in the store, the workflow and the step."""
+"""The held slots, by the limit's name in the store, the workflow and the step."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ def slots_of(limit: LimitSeen, sizes: Sequence[int]) -> int | None:
 
 
 def describe_resizing(limit: LimitSeen, sizes: Sequence[int]) -> str:
-    """Says that a limit has no one size, or returns ""."""
+    """Says that a limit's slots were taken under different sizes, or returns ""."""
     if not sizes or slots_of(limit, sizes):
         return ""
     return f"its size has changed: slots were taken when it was {' and '.join(map(grouped, sizes))}"
@@ -118,7 +118,11 @@ async def _find(
 
 
 async def _of_holds(store: Store, one: Listed, history: Mapping[str, Written]) -> list[Holding]:
-    """A marker precedes the request for a slot, so only the store knows whether it was granted."""
+    """Returns the slots that a workflow has through `run.hold`.
+
+    The history records a hold before the slot is requested, so only the store knows if it was
+    granted.
+    """
     if not offers(store, KeptSlots):
         return []
     records = {key: written.value for key, written in history.items()}
@@ -132,7 +136,7 @@ async def _of_holds(store: Store, one: Listed, history: Mapping[str, Written]) -
 
 
 def _granted_at(history: Mapping[str, Written], held: Held, token: int) -> datetime | None:
-    """Returns when the block began or, if it took a slot again, when that pass went on."""
+    """Returns when a hold's block began or, if it took its slot again, when that pass resumed."""
     order = list(history)
     later = order[order.index(hold_key(held)) + 1 :]
     if held.name in later:

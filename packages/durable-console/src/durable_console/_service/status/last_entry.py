@@ -11,7 +11,7 @@ log = logging.getLogger("durable_console")
 
 
 async def read_last_entry(store: Store, workflow: str) -> Published[object] | None:
-    """Is `last_told`, and returns `None` for a store without streams.
+    """Returns the last entry that a workflow has published, or `None`, also without streams.
 
     An entry that the codec cannot decode is logged, so that the history can still be shown.
     """

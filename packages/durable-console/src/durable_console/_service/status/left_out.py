@@ -12,8 +12,8 @@ from durable_core.contract import Listed, RecordSearch, offers
 from durable_flow._saga.records import FIRST_DECISION, dropped_in, left_out_in
 from durable_flow.runtime import history
 
-_LATEST = 1_000  # workflows that are searched
-_MOST_READ = 200  # histories of undone sagas
+_LATEST = 1_000  # how many of the latest workflows are searched
+_MOST_READ = 200  # the most histories of undone sagas that are read
 _MOST_NAMED = 10
 _AT_ONCE = 20
 
@@ -26,7 +26,8 @@ async def describe_left_out(store: Store, workflows: Sequence[Listed]) -> str:
 
 async def find_missing_undos(store: Store, workflows: Sequence[Listed]) -> dict[str, list[str]]:
     """Returns the undos that some workflows have left out, by id."""
-    if not offers(store.checkpointer, RecordSearch):  # each history would have to be read
+    # Without a search, every history would have to be read.
+    if not offers(store.checkpointer, RecordSearch):
         return {}
     begun = [one.workflow for one in workflows if one.moved is not None]
     undone = await may_have_record(store, FIRST_DECISION, begun)
@@ -46,14 +47,14 @@ async def _read_missing_undos(store: Store, workflow: str) -> list[str]:
 
 
 async def find_lately_missing_undos(store: Store, since: datetime) -> dict[str, list[str]]:
-    """Is `find_missing_undos` for the workflows that have run last, and `since` a moment."""
+    """Returns the missing undos of the workflows that ran last, and later than `since`, by id."""
     latest = await store.recent(limit=_LATEST)
     return await find_missing_undos(store, [one for one in latest if (one.moved or since) > since])
 
 
 async def describe_latest_left_out(store: Store) -> str:
-    """Returns that sentence for the workflows that have run last."""
-    if not hasattr(store, "recent"):  # which no other check of the doctor needs
+    """Returns a sentence on the missing undos of the workflows that ran last, or ""."""
+    if not hasattr(store, "recent"):  # The doctor's other checks work on a store without `recent`.
         return ""
     return await describe_left_out(store, await store.recent(limit=_LATEST))
 
@@ -64,7 +65,7 @@ def missing_undos(records: history.History) -> list[str]:
 
 
 def to_do_by_hand(undos: Sequence[str]) -> str:
-    """Returns what to do about such undos, or "" for none."""
+    """Returns the advice to do these missing undos by hand, or "" if there are none."""
     if not undos:
         return ""
     named = ", ".join(undos[:_MOST_NAMED])

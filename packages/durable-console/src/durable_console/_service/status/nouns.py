@@ -1,6 +1,7 @@
-"""Whether to speak of jobs or of workflows.
+"""Decides whether output speaks of "jobs" or of "workflows".
 
-A store does not mark jobs. A run that has begun shows what it is, and so what its name is.
+A store does not mark jobs. The history of a run that has begun shows which it is, and that holds
+for all runs of its name.
 """
 
 from collections.abc import Iterable
@@ -20,8 +21,8 @@ from durable_flow.runtime.history.reasons import JOB_STEP, split_reason
 type Noun = Literal["job", "workflow"]
 
 _MOST_NAMES = 24
-_MOST_RUNS = 5  # of a name
-_MOST_RECORDS = 60  # of a history that is read
+_MOST_RUNS = 5  # how many runs of a name are examined
+_MOST_RECORDS = 60  # a longer history is not read
 
 
 async def noun_for(store: Store, workflows: Iterable[Listed]) -> Noun:
@@ -30,7 +31,7 @@ async def noun_for(store: Store, workflows: Iterable[Listed]) -> Noun:
 
 
 async def noun_of_run(store: Store, one: Listed, timeline: Timeline) -> Noun:
-    """Is `noun_for` for one run, whose own records count first."""
+    """Returns "job" or "workflow" for one run, from its own records or else from its name."""
     if attempts.is_job(timeline) or timeline.handled:
         return "job"
     return "workflow" if attempts.has_steps(timeline) else await noun_for(store, [one])
@@ -53,7 +54,7 @@ async def _noun_of_names(store: Store, names: Iterable[str]) -> Noun:
 
 
 async def _noun_of_name(store: Store, name: str) -> Noun | None:
-    """Returns `None` if its first runs do not show it."""
+    """Returns whether a name is a job or a workflow, or `None` if its first runs do not tell."""
     for one in await store.workflows(prefix=f"{name}/", limit=_MOST_RUNS):
         if step := split_reason(one.reason or "")[0]:
             return "job" if step == JOB_STEP else "workflow"

@@ -47,7 +47,7 @@ class Obstacle:
 
     @property
     def is_fault(self) -> bool:
-        """Whether it is not intended, and does not pass by itself."""
+        """Whether the obstacle is unintended, and does not go away by itself."""
         return self.kind in ("no worker", "unknown name")
 
 
@@ -78,7 +78,7 @@ class Conditions:
         for limit in self.limits:
             if any(waiter == one.workflow for waiter, _ in limit.waiters):
                 return self._describe_taken(limit)
-        # the store lists only the first waiters
+        # The store lists only the first waiters of each limit, so this one's limit is unknown.
         return Obstacle("limit", "a concurrency or rate limit is taken", _RAISE_OR_CANCEL, "")
 
     def find_in_queue(self, queue: str, workflow: str | None, *, is_due: bool) -> Obstacle | None:
@@ -92,7 +92,8 @@ class Conditions:
         able = [one for one in serving if workflow is None or one.may_know(workflow)]
         if workflow is not None and serving and not able and not self.fleet.has_unplaced:
             return _unknown(queries.body_of(workflow), queue)
-        # An idle worker without a profile does not count: it would have taken what is due here.
+        # Ignore idle workers of unknown queues: one that served this queue would have taken what is
+        # due.
         if is_due and able and all(one.is_full for one in able):
             return _full(queue, able, are_all=len(able) == len(serving))
         return None
@@ -105,7 +106,7 @@ class Conditions:
         return None
 
     def _describe_taken(self, limit: LimitSeen) -> Obstacle:
-        """A limit has one wait list, which does not show whether its slots or its rate ran out."""
+        """Describes a full limit. Its wait list does not show whether slots or a rate ran out."""
         name = queries.declared_name(limit)
         parts = [one for one in self.limits if queries.declared_name(one) == name]
         advice = _RAISE_OR_CANCEL

@@ -1,14 +1,14 @@
-"""The refusals whose way on is a command in the CLI, and a link or a button on a page."""
+"""Refusals that refer the user elsewhere: to a command in the CLI, or to a link on a page."""
 
 from durable_console._service.status.obstacles import Obstacle
 
 
 class Referral(ValueError):
-    """Its message is `fact`, and then the `advice` for the CLI.
+    """A refusal that says where to turn. Its message is `fact`, and then `advice` for the CLI.
 
     Attributes:
         fact: What was refused and why, as whole sentences.
-        workflow: The run whose page has the way on, or "".
+        workflow: The run whose page says what to do, or "".
         obstacle: What has to be removed first, if anything.
     """
 

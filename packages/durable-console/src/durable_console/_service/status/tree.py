@@ -68,7 +68,7 @@ async def read_tree(store: Store, workflow: str, limit: int) -> Tree:
     unread = [root]
     while unread:
         batch, unread = unread[:_CONCURRENT_READS], unread[_CONCURRENT_READS:]
-        # not a task group, whose error would hide that the codec is another one
+        # Not a task group, whose `ExceptionGroup` would hide the `NotParsed` of a wrong codec.
         children_of_each = await asyncio.gather(*(_read(store, node) for node in batch))  # noqa: TID251
         for node, children in zip(batch, children_of_each, strict=True):
             new = [child for child in children if child.workflow not in seen]

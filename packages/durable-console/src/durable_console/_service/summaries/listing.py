@@ -11,14 +11,15 @@ from durable_console._service.status.left_out import find_missing_undos
 from durable_console._service.status.remarks import Remarks, read_remarks
 from durable_core import Store
 
-_SECONDS = 1.0  # after which a search offers to go on
+_SECONDS = 1.0  # after this long, a search stops and offers to continue
 
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The runs of a page, with what is known of them by id.
+    """The runs of one page of the list, with what is known of them by id.
 
-    `selection` has found them. If it `is_respelled`, the one that was typed has found nothing.
+    `selection` is the filter that found them. `is_respelled` says that the typed filter found
+    nothing, and that this is another spelling of it.
     """
 
     selection: WorkflowFilter

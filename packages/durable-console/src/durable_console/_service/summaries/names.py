@@ -93,7 +93,7 @@ def _report(seen: NameSeen, conditions: Conditions, *, sleeps_only_here: bool) -
     if seen.due or seen.retrying:
         any_id = f"{seen.name}/" if seen.name else None
         obstacle = conditions.find_in_queue(seen.queue, any_id, is_due=bool(seen.due))
-    # a wait list does not show the queues of its waiters
+    # A limit's wait list does not show queues, so blame it only if the name sleeps in one queue.
     if obstacle is None and seen.sleeping and sleeps_only_here:
         obstacle = conditions.find_limit(seen.name)
     is_old = seen.oldest is not None and seen.oldest <= conditions.fleet.now - queries.LATE
@@ -104,12 +104,17 @@ def _report(seen: NameSeen, conditions: Conditions, *, sleeps_only_here: bool) -
 def _is_idle_without_name(row: NameReport) -> bool:
     """Returns whether a row has only sleeping schedules, or sleeping ids without a slash."""
     seen = row.seen
-    has_name = seen.name and not seen.name.startswith(keys.SCHEDULE)  # a key brings a slash
+    # A schedule whose name has a slash is counted under a name that begins with the schedule
+    # prefix.
+    has_name = seen.name and not seen.name.startswith(keys.SCHEDULE)
     return not any((has_name, seen.due, seen.running, seen.retrying, seen.failed, row.obstacle))
 
 
 def _rank(row: NameReport) -> tuple[bool, int, list[bool], str, str]:
-    """By orders of magnitude, or the rows of an open page would keep changing places."""
+    """Returns the sort key of a row, the worst first.
+
+    It compares counts only by order of magnitude, so that the rows of an open page stay in place.
+    """
     seen = row.seen
     digits = len(str(seen.failed + seen.retrying + seen.due))
     troubles = seen.failed, row.is_late, row.obstacle, seen.retrying, seen.due
@@ -118,11 +123,12 @@ def _rank(row: NameReport) -> tuple[bool, int, list[bool], str, str]:
 
 
 async def _count_first_pages(store: Store) -> Counted:
-    """Counts from the lists of a catalog."""
+    """Counts by name from the first page of each state, for a store without `NameCatalog`."""
     own_queue = other_queues.own_queue(store)
     groups = defaultdict[tuple[str, str], list[Listed]](list)
     is_complete = True
-    if offers(store, Locator):  # it lists the workflows of other queues as waiting
+    # Such a store lists the workflows of other queues as waiting, so they go uncounted.
+    if offers(store, Locator):
         waiting = await store.workflows(state="waiting", limit=MOST_READ)
         is_complete = not any(one.other_queue for one in waiting)
     for state in NAMED_STATES:

@@ -26,7 +26,8 @@ from durable_core.contract import Listed, Minute, State
 
 _SUSPENDED: tuple[State, ...] = tuple(state for state in queries.MAY_ASK if state != "running")
 _READS_FOR_NAMES = 24
-_UNDOS_SHOWN_FOR = timedelta(days=1)  # nothing records that somebody has done one by hand
+# Missing undos are shown only this long, because nothing records that one was done by hand.
+_UNDOS_SHOWN_FOR = timedelta(days=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +73,8 @@ async def read_overview(store: Store, since: datetime, most_late: int) -> Overvi
         running = await WorkflowFilter(state="running").all(store)
     also_asking = [one for one in running if await queries.has_open_question(store, one)]
     unended = None
-    if counted.is_complete and not counts["waiting"]:  # which are not counted by name
+    # Waiting workflows are not counted by name, so with any of those the set would be incomplete.
+    if counted.is_complete and not counts["waiting"]:
         unended = {
             row.name for row in counted.rows if row.due + row.running + row.retrying + row.sleeping
         }

@@ -25,7 +25,7 @@ class Statement(NamedTuple):
 
     @property
     def opening(self) -> str:
-        """`before`, to begin a sentence with."""
+        """`before` with a capital letter, to begin a sentence."""
         return _capitalized(self.before)
 
     def as_of(self, now: datetime) -> str:
@@ -54,12 +54,12 @@ class Pending:
 
     @property
     def is_held_up(self) -> bool:
-        """Whether they wait for more than their turn."""
+        """Whether an obstacle blocks the requests, or one has been unread for over a minute."""
         return self.obstacle is not None or self.is_late
 
     @property
     def is_fault(self) -> bool:
-        """Whether they are held up by something that is not intended."""
+        """Whether the requests are blocked by something unintended, unlike a paused queue."""
         return self.is_late if self.obstacle is None else self.obstacle.is_fault
 
     @property
@@ -76,7 +76,7 @@ class Pending:
 
     @property
     def own_reasons(self) -> list[str]:
-        """Those that are not the obstacle."""
+        """The reasons why the requests wait, as sentences, without the obstacle."""
         found = [self.other_reason] if self.other_reason else []
         if self.earlier_run:
             found.append(f"the earlier run {self.earlier_run} has not ended")

@@ -23,7 +23,8 @@ _MOST_OUT_OF_ORDER = 1_000
 _SHORTEST = timedelta(minutes=1)
 _LONGEST = timedelta(days=20 * 365)
 _GROWTH = 16
-_AHEAD = timedelta(days=2)  # of the store's clock: an id has the local time of any zone
+# How far an id's time may be ahead of the store's clock: it may be the local time of any zone.
+_AHEAD = timedelta(days=2)
 
 
 async def last_runs(store: Store, schedule: Scheduled, now: datetime, most: int) -> list[Listed]:
@@ -44,7 +45,8 @@ async def last_runs(store: Store, schedule: Scheduled, now: datetime, most: int)
     runs = _latest_first(name, found, now)[:most]
     if any(one.workflow == schedule.last_run for one in runs):
         return runs
-    started_last = await status(store, schedule.last_run)  # as in a backfill
+    # The run that was started last may have been due long ago, as in a backfill.
+    started_last = await status(store, schedule.last_run)
     return runs if started_last is None else [*runs[: most - 1], started_last]
 
 
@@ -67,8 +69,8 @@ async def _search(
     store: Store, name: str, anchor: datetime, end: datetime, span: timedelta, most: int
 ) -> list[Listed]:
     """Returns all runs from some time on: at least `most` if there are so many."""
-    too_early: datetime | None = None  # more than a page follows
-    too_late = end.astimezone(anchor.tzinfo)  # fewer than `most` follow
+    too_early: datetime | None = None  # more than a page of runs follows this time
+    too_late = end.astimezone(anchor.tzinfo)  # fewer than `most` runs follow this time
     since = anchor - span
     best: list[Listed] = []
     for _ in range(_MOST_READS):
@@ -92,13 +94,16 @@ async def _read_since(
     """Returns a page of the runs that were due from a time on, and whether those are all."""
     after = f"{name}/{scheduled_cursor(since)}"
     page = await store.workflows(prefix=f"{name}/", after=after, limit=_PAGE)
-    # the same job may also have been enqueued under other keys
+    # The page may run past the schedule's ids, into runs of the same job with other keys.
     are_all = len(page) < _PAGE or page[-1].workflow > f"{name}/{scheduled_cursor(end)}"
     return [one for one in page if due_time(name, one.workflow) is not None], are_all
 
 
 async def _read_out_of_order(store: Store, name: str, since: datetime, first: str) -> list[Listed]:
-    """Returns the runs from a time on that have its offset, and an id before the `first` found."""
+    """Returns the runs since a time that the search missed, because of their UTC offset.
+
+    Their ids have the offset of `since`, and sort before `first`, the first id that was found.
+    """
     after = f"{name}/{scheduled_cursor(since)}"
     if run_id(name, since) >= first:
         return []

@@ -27,18 +27,18 @@ from durable_flow.runtime import status
 if TYPE_CHECKING:  # `dataclass` would perform a lazy import, which slows every command
     from durable_flow.schedule import Scheduled
 
-_RUNS = 5  # that are listed for a schedule
-_MOST_WITH_RUNS = 50  # schedules; the others show only the run that was started last
+_RUNS = 5  # how many runs are listed for a schedule
+_MOST_WITH_RUNS = 50  # further schedules show only the run that was started last
 _AT_ONCE = 10  # schedules whose runs are read concurrently
 _PAGE = 1_000
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
-_MANY_SKIPS = 3  # in a row
-_MOST_QUEUED = 1_000  # where `Scheduled` stops counting
+_MANY_SKIPS = 3  # this many skipped runs in a row need attention
+_MOST_QUEUED = 1_000  # `Scheduled.queued` stops counting at this number
 
 
 @dataclass(frozen=True, slots=True)
 class RunReport:
-    """A run of a schedule. `state` may also be "cancelled"; `said` is its result, or why it was."""
+    """A run of a schedule. `state` may be "cancelled", and `said` is the result or the reason."""
 
     listed: Listed
     state: str
@@ -87,12 +87,12 @@ class ScheduleReport:
 
     @property
     def is_held_up(self) -> bool:
-        """Whether a request to it waits for more than its turn."""
+        """Whether a request to the schedule is blocked, or has been unread for over a minute."""
         return self.pending is not None and self.pending.is_held_up
 
     @property
     def skips(self) -> str:
-        """How many runs it has skipped in a row, as a predicate."""
+        """A phrase such as "has skipped 3 runs in a row"."""
         return f"has skipped {count(self.schedule.skipped, 'run')} in a row"
 
     @property
@@ -195,7 +195,10 @@ async def oversleeping(store: Store, *, in_own_queue: bool) -> list[Scheduled]:
 
 
 async def _may_be_in_trouble(store: Store, unended: Set[str]) -> bool:
-    """Returns whether any schedule is awake or has a run. Their plans cost a call for each."""
+    """Returns whether any schedule is due, running or retrying, or has an unfinished run.
+
+    This is a cheap test before reading the schedules themselves, which costs a call for each.
+    """
     after: str | None = None
     while page := await store.workflows(prefix=keys.SCHEDULE, after=after, limit=_PAGE):
         if any(queries.body_of(one.workflow[len(keys.SCHEDULE) :]) in unended for one in page):
@@ -289,7 +292,7 @@ async def reasons_to_wait(store: Store, schedule: Scheduled) -> Pending | None:
 
 
 def refusal_of_cancelled(workflow: str) -> Referral:
-    """Says how the cancelled schedule with an id begins again."""
+    """Returns the error for a request to a cancelled schedule, which says how to restart it."""
     name = workflow.removeprefix(keys.SCHEDULE)
     return Referral(
         f"the schedule {name} was cancelled, and starts no runs. To begin again, delete it, and "

@@ -42,7 +42,7 @@ class _Group(NamedTuple):
 
 async def list_needing_code(store: Store, name: str) -> list[Listed]:
     """Returns the unfinished and failed runs of a name, or of all names, in all queues."""
-    # a list for each state would miss the workflows that change their state meanwhile
+    # List all states in one scan. A scan for each state would miss workflows that change meanwhile.
     everything = queries.all_in(store, None, f"{name}/" if name else "")
     return [one async for one in everything if one.state != "finished"]
 
@@ -50,7 +50,7 @@ async def list_needing_code(store: Store, name: str) -> list[Listed]:
 async def count_versions(store: Store, runs: Iterable[Listed]) -> list[VersionReport]:
     """Reads the version of each run. Raises: `NotParsed` if the codec cannot read one."""
     groups = defaultdict[_Group, list[Listed]](list)
-    bound = set[str]()  # the runs that no other version may take
+    bound = set[str]()  # the runs that are tied to their version
     for one in runs:
         if not one.workflow.startswith(keys.OWN_WORKFLOWS):
             queue = one.other_queue or other_queues.own_queue(store)
@@ -66,7 +66,11 @@ async def count_versions(store: Store, runs: Iterable[Listed]) -> list[VersionRe
 
 
 def _version_to_keep(beginning: Beginning, one: Listed) -> int | None:
-    """A run that may be in the first step of version 1, or have failed there, counts for it."""
+    """Returns the version that a run needs, or `None` if it has not begun.
+
+    A run without a recorded version counts as version 1 if it may be in its first step, or have
+    failed there.
+    """
     may_be_first = beginning.was_tried or one.state in ("running", "failed")
     return beginning.version or (1 if may_be_first else None)
 

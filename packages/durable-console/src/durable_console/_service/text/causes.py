@@ -24,13 +24,14 @@ _STATUS_OR_NUMBER = re.compile(
     r"|\w*\d\w*"
 )
 _ID = re.compile(r"""(?<![\w.-])(?P<name>[\w.-]+)/(?P<key>[^\s'"`]*[^\s'"`.,:;)])""")
-# what these quote is a part of the program, and so of the cause
+# Errors that quote a name from the program. That name is part of the cause, and is not blanked.
 _PROGRAM_ERRORS = ("KeyError", "AttributeError", "NameError", "TypeError", "ImportError")
-_MAX_WORDS = 40  # of a message in which a name is looked for
+_MAX_WORDS = 40  # a longer message is not searched for a name to blank
 _MAX_NAME_WORDS = 3
 _MIN_FIXED_WORDS = 2
-_MIN_NAMES = 2  # that must differ before capitalized or quoted words count as a name
-_MIN_PLAIN_WORDS = 4  # the same for any other words
+# How many messages must differ in capitalized or quoted words before those are blanked as a name.
+_MIN_NAMES = 2
+_MIN_PLAIN_WORDS = 4  # the same threshold for any other word
 
 
 class _Template(NamedTuple):
@@ -113,7 +114,8 @@ def _fills(cause: str, line: str) -> list[str] | None:
     expression, because one with many blanks could backtrack for hours.
     """
     words = line.split()
-    reached: dict[int, list[str]] = {0: []}  # by how many words are used up
+    # The fills so far, by the number of the line's words that they have consumed.
+    reached: dict[int, list[str]] = {0: []}
     for wanted in cause.split():
         following: dict[int, list[str]] = {}
         for used, fills in reached.items():
@@ -166,7 +168,8 @@ def _templates(found: str) -> Iterator[_Template]:
     for size in range(1, min(_MAX_NAME_WORDS, len(words) - _MIN_FIXED_WORDS) + 1):
         for first in range(len(words) - size + 1):
             span = words[first : first + size]
-            if any(map(str.isdigit, "".join(span))):  # a status
+            # The only digits left in a pattern are a status code, which must not be blanked.
+            if any(map(str.isdigit, "".join(span))):
                 continue
             text = error + " ".join([*words[:first], _BLANK, *words[first + size :]])
             if size == 1:

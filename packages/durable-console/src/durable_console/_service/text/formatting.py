@@ -37,7 +37,7 @@ def spelled(text: str) -> str:
 
 
 def one_line(text: str) -> str:
-    """Returns text for a terminal that cannot begin a line of its own."""
+    """Escapes newlines and invisible characters, so that a text stays on one terminal line."""
     return spelled(text).replace("\n", "\\n")
 
 
@@ -116,7 +116,7 @@ def tick(duration: timedelta) -> str:
 
 
 def distance(duration: timedelta) -> str:
-    """Returns a duration in one unit, which changes late: 95 s, 80 min, 36 h, 3 d."""
+    """Returns a duration in one unit, preferring the smaller: 95 s, 80 min, 36 h, 3 d."""
     seconds = abs(duration.total_seconds())
     for size, unit, most in ((1, "s", 99.5), (_MINUTE, "min", 99.5), (_HOUR, "h", 47.5)):
         if seconds < size * most:
@@ -165,7 +165,7 @@ def as_text(value: object, *, lines: bool = False) -> str:
         if lines and len(short) > 72:
             return json.dumps(value, ensure_ascii=False, indent=2)
         return short
-    except TypeError, ValueError:  # a codec of one's own may carry more than JSON
+    except TypeError, ValueError:  # a custom codec may return values that are not JSON
         return repr(value)
 
 
@@ -180,7 +180,8 @@ def as_arguments(given: object) -> str:
         return ""
     text = as_text(given)
     if isinstance(given, dict):
-        members = cast("Mapping[object, object]", given)  # of any codec
+        # Depending on the codec, the keys and values may be of any type.
+        members = cast("Mapping[object, object]", given)
         text = ", ".join(f"{name}={as_literal(value)}" for name, value in members.items())
     return shortened(text, _MOST_OF_ARGUMENTS).replace("\n", " ")
 
@@ -208,6 +209,6 @@ def of_step(preposition: str, step: str, noun: str = "step") -> str:
 
 
 def first_few(texts: Sequence[str], most: int = 10) -> str:
-    """Returns such as "a, b and 3 more"."""
+    """Joins the first texts, and counts the rest: "a, b and 3 more"."""
     more = f" and {grouped(len(texts) - most)} more" if texts[most:] else ""
     return ", ".join(texts[:most]) + more

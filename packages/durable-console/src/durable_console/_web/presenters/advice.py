@@ -12,7 +12,7 @@ from durable_console._service.status import attempts
 from durable_console._web.pages import visible
 from durable_console._web.presenters.shortlist import Shortlist
 
-_MOST_OF_KIND = 10  # cautions or actions
+_MOST_OF_KIND = 10  # the most cautions, or actions, of one kind that are shown
 _WHILE_HELD = "Once you have deployed, this spares it the wait. It forces nothing."
 
 type Control = Literal[
@@ -30,7 +30,7 @@ type Control = Literal[
 
 
 class RetryButton(NamedTuple):
-    """The button of a retry, and the sentences beside it. `asks` says that a question follows."""
+    """The button of a retry, and the note beside it. `asks` says that a confirmation follows."""
 
     label: str
     is_primary: bool
@@ -86,7 +86,7 @@ class AdviceBox:
                 return "command"
 
     def is_primary_ending(self, action: Action) -> bool:
-        """Returns whether it is the first advised ending, and nothing gentler is advised."""
+        """Returns whether this is the first advised cancel or skip, and no safe fix is advised."""
         advised = self._recovery.advised
         if any(one.is_safe for one in advised if one.kind in ("supply", "retry")):
             return False

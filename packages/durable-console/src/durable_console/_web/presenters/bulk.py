@@ -11,7 +11,7 @@ from durable_console._web.presenters.confirmation import MOST_SUBJECTS
 from durable_console._web.presenters.shortlist import Shortlist
 from durable_core.contract import Listed
 
-_MOST_LISTED = 50  # of those that were left out, or forced
+_MOST_LISTED = 50  # the most left out, or forced, runs that are listed
 
 
 class BulkPage:
@@ -83,7 +83,7 @@ class JobEntry:
         return Shortlist(self.job.forced, _MOST_LISTED)
 
     def about_those_in(self, failed: Set[str]) -> JobEntry:
-        """Returns a copy that remarks only on the runs with these ids."""
+        """Returns a copy whose notes cover only the runs with these ids."""
         job = self.job
         is_futile = job.survey is not None and not failed.isdisjoint(job.survey.futile)
         job = replace(

@@ -8,7 +8,7 @@ from durable_console._web.refused_forms import RefusedForm, Typed
 
 @dataclass(frozen=True, slots=True)
 class ErrorPage:
-    """What went wrong, and the ways on.
+    """What went wrong, and what the user can do next.
 
     Attributes:
         message: The error, without the label of an input.
@@ -16,7 +16,7 @@ class ErrorPage:
         sent: The form that was refused, if it had inputs.
         may_succeed: Whether sending that form again could work.
         wrong: The input that the error is about, if that is known.
-        referral: The error, if its way on is another page or a button.
+        referral: The error, if it refers to another page or a button.
     """
 
     message: str

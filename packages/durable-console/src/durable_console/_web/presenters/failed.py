@@ -16,12 +16,12 @@ from durable_console._web.presenters.shortlist import Shortlist
 from durable_core.contract import Failure, Listed
 
 MOST_CAUSES = 50
-_MOST_OF_CAUSE = 50  # runs
+_MOST_OF_CAUSE = 50  # the most runs that are listed for one cause
 
 
 @dataclass(frozen=True)
 class FailedPage:
-    """`failures` has that of the latest run of each cause, by its id."""
+    """The failed runs, grouped by cause. `failures` has the latest failure of each cause, by id."""
 
     groups: Sequence[queries.Group]
     noun: Noun
@@ -31,7 +31,7 @@ class FailedPage:
 
     @cached_property
     def causes(self) -> Shortlist[Cause]:
-        """The first groups."""
+        """The causes to show, at most `MOST_CAUSES`."""
         causes = [Cause(group, self) for group in self.groups[:MOST_CAUSES]]
         return Shortlist(causes, MOST_CAUSES, total=len(self.groups))
 

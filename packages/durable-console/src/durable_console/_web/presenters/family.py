@@ -6,7 +6,7 @@ from durable_console._service.status.remarks import Remarks
 from durable_console._service.status.tree import Node, Tree
 from durable_console._service.text.formatting import grouped
 
-_DEEPEST = 8  # levels that are indented
+_DEEPEST = 8  # deeper levels are not indented any further
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,17 +18,17 @@ class Family:
 
     @property
     def root(self) -> str:
-        """The id of the run."""
+        """The id of the run at the top of the tree."""
         return self.tree.nodes[0].workflow
 
     @property
     def descendants(self) -> int:
-        """How many are shown."""
+        """How many descendants are shown."""
         return len(self.tree.nodes) - 1
 
     @property
     def totals(self) -> str:
-        """How many of them are in each state."""
+        """How many descendants are in each state, as in "3 finished, 1 failed"."""
         return ", ".join(f"{grouped(number)} {state}" for state, number in self.tree.states)
 
     @property

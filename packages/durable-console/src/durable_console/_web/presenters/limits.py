@@ -11,7 +11,7 @@ from durable_core.contract import LimitSeen
 from durable_flow._timeline.wording import is_named_step
 from durable_flow.limit._records import period_of, without_suffix
 
-_MOST_RUNS = 20  # of each list
+_MOST_RUNS = 20  # the most holders, and the most waiters, that are shown for a limit
 
 
 class SlotHolder(NamedTuple):
@@ -21,7 +21,7 @@ class SlotHolder(NamedTuple):
     kind: Literal["hold", "step"]
     step: str
     since: datetime | None
-    kept_for: Sequence[str]  # the children that the slot waits for
+    kept_for: Sequence[str]  # the children that must end before the slot is freed
 
 
 class LimitsPage:

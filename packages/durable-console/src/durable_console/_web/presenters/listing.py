@@ -29,12 +29,12 @@ class ListRow(NamedTuple):
 
     @property
     def is_wrapped(self) -> bool:
-        """Whether what it says is too important to be cut off."""
+        """Whether the row's text wraps, because it is too important to be cut off."""
         return self.has_obstacle or bool(self.missing_undos)
 
 
 class ListPage:
-    """`fields` is the exact filter, in the spelling that has found something."""
+    """The list of runs. `fields` is its exact filter, in the spelling that has found something."""
 
     def __init__(self, listing: Listing, search: Search, *, is_first: bool) -> None:
         self._listing = listing
@@ -59,7 +59,9 @@ class ListPage:
         query = {**self._query, "after": last.workflow}
         if self._selection.is_by_time and last.moved:
             query["before"] = last.moved.isoformat()
-        elif self._selection.is_by_time:  # the page is full of runs that have not run, in id order
+        elif self._selection.is_by_time:
+            # The page ends with runs that have not run yet. They have no time, so continue by state
+            # and id.
             query["state"] = last.state
         return f"list?{urlencode(query)}"
 
@@ -81,7 +83,7 @@ class ListPage:
         """Returns the link to the same filter in another state, or in all."""
         query = {"state": state} if state else {}
         query |= {name: text for name, text in self.search.as_typed.items() if name != "state"}
-        if state in ("finished", "cancelled"):  # which belongs to no queue
+        if state in ("finished", "cancelled"):  # An ended run belongs to no queue.
             query.pop("queue", None)
         address = f"list?{urlencode(query)}" if query else "list"
         return Tab(address, state or "all", is_current=state == self.fields.get("state", ""))
@@ -109,7 +111,7 @@ class ListPage:
 
     @property
     def bulk_actions(self) -> list[str]:
-        """The actions that apply to some of the states."""
+        """The bulk actions that apply to some of the states which the filter admits."""
         admitted = {*self._selection.states}
         return [action for action, states in APPLIES_TO.items() if {*states} & admitted]
 

@@ -63,7 +63,7 @@ def awaits(
     *,
     is_limit_named: bool = False,
 ) -> Markup:
-    """Says what a run waits for, and until when. `children` has their ids by call."""
+    """Says what a run waits for, and until when. `children` maps call names to workflow ids."""
     wait = queries.awaited(one)
     said = Markup() if wait is None else escape("for ") + _awaited(one, wait, children)
     comma = "" if wait is None else ", "

@@ -43,7 +43,7 @@ class QuestionForm:
 
     @property
     def has_timed_out(self) -> bool:
-        """Whether only a worker is missing for the run to go on without an answer."""
+        """Whether the wait has timed out, so that the next pass continues without an answer."""
         return self.row.due is not None and self.row.due <= self.now
 
     @property

@@ -19,7 +19,7 @@ _SEEN_OF_ARGUMENTS = 48  # characters that fit in the column
 
 
 class RunRow(NamedTuple):
-    """A run, and what tells it from the others. `match` is "" if the rest shows it."""
+    """A run, and what distinguishes it. `match` is "" if the other columns show the search hit."""
 
     run: Run
     key: str

@@ -17,7 +17,7 @@ from durable_console._web.presenters.inline import ago, clipped, span
 from durable_flow._timeline.timeline import PassSeen, Row
 from durable_flow.fork._fork import fork_points
 
-_NARROWEST_BAR = 1.0  # a shorter one is a dot
+_NARROWEST_BAR = 1.0  # a narrower bar is drawn as a dot
 _NARROWEST_PASS = 0.5
 
 
@@ -55,7 +55,7 @@ class StepChart:
 
     @property
     def title(self) -> str:
-        """What the rows are."""
+        """The chart's heading: "Steps" for a workflow, or "Attempts" for a job."""
         timeline = self.view.timeline
         return "Steps" if attempts.has_steps(timeline) and not timeline.handled else "Attempts"
 
@@ -107,7 +107,7 @@ class GroupRow:
 
     @property
     def bars(self) -> list[Bar]:
-        """How many of them ended when."""
+        """A histogram of when the grouped steps ended."""
         return [
             Bar(x, round(100 - height, 1), height, is_bad=False) for x, height in self.alike.density
         ]
@@ -135,7 +135,7 @@ class StepRow:
 
     @property
     def attempt_count(self) -> int:
-        """How often it ran, or 0 if that needs no mention."""
+        """How many attempts the step had, or 0 if the number is not to be shown."""
         if self.chart.is_job or not self.row.attempts:
             return 0
         return len(self.row.attempts) + (1 if self.row.written and not self.row.is_supplied else 0)

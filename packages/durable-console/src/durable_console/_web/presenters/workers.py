@@ -22,7 +22,7 @@ _MOST_NAMES = 100
 
 
 class WorkerEntry:
-    """One worker, here and in the overview."""
+    """One worker, as the page of workers and the overview show it."""
 
     def __init__(self, report: WorkerReport) -> None:
         self.report = report
@@ -57,7 +57,7 @@ def present_and_gone(
 
 
 class Work(NamedTuple):
-    """What is said of a run that a worker has."""
+    """What the page shows about one run that a worker is executing."""
 
     in_step: Markup | None
     is_overdue: bool
@@ -80,7 +80,7 @@ class WorkersPage:
         self.has_unannounced = any(one.report.concurrency is None for one in present)
 
     def work_of(self, one: Listed) -> Work:
-        """Describes a run that a worker has."""
+        """Describes a run that a worker is executing."""
         steps = running_steps(one)
         return Work(
             in_step=of_step("in", steps[0].name) if steps else None,

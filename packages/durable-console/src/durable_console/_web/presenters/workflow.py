@@ -29,7 +29,7 @@ _MOST_CALLS = 20
 
 
 class WorkflowPage:
-    """`may_change` is `may_write` for a run that this console can also retry and delete."""
+    """The page of one run. `may_change` says that this console can retry and delete this run."""
 
     def __init__(self, view: RunView, may_write: bool, may_change: bool) -> None:
         self.view = view
@@ -76,7 +76,7 @@ class WorkflowPage:
         return lead
 
     def _activity(self) -> Markup:
-        """Continues the sentence that the state begins."""
+        """Returns the text that follows the state's badge, such as ", attempt 3 in 5 min"."""
         one, now = self.view.listed, self.view.now
         is_cancelling = one.workflow in self.view.remarks.cancelling
         is_held = one.workflow in self.view.remarks.held
@@ -129,7 +129,10 @@ class WorkflowPage:
 
     @property
     def cancelled_without_steps(self) -> str:
-        """What is known of a cancelled run without a step. An end removes the last failure."""
+        """A sentence for a cancelled run that has no step.
+
+        It may have failed before, but the store drops the last failure when a run ends.
+        """
         records = {key: written.value for key, written in self.view.history.items()}
         if has_failed_before_work(records):
             return "It had failed before its first step, and was then skipped."
@@ -236,8 +239,8 @@ class WorkflowPage:
 
     @property
     def is_cancellable(self) -> bool:
-        """Whether a cancellation would do anything. A failed run has to be woken for it."""
-        if self.view.is_of_entity:  # the advice says how to skip a request
+        """Whether to offer "Cancel". For a failed run, this console must be able to wake it."""
+        if self.view.is_of_entity:  # for an entity, the advice offers to skip a request instead
             return False
         if self.view.listed.state == "failed":
             return self.may_change
