@@ -10,7 +10,7 @@ from durable_flow.django._test_transaction import blocks_of, is_of_test
 
 @dataclass(frozen=True)
 class _Hook:
-    """Tells these calls from the application's own `on_commit` hooks."""
+    """Wraps one of our calls, to distinguish it from the application's `on_commit` hooks."""
 
     call: Callable[[], None]
 
@@ -44,7 +44,7 @@ class OwnTransaction:
         return [hook.call for hook in hooks if isinstance(hook, _Hook)]
 
     def _commit_savepoint(self, savepoint: str) -> None:
-        """Takes the end of the application's outermost block for a commit."""
+        """In a `TestCase`, treats the end of the application's outermost block as a commit."""
         type(self.connection).savepoint_commit(self.connection, savepoint)
         if self.is_open:
             return

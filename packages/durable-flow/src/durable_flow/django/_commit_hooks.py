@@ -1,7 +1,7 @@
-"""Runs Django's `on_commit` hooks.
+"""Wraps the way in which Django runs `on_commit` hooks.
 
-It tells the transactions around a hook from those that the hook has begun, and keeps `OtherInput`
-from dropping the later hooks.
+It notes which transactions were open before a hook began. It also keeps an `OtherInput` from one
+hook from dropping the later hooks.
 """
 
 from contextvars import ContextVar
@@ -36,7 +36,9 @@ def _run_hooks(connection: BaseDatabaseWrapper) -> None:
 
 def _run_past_other_inputs(connection: BaseDatabaseWrapper) -> None:
     """Raises the first `OtherInput` once all hooks have run: the rows are committed by now."""
-    waiting = connection.run_on_commit  # from which Django takes each hook before it calls it
+    # Django removes each hook from this list before it calls it, so the list has the remaining
+    # ones.
+    waiting = connection.run_on_commit
     first: OtherInput | None = None
     while True:
         try:

@@ -30,7 +30,7 @@ _INSTALLED = frozenset({"site-packages", "dist-packages"})
 
 def discover() -> list[str]:
     """Returns the targets: `workflows` modules, the modules of jobs, and the task backend."""
-    # Another app may have a module of this name for something else.
+    # Skip a `workflows` module without workflows: another app may use that name for something else.
     targets = [module.__name__ for module in _import_from_apps("workflows") if workflows_in(module)]
     if _project_jobs():
         targets.append(f"{__name__}:JOBS")
@@ -43,7 +43,7 @@ def discover() -> list[str]:
 
 
 def __getattr__(name: str) -> object:
-    """Makes targets that any process can import, even a process that has not searched yet."""
+    """Computes `JOBS` and `WORKFLOWS` on import, for a process that has not called `discover`."""
     if name == "JOBS":
         return _project_jobs()
     if name == "WORKFLOWS":
@@ -69,7 +69,8 @@ def _workflows_beside_jobs() -> list[AnyWorkflow]:
     jobs = _project_jobs()
     preferred: list[AnyWorkflow] = [*jobs, *_workflows_of(_import_from_apps("workflows"))]
     taken = {(workflow.workflow_name, version_of(workflow)) for workflow in preferred}
-    by_name: dict[tuple[str, int], dict[AnyWorkflow, str]] = {}  # with the first module of each
+    # By name and version: the workflows, each with the first module that has it.
+    by_name: dict[tuple[str, int], dict[AnyWorkflow, str]] = {}
     for module in _modules_of(jobs):
         for workflow in workflows_in(module):
             if not isinstance(workflow, JobWorkflow) and workflow not in preferred:

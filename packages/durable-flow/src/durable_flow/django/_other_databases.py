@@ -21,7 +21,7 @@ _READ = re.compile(
     r"|WITH\b(?!.*\W(INSERT|(?<!FOR )UPDATE|DELETE|MERGE|REPLACE)\b(?!\s*\()))",
     _FLAGS,
 )
-_READ_ONLY_TRANSACTION = "25006"  # the SQLSTATE of a write in one
+_READ_ONLY_TRANSACTION = "25006"  # Postgres's SQLSTATE for a write in a read-only transaction
 # These methods of drivers' cursors do not pass Django's `execute_wrapper`.
 _OTHER_WRITERS = ("callproc", "copy_expert", "copy_from", "executescript")
 
@@ -43,7 +43,8 @@ class WriteGuard:
     def installed(self) -> Generator[None]:
         """Guards the connection, and does not connect."""
         attributes = vars(self._connection)
-        earlier = attributes.get("cursor")  # Django's test cases and debug tools set one
+        # Django's test cases and debug tools may have patched `cursor` already.
+        earlier = attributes.get("cursor")
         attributes["cursor"] = self._cursor
         try:
             with self._connection.execute_wrapper(self._execute):
@@ -85,11 +86,12 @@ class WriteGuard:
 
     @contextmanager
     def _read_only(self) -> Generator[None]:
-        """Has the database refuse a write. Otherwise the statement counts as a write."""
+        """Runs the block read-only on Postgres. Other databases cannot, so the call is refused."""
         if not self._is_postgres:
             self._refuse()
         try:
-            # not a setting of the session, which a pooler would pass on to other clients
+            # Use a transaction, and not a session setting, which a pooler would pass on to other
+            # clients.
             with transaction.atomic(using=self._connection.alias):
                 with self._connection.connection.cursor() as cursor:
                     cursor.execute("SET TRANSACTION READ ONLY")

@@ -13,7 +13,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from durable_flow.django._settings import configuration
 from durable_flow.runtime.events import log
 
-_AGAIN = 60.0  # seconds between two attempts that fail, as they do before `migrate`
+_AGAIN = 60.0  # seconds until the next try after a failure, as happens before `migrate`
 
 
 class EarlyOpener:
@@ -29,7 +29,7 @@ class EarlyOpener:
         self._not_before = 0.0
 
     def __call__(self, connection: BaseDatabaseWrapper, **_: object) -> None:
-        """Never raises: the first call that needs the store reports the error."""
+        """Opens the store if behind a pooler. An error is left to the first call that needs it."""
         is_idle = connection.vendor == "postgresql" and connection.autocommit
         if not is_idle or self._is_pooled is False or time.monotonic() < self._not_before:
             return
@@ -46,7 +46,7 @@ class EarlyOpener:
 
 
 def _is_pooled(connection: BaseDatabaseWrapper) -> bool:
-    """Returns whether the server's process differs from the process announced to the driver."""
+    """Detects a pooler: the backend's real process id differs from the one sent to the driver."""
     driver = connection.connection
     with closing(driver.cursor()) as cursor:
         cursor.execute("SELECT pg_backend_pid()")

@@ -65,7 +65,8 @@ def configuration() -> Configuration:
         raise Misconfigured(f"DURABLE['DATABASE'] is {alias!r}, which is not in DATABASES")
     url = _text_of(values["URL"]) if values.get("URL") else None
     is_eager = values.get("EAGER", False)
-    if not isinstance(is_eager, bool):  # "0" from the environment would turn it on
+    # the text "0" from an environment variable would count as true
+    if not isinstance(is_eager, bool):
         raise Misconfigured(f"DURABLE['EAGER'] is {is_eager!r}: write True or False")
     options = _options_of(values.get("OPTIONS", {}))
     return Configuration(alias, url, options, is_eager, _timeout_of(values.get("CALL_TIMEOUT")))
@@ -84,7 +85,11 @@ def configured_step_context() -> StepContext | None:
 
 
 def _function_in(key: str) -> object:
-    """Imports the function at use, not with the other settings: the module may need the models."""
+    """Returns the function that a key of `DURABLE` has or names.
+
+    It is imported at its first use, and not with the settings, because its module may need the
+    models.
+    """
     given: object = getattr(settings, "DURABLE", {})
     named = cast("Mapping[str, object]", given).get(key) if isinstance(given, Mapping) else None
     if not isinstance(named, str):
@@ -187,7 +192,8 @@ def is_file_missing() -> bool:
 
 
 def _postgres_url(database: Mapping[str, object]) -> str:
-    options = cast("Mapping[str, object]", database["OPTIONS"])  # as Django fills it in
+    # Django always sets `OPTIONS`, to a dict.
+    options = cast("Mapping[str, object]", database["OPTIONS"])
     query = {name: value for name, value in options.items() if name not in _NOT_FOR_LIBPQ}
     query |= {name.lower(): database[name] for name in ("HOST", "PORT") if database[name]}
     if role := options.get("assume_role"):

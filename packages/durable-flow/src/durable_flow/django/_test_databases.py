@@ -25,7 +25,10 @@ def is_migrating() -> bool:
 
 
 def close_before_copy_or_drop(alias: str, close_client: Callable[[], None]) -> None:
-    """Postgres copies or drops no database that is in use, and Django sends no signal before."""
+    """Patches the test runner to close the client before it copies or drops a database.
+
+    Postgres does neither to a database that is in use, and Django sends no signal before.
+    """
     connection = connections[alias]
     creation = connection.creation
     if "destroy_test_db" in vars(creation):
@@ -42,7 +45,7 @@ def close_before_copy_or_drop(alias: str, close_client: Callable[[], None]) -> N
 
 
 def _empty_write_ahead_log(connection: BaseDatabaseWrapper) -> None:
-    """Django copies and removes only the main file, which lacks the writes still in the log."""
+    """Moves SQLite's write-ahead log into the main file, the only one that Django copies."""
     if connection.connection is not None and not connection.in_atomic_block:
         connection.connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").close()
 

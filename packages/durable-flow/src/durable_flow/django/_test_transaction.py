@@ -46,14 +46,14 @@ async def start_next_in_test(
     replace: bool = False,
     **options: Unpack[StartOptions],
 ) -> Started:
-    """Is `Workflow.start_next` for a client that has joined a test's transaction."""
+    """Does `Workflow.start_next` for a client that has joined a test's transaction."""
     number = await _last_number(workflow, client, key)
     last = key_of_run(workflow.id(key), number)
     is_open = await _exists(client, workflow.id(last))
     check_switch("replace", replace)
     if is_open and not replace:
         workflow.check_input(workflow.id(key), value)
-        describe_start(workflow.id(key), value, options)  # which checks the options
+        describe_start(workflow.id(key), value, options)  # called only to validate the options
         return Started(last, is_new=False)
     new = key_of_run(workflow.id(key), number + 1)
     await workflow.start(client, new, value, **options)
@@ -63,7 +63,7 @@ async def start_next_in_test(
 
 
 async def current_in_test(workflow: AnyWorkflow, client: Client, key: Key) -> str:
-    """Is `Workflow.current` for a client that has joined a test's transaction."""
+    """Does `Workflow.current` for a client that has joined a test's transaction."""
     return key_of_run(workflow.id(key), await _last_number(workflow, client, key))
 
 
@@ -77,5 +77,6 @@ async def _last_number(workflow: AnyWorkflow, client: Client, key: Key) -> int:
 
 
 async def _exists(client: Client, workflow: str) -> bool:
-    reader = cast("JoinedReader", client)  # as both stores in Django's database are
+    # The joined clients of Postgres and SQLite both are readers.
+    reader = cast("JoinedReader", client)
     return bool(await reader.last_records(workflow, 1))

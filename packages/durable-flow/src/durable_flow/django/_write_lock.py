@@ -11,7 +11,7 @@ from durable_flow._bridge.contention import execute_on_sqlite
 
 
 def wait_for_write_locks() -> None:
-    """Applies to the calling thread's connections, and opens none."""
+    """Makes the calling thread's SQLite connections wait for the write lock. It opens none."""
     for alias in connections:
         try:
             connection = connections[alias]
@@ -34,5 +34,6 @@ def _execute(
         connection.connection,
         statement,
         partial(execute, statement, values, many, context),
-        is_repeatable=not many,  # in autocommit, some of the rows may have been written
+        # A failed `executemany` in autocommit may have written some of its rows.
+        is_repeatable=not many,
     )

@@ -30,7 +30,8 @@ from durable_flow.runtime._interface.steps import start_checks
 
 __all__ = ["DurableConfig"]
 
-if sys.argv[1:2] == ["durable_worker"]:  # Django imports the whole project before the command
+# Handle signals already here, because Django imports the whole project before the command runs.
+if sys.argv[1:2] == ["durable_worker"]:
     from durable_flow.runtime._interface.workers import end_at_early_signal
 
     end_at_early_signal()
@@ -49,9 +50,11 @@ class DurableConfig(AppConfig):
 
     def ready(self) -> None:
         """Connects to `migrate` and to the system checks."""
-        pre_migrate.connect(_migrate_store, sender=self)  # a migration may enqueue a job
-        post_migrate.connect(_migrate_store, sender=self)  # `flush` sends only this one
-        with suppress(Misconfigured):  # the system checks report it
+        # Before the migrations, because one of them may enqueue a job.
+        pre_migrate.connect(_migrate_store, sender=self)
+        # After them too, because `flush` sends only this signal.
+        post_migrate.connect(_migrate_store, sender=self)
+        with suppress(Misconfigured):  # the system checks report a wrong setting
             keep_parallel_copy_on_disk()
         checks.register(_check_settings)
         checks.register(_check_schedules)
@@ -59,7 +62,7 @@ class DurableConfig(AppConfig):
 
 
 def _check_worker(functions: Collection[object]) -> None:
-    """[RUN-CONTEXT-COVERED]"""
+    """Refuses a worker that would skip the project's `STEP_CONTEXT`. [RUN-CONTEXT-COVERED]"""
     if configured_carry() is not None and configured_step_context() is not None:
         cause = "this worker does not apply DURABLE['STEP_CONTEXT'] to workflows"
         remedy = "start it inside `with durable_flow.django.worker_context()`"

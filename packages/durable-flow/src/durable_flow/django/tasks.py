@@ -117,7 +117,8 @@ class DurableBackend(BaseTaskBackend):
 
     def __init__(self, alias: str, params: dict[str, object]) -> None:
         super().__init__(alias, params)
-        options = cast("Mapping[str, object]", params.get("OPTIONS", {}))  # as Django documents
+        # Django documents `OPTIONS` as a dict.
+        options = cast("Mapping[str, object]", params.get("OPTIONS", {}))
         if unknown := sorted(options.keys() - {"WITHIN"}):
             raise Misconfigured(
                 f"TASKS[{alias!r}]['OPTIONS'] has the key {unknown[0]!r}: it takes only 'WITHIN'. "
@@ -156,7 +157,7 @@ class DurableBackend(BaseTaskBackend):
             ahead=(task.priority - TASK_MIN_PRIORITY) * _PER_PRIORITY,
         )
         task_enqueued.send(type(self), task_result=result)
-        return cast("TaskResult[P, R]", result)  # of this task
+        return cast("TaskResult[P, R]", result)  # `result` was built from this very task
 
     def get_result(self, result_id: str) -> "TaskResult[..., object]":  # noqa: UP037
         """Returns the task's committed state."""
@@ -173,7 +174,8 @@ class DurableBackend(BaseTaskBackend):
         attempts = [parsed(workflow_id, name, _Attempt, records[name]) for name in names]
         found = _result(result_id, request, attempts, _status_of(listed, attempts))
         if found.status is TaskResultStatus.FAILED and not attempts and isinstance(outcome, Failed):
-            # the workflow has failed without the task: it was cancelled, or killed its workers
+            # The workflow ended with no attempt recorded: it was cancelled, or the task killed its
+            # workers.
             kind = Cancelled if outcome.cancelled else DurableError
             found.errors.append(
                 TaskError(exception_class_path=path_of(kind), traceback=outcome.reason)
@@ -191,7 +193,8 @@ async def _read(store: Store, workflow_id: str) -> tuple[Listed | None, object, 
 def _status_of(listed: Listed, attempts: Sequence[_Attempt]) -> TaskResultStatus:
     if attempts and not attempts[-1].error_class:
         return TaskResultStatus.SUCCESSFUL
-    if listed.state in ("failed", "finished"):  # it finishes without a result if it is cancelled
+    # A cancelled workflow is "finished" too, without a successful attempt.
+    if listed.state in ("failed", "finished"):
         return TaskResultStatus.FAILED
     return TaskResultStatus.RUNNING if listed.state == "running" else TaskResultStatus.READY
 
@@ -206,7 +209,8 @@ async def run_task(run: Run, request: _Request) -> object:
         attempt = await run.step(step.name, step.execute, within=within, retry=None)
         if not attempt.error_class:
             return attempt.value
-        if step.error is not None:  # otherwise it is an old failure, and the workflow was retried
+        # Without an error in this pass, this is a replayed failure: the workflow was retried.
+        if step.error is not None:
             raise GiveUp(f"the task {request.path} raised {attempt.error_class}") from step.error
         attempts.append(attempt)
 
@@ -247,7 +251,7 @@ class _TaskStep:
                 raise
             self.error = error
             if (step := calling_step("execute")) is not None:
-                step.keep_bound(error)  # the workflow raises it
+                step.keep_bound(error)  # the workflow function raises this error later
             attempt = replace(
                 attempt,
                 finished_at=_now(),
@@ -255,7 +259,8 @@ class _TaskStep:
                 traceback=_traceback_of(error),
             )
             failed = self._result(attempt, TaskResultStatus.FAILED)
-            # here, because Django's receiver logs the exception that is being handled
+            # Send it inside `except`, because Django's receiver logs the exception that is being
+            # handled.
             task_finished.send_robust(sender, task_result=failed)
             return attempt
         result = self._result(succeeded, TaskResultStatus.SUCCESSFUL)
@@ -331,7 +336,8 @@ def _result(
         worker_ids=[attempt.worker for attempt in attempts],
     )
     if state is TaskResultStatus.SUCCESSFUL:
-        object.__setattr__(result, "_return_value", attempts[-1].value)  # as Django's backends do
+        # `TaskResult` is frozen, and Django's own backends set the value in this way too.
+        object.__setattr__(result, "_return_value", attempts[-1].value)
     return result
 
 

@@ -1,4 +1,4 @@
-"""Sends an answer while a step runs, for `crash_everywhere(..., during_steps=True)`."""
+"""Sends a signal while a step runs, for `crash_everywhere(..., during_steps=True)`."""
 
 import math
 from asyncio.tasks import sleep
@@ -7,15 +7,15 @@ from collections.abc import Awaitable, Callable, Mapping
 from durable_flow.testing._driver import Messages, answer_for, answers_with_values
 from durable_flow.testing._effects import KnownEffects, RealEffects
 
-_TURNS = 150  # of the event loop, in which the other branches get as far as they can
+_TURNS = 150  # event loop iterations, in which the other branches get as far as they can
 
 
 class ArrivalEffects(KnownEffects):
-    """An answer arrives during the first attempt of one step, which lasts until it has been heard.
+    """Sends a signal during one step's first attempt, and delays the step until the signal is seen.
 
     Attributes:
-        send: Sends the answer with a key, and returns whether it could.
-        sent_at: How many records there were with the answer, once it has been sent.
+        send: Sends the signal with a key, and returns whether it could.
+        sent_at: The number of records just after the signal was sent.
     """
 
     def __init__(self, before: RealEffects, step: str, key: str) -> None:
@@ -56,7 +56,8 @@ def answers_to_come(
     found = [
         key
         for key, value in answers_with_values(answers, records).items()
-        if answer_for(key, value, records) not in recorded  # the key may have a wait's default
+        # Compare the value too, because the key may hold the default of a wait that timed out.
+        if answer_for(key, value, records) not in recorded
     ]
     arrivals = {
         key: delivered.get(key, math.inf)

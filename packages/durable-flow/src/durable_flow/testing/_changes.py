@@ -22,18 +22,18 @@ _LIBRARY = (
     "durable_conformance",
 )
 _GONE: Final = object()
-# A `MagicMock` counts these as calls, and they are no effects.
+# A `MagicMock` counts these methods as calls, although they are not side effects.
 _LOOKS = ("__eq__", "__ne__", "__hash__", "__bool__", "__str__")
 
 type Named = tuple[str, object]
 
 
 class Changes:
-    """Remembers everything that a function can reach, and tells which variables changed since.
+    """Remembers every object that a function can reach, and tells which variables have changed.
 
-    It looks only into what the application itself wrote. An object keeps its place in memory for as
-    long as it is remembered, so two looks can compare by identity; only where that fails are values
-    compared, because a body may write the same value again.
+    It looks only into the application's own code and objects. Remembered objects stay alive, so two
+    snapshots can be compared by identity. Values are compared only where identity differs, because
+    a workflow function may assign an equal value again.
     """
 
     def __init__(self, function: Callable[..., object], ignore: Sequence[object]) -> None:
@@ -81,13 +81,14 @@ def _same(one: object, other: object) -> bool:
         return True
     try:
         return type(one) is type(other) and bool(one == other)
-    except Exception:  # it cannot be compared, so nobody can say that it changed
+    except Exception:  # values that cannot be compared count as unchanged
         return True
 
 
 def _contents(path: str, value: object) -> Iterator[Named]:
     """Returns what a value holds, each with the name that a reader would look for."""
-    if isinstance(value, NonCallableMock):  # first: with a spec it passes for any other class
+    # Test this first, because a mock with a spec passes `isinstance` for that class.
+    if isinstance(value, NonCallableMock):
         yield from _of_mock(path, value)
     elif isinstance(value, _CONTAINERS):
         yield from _items(path, cast("Collection[object]", value))
@@ -99,7 +100,8 @@ def _contents(path: str, value: object) -> Iterator[Named]:
     elif isinstance(value, MethodType):
         yield from ((path, one) for one in (value.__self__, value.__func__))
     elif isinstance(value, FunctionType):
-        if isinstance(mock := vars(value).get("mock"), NonCallableMock):  # made by `autospec`
+        # `autospec` makes a real function, with its mock as an attribute.
+        if isinstance(mock := vars(value).get("mock"), NonCallableMock):
             yield path, mock
         elif is_application(value.__module__):
             yield from _variables(value)
@@ -130,7 +132,7 @@ def _of_mock(path: str, mock: NonCallableMock) -> Iterator[Named]:
 
 def _items(path: str, value: Collection[object]) -> Iterator[Named]:
     yield path, len(value)
-    if isinstance(value, (set, frozenset)):  # has no order
+    if isinstance(value, (set, frozenset)):  # a set has no order, so compare it whole
         yield path, frozenset(value)
     elif isinstance(value, bytearray):
         yield path, bytes(value)
@@ -146,7 +148,7 @@ def _attributes(value: object) -> Iterator[Named]:
         slots: object = (
             kind.__dict__.get("__slots__", ()) if is_application(kind.__module__) else ()
         )
-        # what Python takes as slots
+        # `__slots__` may be one string, or a sequence of them.
         for slot in (slots,) if isinstance(slots, str) else cast("Sequence[str]", slots):
             if hasattr(value, slot):
                 yield slot, getattr(value, slot)
@@ -156,7 +158,7 @@ def _variables(function: FunctionType) -> Iterator[Named]:
     for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
         try:
             yield name, cell.cell_contents
-        except ValueError:  # not bound yet
+        except ValueError:  # the closure variable has no value yet
             pass
     used = _names(function.__code__)
     for name in sorted(used & function.__globals__.keys()):

@@ -1,4 +1,4 @@
-"""Collects what each run of a crash test did, and holds the application's rule against it."""
+"""Collects what each run of a crash test did, and passes that to the application's `check`."""
 
 import inspect
 from collections.abc import Callable, Iterable, Mapping
@@ -44,7 +44,8 @@ class Runs[T]:
 
     def __init__(self, parse: Callable[[T], T]) -> None:
         self._parse = parse
-        self._steps: set[str] = set()  # of all runs: a run begins with the records of another
+        # The steps of all runs so far, because a run begins with the records of an earlier one.
+        self._steps: set[str] = set()
         self._runs: list[tuple[str, tuple[str, ...], Ending[T], Mapping[str, str]]] = []
 
     def add(
@@ -90,7 +91,8 @@ class Runs[T]:
         failed = Failed(f"{type(ending.error).__name__}: {ending.error}")
         first: BaseException = ending.error
         while isinstance(first, BaseExceptionGroup):
-            first = cast("BaseExceptionGroup[BaseException]", first).exceptions[0]  # any group
+            # The cast holds for every exception group.
+            first = cast("BaseExceptionGroup[BaseException]", first).exceptions[0]
         return with_details(failed, first) if isinstance(first, HasDetails) else failed
 
 

@@ -149,7 +149,8 @@ async def crash_everywhere[E, T, Encoded](
     `Misconfigured` if `fail_on_io` cannot watch, because a profiler uses `sys.setprofile`.
     """
     refuse_entity(body, "crash_everywhere")
-    in_memory = cast("Body[T]", body)  # `store` gets the effects of another type
+    # The type fits the memory store. With `store`, effects of another type are forwarded to that.
+    in_memory = cast("Body[T]", body)
     if check is not None and not callable(cast("object", check)):
         raise TypeError(f"check= takes a function that receives an `Ended`, not {check!r}")
     parse: Callable[[T], T] = _as_stored if codec else partial(_typed, workflow, in_memory)
@@ -169,7 +170,8 @@ async def crash_everywhere[E, T, Encoded](
             await crashes.send_during_each_step()
         if raise_once:
             await crashes.raise_each_once()
-        if check is not None:  # only then: a test without it may count the runs of its cleanups
+        # Only with `check`: a test without it may count how often its cleanup steps ran.
+        if check is not None:
             await crashes.cancel_at_each_step()
             await crashes.cancel_after_give_ups()
         await crashes.warn_of_clocks(cuts[0])
@@ -199,14 +201,15 @@ def _as_stored[T](value: T) -> T:
 
 
 def _typed[T](workflow: str, body: Callable[[Run[MemoryEffect]], Awaitable[T]], value: T) -> T:
-    """Returns an outcome as the body's declared type, or as stored if it declares none.
+    """Returns a result as the workflow function's declared type, or as stored if it has none.
 
     An `Again` is no result, so the declared type does not describe it.
     """
     if issubclass(type(value), Again):
         return value
     try:
-        parse = getattr(body, "returns", None) or returned_by(body)  # a `@workflow` knows it
+        # A `@workflow` already has the parser of its result.
+        parse = getattr(body, "returns", None) or returned_by(body)
     except Misconfigured:
         return value
     return parsed(workflow, keys.OUTCOME, cast("Parser[T]", parse), value)

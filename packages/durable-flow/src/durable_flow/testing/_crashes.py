@@ -63,10 +63,10 @@ _CANCELLATIONS = (Variation.CANCEL_IN_STEP, Variation.CANCEL_BEFORE_RETRY)
 
 
 class Crashes[T]:
-    """What a workflow did without a crash, and what was different after each one. [RUN-SETTLE]
+    """One path through a workflow: its run without a crash, and what differs after each crash.
 
     `runs` collects the runs for a `check`, if there is one. `warnings` are about asyncio and a
-    swallowed `Cancelled`, on any path. `io` is set for `fail_on_io`.
+    swallowed `Cancelled`, on any path. `io` is set for `fail_on_io`. [RUN-SETTLE]
     """
 
     def __init__(
@@ -102,13 +102,15 @@ class Crashes[T]:
         self._met_deadline = False
         self._is_late = False  # whether each answer comes after the next deadline
         self._late_path: Crashes[T] | None = None
-        self._called: Mapping[str, object] = {}  # see `Driver.send_now`
+        # The records of a whole run, from which `Driver.send_now` learns the kind of each call.
+        self._called: Mapping[str, object] = {}
         self._arrived_during: dict[str, str] = {}
         self._given_up: set[str] = set()  # steps whose `GiveUp` was caught before this path began
-        self._unchecked: set[str] = set()  # the paths that `cancel_after_give_ups` has to replace
+        # Cancelled paths that `check` skips, and that `cancel_after_give_ups` runs again instead.
+        self._unchecked: set[str] = set()
         self._explores = False
-        self._records_caught = False  # whether caught exceptions are recorded, as by a worker
-        self._watches_from = 0  # the first crash after which `io` may watch
+        self._records_caught = False  # whether caught exceptions are recorded, as a worker does
+        self._watches_from = 0  # `io` watches only crashes after at least this many records
         self.faults: list[str] = []
         self.warnings: set[str] = set()
         self.unused = UnusedAnswers(workflow, answers)
@@ -128,11 +130,11 @@ class Crashes[T]:
         return Reader(self._records)
 
     def _has_landed_within(self, cut: int) -> bool:
-        """Returns whether a cancellation has landed within so many records."""
+        """Returns whether the first `cut` records show that the workflow received `Cancelled`."""
         return self._reader.cancellation.key in self.keys[:cut]
 
     async def run_without(self) -> list[int]:
-        """Runs without a crash, and returns after how many records one can come."""
+        """Runs without a crash, and returns the record counts at which a crash can be tested."""
         clock = ManualClock() if self._begins_at is None else ManualClock(self._begins_at)
         durable = self._new_store(clock)
         for key, value in self._begin.items():
@@ -176,12 +178,14 @@ class Crashes[T]:
             - driver.together
             - inside_at_most_once(self._records)
         )
-        if keys.CANCEL in self._records:  # a saga has many such paths, and their last run is short
+        # Watch only the last crash of a cancelled path for I/O. A saga has many such paths, and the
+        # run after their last crash is short.
+        if keys.CANCEL in self._records:
             self._watches_from = cuts[-1]
         return cuts
 
     def _has_unrecorded_give_up(self) -> bool:
-        """Returns whether the workflow went on from an unrecorded `GiveUp` before `Cancelled`."""
+        """Returns whether the workflow caught an unrecorded `GiveUp` before it was cancelled."""
         landing = self._reader.cancellation.key
         count = len(self._records) if landing is None else self.keys.index(landing) + 1
         steps = self._given_up | self._effects.given_up(count)
@@ -194,32 +198,35 @@ class Crashes[T]:
         return self._variation not in _CANCELLATIONS or keys.CANCEL in self._records
 
     async def run_after(self, at: int) -> None:
-        """Continues from so many records.
+        """Crashes the workflow after `at` records, resumes it, and notes what differs.
 
-        It does so with other clocks, and once more with everything that could have come by then.
+        It resumes once with each fake clock, and once more with every answer and step result that
+        could have arrived during the crash.
         """
         changes, changed = Changes(self._body, self._ignore), list[set[str]]()
         for number in range(len(FAKES)):
             with fake_clock(self._body, number):
                 await self._resume(at, {})
             changed.append(changes.found())
-        # What changes once and then stays, as a cache does, is no effect that is repeated.
+        # Report only what changed in every run. What changes once, as a cache does, is not
+        # repeated.
         if repeated := sorted(changed[0].intersection(*changed)):
             fault = (
                 f"the workflow function changed {', '.join(repeated)} outside a step: move that "
                 "side effect into a step, or list what may change in `ignore`"
             )
             self.faults.append(f"{self._when(at, {})} {fault}")
-        # another call may rightly win a race then
+        # Send nothing early while a race is undecided, because another call could then rightly win
+        # it.
         is_open = any(map(is_order, self.keys[at:]))
         if not is_open and self._variation is None and (early := self._could_be_there(at)):
             with fake_clock(self._body, 0):
                 await self._resume(at, early)
 
     async def warn_of_clocks(self, at: int) -> None:
-        """Continues from so many records, with other clocks in the module of a decorated body.
+        """Resumes after `at` records, with fake clocks in a decorated workflow function's module.
 
-        A difference only warns: a right workflow may return the date, or refuse one in the past.
+        A difference only warns: a correct workflow may return the date, or refuse one in the past.
         """
         function = inspect.unwrap(self._body)
         if self.faults or function is self._body:
@@ -229,7 +236,8 @@ class Crashes[T]:
                 faults = await self._try_resume(at)
                 if not faults:
                     continue
-                # The fake classes stay, without their shift: some libraries refuse them.
+                # A control run with the fake classes but no shift, because some libraries refuse
+                # those classes.
                 with fake_clock(self._body, number):
                     is_by_clock = not await self._try_resume(at)
             if is_by_clock:
@@ -240,7 +248,7 @@ class Crashes[T]:
             return
 
     async def _try_resume(self, at: int) -> list[str]:
-        """Continues from so many records, and returns the faults instead of reporting them."""
+        """Resumes after `at` records, and returns the faults instead of reporting them."""
         trial = copy.copy(self)
         trial.faults = []
         trial.warnings = set()
@@ -248,16 +256,18 @@ class Crashes[T]:
         trial.io = None
         try:
             await trial._resume(at, {})
-        except DurableError:  # a saga cannot complete an undo that only this run has
+        except DurableError:
+            # The saga began an undo that the first run lacks, so its result is unknown and it
+            # cannot complete.
             return [f"{self._when(at, {})} it began to undo"]
         return trial.faults
 
     async def cancel_after(self, at: int) -> None:
-        """Cancels the workflow after so many records, and crashes it after each later one.
+        """Cancels the workflow after `at` records, and crashes it after each later one.
 
         Only the records count that it writes once it has noticed the cancellation.
 
-        What it needs then and `answers` does not have is not judged.
+        If it then waits for something that `answers` does not have, the path is skipped.
         """
         path = f"cancelled just after {self.keys[at - 1]!r}, and "
         other = self._branch_off(path, KnownEffects(self._effects))
@@ -348,7 +358,7 @@ class Crashes[T]:
         return [key for key in own if self._reader.call(key).child is None]
 
     async def vary(self, *, explores: bool) -> None:
-        """Runs each variation that could matter, and crashes it after each record too."""
+        """Runs each variation of timing that could matter, and crashes it after each record too."""
         self._explores = explores
         is_parallel = self._reader.is_parallel
         if self._met_deadline:
@@ -375,14 +385,17 @@ class Crashes[T]:
             cuts = await other.run_without()
         except AssertionError:
             return
-        # else it is the path that was tested
+        # Crash this variation only if it took another path than the first run, which is tested
+        # already.
         if other.ending != self.ending or _calls_in(other.keys) != _calls_in(self.keys):
             for cut in cuts:
                 if cut >= len(other._begin):
                     await other.run_after(cut)
                     if self._runs is not None:
                         await other.cancel_after(cut)
-        elif variation is Variation.LATE_ANSWERS:  # I/O may be all that follows from a timeout
+        elif variation is Variation.LATE_ANSWERS:
+            # The records are the same, but a timeout may have led to code that does I/O outside a
+            # step.
             await other._replay_for_io()
         self.faults += [f"{variation.value}, {fault}" for fault in other.faults]
 
@@ -404,15 +417,20 @@ class Crashes[T]:
         return self.io.watching(self._marks(), self._calls_before_cancel())
 
     def _calls_before_cancel(self) -> list[str]:
-        """Returns the calls that a cancelled path surely shares with the path that it has left."""
+        """Returns the calls that a cancelled run surely made before the cancellation."""
         if keys.CANCEL not in self._records or self._effects.is_concurrent:
             return []
         begun = set(names_before(self._records, self.keys.index(keys.CANCEL)))
-        return [key for key in self._effects.asked if key in begun][:-1]  # the last may still wait
+        # Leave out the last call, which may still have been waiting.
+        return [key for key in self._effects.asked if key in begun][:-1]
 
     def _marks(self) -> tuple[object, ...]:
-        """Returns what tells this path from others. A cleanup may depend on how far it has come."""
-        if keys.CANCEL in self._records:  # the workflow sees only where it is delivered
+        """Returns a key that identifies this path, for the I/O search.
+
+        It has all record keys, because a cleanup may depend on how far the workflow has come.
+        """
+        # Ignore when the cancellation was requested: the workflow sees only where it is delivered.
+        if keys.CANCEL in self._records:
             return tuple(key for key in self._records if key != keys.CANCEL)
         return (*self._records, self._variation)
 
@@ -511,7 +529,7 @@ class Crashes[T]:
         return driver
 
     async def _resume(self, at: int, early: Mapping[str, object], *, by_pass: bool = False) -> None:
-        """Continues from so many records, in the order that the run without a crash has had.
+        """Resumes after `at` records, with parallel calls ending as they did without the crash.
 
         That order may say that a sleep has returned while the sleep still waits, and the engine
         then skips it. If such a run differs, it is repeated `by_pass`: each pass gets only its own
@@ -556,7 +574,7 @@ class Crashes[T]:
         self.faults += [f"{self._when(at, early)} {fault}" for fault in dict.fromkeys(faults)]
 
     def _ends_timer_at(self, index: int) -> bool:
-        """Returns whether a record ends an asyncio timer, which the order then fires unasked."""
+        """Returns whether a record is an order record that makes an asyncio timer fire."""
         if index >= len(self.keys) or not is_order(self.keys[index]):
             return False
         return changes_timers(self._records[self.keys[index]])
@@ -574,7 +592,9 @@ class Crashes[T]:
         effects: RepeatedEffects,
     ) -> list[str]:
         if early and self._found_other_messages(records):
-            return []  # it may rightly do something else then: nobody can tell whether it is wrong
+            # With other messages the workflow may rightly act differently, so this run cannot be
+            # judged.
+            return []
         faults: list[str] = []
         if ending != self.ending:
             faults.append(
@@ -582,7 +602,7 @@ class Crashes[T]:
             )
         events = Reader({**self._records, **records}).events() if early else ()
         deadlines = (one.key for one in events if one.what == "deadline" and one.call in early)
-        others = {*early, *deadlines}  # records that no body wrote
+        others = {*early, *deadlines}  # records that the workflow function did not write
         losers = self._effects.losers | effects.losers
         unjudged = losers | self._effects.inner
         others |= {key for key in (*records, *self._records) if keys.call_of(key) in unjudged}
@@ -615,9 +635,9 @@ class Crashes[T]:
         )
 
     async def _let_end(self) -> None:
-        """Lets those effects end that the body did not wait for.
+        """Runs to their end the step functions that the workflow did not wait for.
 
-        Their results might have been recorded just before the crash.
+        Their results might have been recorded just before a crash.
         """
         for key, made in self._effects.attempts.items():
             effect = made[-1].effect
@@ -625,15 +645,16 @@ class Crashes[T]:
                 try:
                     async with asyncio.timeout(_LATE_EFFECT):
                         self._late[key] = await effect()
-                except Exception, asyncio.CancelledError:  # then it has no result
+                except Exception, asyncio.CancelledError:  # the step has no late result
                     pass
 
     def _could_be_there(self, at: int) -> dict[str, object]:
-        """Returns what else could be recorded by then: answers, and results of begun effects."""
+        """Returns what could arrive in a crash after `at` records: answers and step results."""
         answers = dict(
             answer_for(key, value, self._records)
             for key, value in self._answers_ahead().items()
-            if keys.CHILD + key not in self.keys[at:]  # a child does not end before it is started
+            # A child cannot end before it has been started.
+            if keys.CHILD + key not in self.keys[at:]
         )
         begun = {
             key: value
@@ -648,7 +669,7 @@ def _calls_in(records: Sequence[str]) -> set[str]:
 
 
 def _of_keys(found: Sequence[str], expected: Sequence[str]) -> str:
-    """Says where two sequences of keys part."""
+    """Describes the first difference between two sequences of record keys."""
     for number, pair in enumerate(zip_longest(found, expected), 1):
         if pair[0] != pair[1]:
             one, other = (repr(key) if key is not None else "not there" for key in pair)

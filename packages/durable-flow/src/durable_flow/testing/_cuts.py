@@ -1,4 +1,4 @@
-"""Where a history can be cut to stand for a crash, and what remains of it."""
+"""Where a history can be cut to simulate a crash, and which records then remain."""
 
 from collections.abc import Mapping
 
@@ -42,9 +42,9 @@ def without_lost_attempts(records: Mapping[str, object]) -> list[tuple[str, obje
 
 
 def names_before(records: Mapping[str, object], cut: int) -> list[str]:
-    """Returns the first keys, with the call's name for each that a replay has to ask for.
+    """Returns the first `cut` record keys, each as its call's name if a replay must make that call.
 
-    A replay need not ask for a call that has only a failure, an attempt or a timeout.
+    A replay need not make a call that has only a failure, an attempt or a timeout.
     """
     reader = Reader(records)
     names: list[str] = []

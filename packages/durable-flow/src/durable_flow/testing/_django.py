@@ -1,4 +1,4 @@
-"""What `durable_flow.django.testing` tells the tools, which have to work without Django."""
+"""What `durable_flow.django.testing` passes to the test tools, which must not import Django."""
 
 from concurrent.futures import Executor
 

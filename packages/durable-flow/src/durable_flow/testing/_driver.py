@@ -56,7 +56,7 @@ class Messages:
 
 @dataclass(frozen=True, slots=True)
 class Raised:
-    """The body ended by raising. Two are equal when type and text of the errors are."""
+    """The workflow function has raised. Two are equal if their errors' type and text are."""
 
     error: BaseException
 
@@ -106,21 +106,21 @@ def answer_for(key: str, value: object, records: Mapping[str, object]) -> tuple[
 
 
 class Driver[T]:
-    """Drives one workflow.
+    """Runs one workflow pass by pass, and answers its waits from `answers`.
 
-    `delivered` says for which keys messages came, and how many records there were then. `together`
-    are the numbers of records after which no crash can come, because they were written at once with
-    the next one. `expected` are the keys for which messages came without a crash: those are
-    delivered first, so that every run finds the same ones.
-
-    With `is_late` the next deadline passes before each answer comes; `delayed` says for which keys
-    that has happened, and how many records there were then. With `is_varied` the workflow is on a
-    path for which `answers` was not made: it may get stuck. With `cancels_before_retry` it is
-    cancelled after the pass in which a step has met an `Outage`.
-
-    `pass_ends` says how many records there were after each pass. `order_to_give` has the order
-    records to store before each of the next passes. `unused` learns of all waits, and with
-    `is_first` of those that get no answer.
+    Attributes:
+        delivered: The keys whose messages were sent, each with the record count at that time.
+        together: Record counts at which no crash can come, because the next record was written at
+            the same time.
+        expected: The keys whose messages were sent in the run without a crash. Those are delivered
+            first, so that every run finds the same ones.
+        is_late: Whether the next deadline passes before each answer comes.
+        delayed: The keys for which that has happened, each with the record count at that time.
+        is_varied: Whether this is a path for which `answers` was not made, so it may get stuck.
+        cancels_before_retry: Whether to cancel after the pass in which a step raises `Outage`.
+        pass_ends: The record count after each pass.
+        order_to_give: The order records to store before each of the next passes.
+        unused: Is notified of all waits and, with `is_first`, of those that get no answer.
     """
 
     def __init__(
@@ -147,7 +147,7 @@ class Driver[T]:
         self.order_to_give: list[list[object]] = []
         self.unused = UnusedAnswers(workflow, ())
         self.is_first = False
-        self._has_sent = False  # during the latest pass
+        self._has_sent = False  # whether an answer was sent during the latest pass
 
     def __repr__(self) -> str:
         return f"<Driver of {self.workflow!r}, {self.records} records>"
@@ -158,12 +158,12 @@ class Driver[T]:
         return len(self.durable.memory.see(self.workflow).ledger.records)
 
     async def cancel(self) -> None:
-        """Cancels the workflow, and lets so much time go by that a running pass notices it."""
+        """Cancels the workflow, and advances the clock until a running pass notices that."""
         await self.durable.checkpointer.supply(self.workflow, CANCEL, CANCEL_REASON)
         self.clock.advance(ALIVE / 10)
 
     async def send_now(self, key: str, called: Mapping[str, object]) -> bool:
-        """Sends an answer during a pass, and never again. Returns whether it can come by now.
+        """Sends an answer once, during a pass. Returns `False` if it cannot be sent now.
 
         `called` are the records of a whole run, which say what kind of call the key belongs to.
         """
@@ -175,11 +175,11 @@ class Driver[T]:
                 return False
             for message in value.values:
                 await checkpointer.append(self.workflow, message)
-            self.unused.note_use([key])  # any read finds them
+            self.unused.note_use([key])  # any read of the inbox finds these messages
         elif _is_end(key, records):
             await checkpointer.supply(self.workflow, *answer_for(key, value, records))
         elif _is_end(key, called) or isinstance(value, Finished | Failed):
-            return False  # the call has not been made
+            return False  # the workflow has not yet made the call that this answer ends
         else:
             await signal(self.durable, self.workflow, key, value)
         del self._answers[key]
@@ -189,7 +189,7 @@ class Driver[T]:
         return True
 
     async def _cancel_before_retry(self) -> bool:
-        """Cancels the workflow if this is the moment, and returns whether it is."""
+        """Cancels the workflow once, after a step has raised `Outage`. Returns whether it did."""
         if not self.cancels_before_retry or Outage not in self._effects.raised:
             return False
         self.cancels_before_retry = False
@@ -226,7 +226,9 @@ class Driver[T]:
                     self._body,
                     self._interceptor,
                     budget=_LONG,
-                    alive=ALIVE,  # also how long it waits for a branch outside the run
+                    # This also limits how long the pass waits for a branch that is blocked outside
+                    # the run's calls.
+                    alive=ALIVE,
                 )
             except (Exception, Cancelled) as error:
                 if self._will_retry(error):
@@ -289,7 +291,7 @@ class Driver[T]:
         return self.records > before or isinstance(outcome, Sleeping)
 
     def _refuse_endless_undo(self, records: Mapping[str, object]) -> None:
-        """Ends the whole test, on whichever path: a saga would retry its undo forever."""
+        """Fails the whole test if a saga's undo keeps failing: it would be retried forever."""
         if FIRST_DECISION not in records:
             return
         for step in self._effects.asked:
@@ -312,7 +314,8 @@ class Driver[T]:
             got = (Recorded(records[one], False) for one in ended_waits(records, key))
             if not any(first_by_value(self.durable, value, one).first for one in got):
                 self._answers[name] = value
-                self.delayed.setdefault(name, self.records)  # it is late already
+                # the answer is late already, so do not delay it again
+                self.delayed.setdefault(name, self.records)
 
     async def _deliver(self, listening: tuple[str, ...]) -> None:
         due = {

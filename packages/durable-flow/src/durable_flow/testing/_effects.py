@@ -14,12 +14,13 @@ from durable_flow.runtime.history.reader import Reader
 
 
 class Branch:
-    """One task of a body, and the branch that started it."""
+    """One asyncio task of a workflow function, and the branch that started it."""
 
     __slots__ = ("_task", "above")
 
     def __init__(self, task: asyncio.Task[object] | None, above: Branch | None) -> None:
-        # weak, as a task leads to the body's events and locks
+        # A weak reference. The task refers to the workflow's events and locks, which the engine
+        # would otherwise take for shared with other code.
         self._task = None if task is None else ref(task)
         self.above = above
 
@@ -37,10 +38,10 @@ class Branch:
 
 @dataclass(slots=True, eq=False)
 class Attempt:
-    """One call of an effect: its pass, its result, and the record counts at start and end.
+    """One call of a step function: its pass, its result, and the record counts at start and end.
 
-    `passed_over` is that number when the body, after the effect had failed, went on with another
-    name instead.
+    `passed_over` is the record count at which the workflow, after this attempt had failed,
+    continued with another call.
     """
 
     key: str
@@ -55,31 +56,33 @@ class Attempt:
     passed_over: int | None = None
 
     def was_passed_over(self, records: int) -> bool:
-        """Returns whether, at so many records, the body had written a record after the failure."""
+        """Returns whether the workflow had continued past this failure within `records` records."""
         return self.passed_over is not None and self.passed_over < records
 
 
 class Effects:
-    """Sees the names that a body asks for, and decides what becomes of its effects."""
+    """Sees each call that a workflow makes, and decides whether its step function really runs."""
 
     def __init__(self) -> None:
-        self.asked: dict[str, None] = {}  # in the latest pass
+        self.asked: dict[str, None] = {}  # the names of the calls in the latest pass
         self.is_concurrent = False
-        # calls that the body has cancelled: it is chance how much they had recorded by then
+        # Calls that the workflow has cancelled. How much they had recorded by then is a matter of
+        # chance.
         self.losers: set[str] = set()
-        # calls that a step function has made: they are part of it, and vanish where it is not run
+        # Calls made inside a step function. They are missing from any run in which that does not
+        # run.
         self.inner: set[str] = set()
         self._root: Branch | None = None
-        self.raised: list[type[BaseException]] = []  # by effects, in the latest pass
-        self.returned: list[str] = []  # the steps whose effects have returned, in all passes
+        self.raised: list[type[BaseException]] = []  # what step functions raised in the latest pass
+        self.returned: list[str] = []  # the steps whose functions have returned, in all passes
 
     def begin_pass(self) -> None:
-        """A pass begins."""
+        """Forgets the calls and errors of the previous pass."""
         self.asked, self._root = {}, None
         self.raised.clear()
 
     def ask(self, key: str, branch: Branch) -> None:
-        """The body asks for a name."""
+        """Notes that a branch of the workflow makes the call `key`."""
         self._root = self._root or branch
         self.is_concurrent = self.is_concurrent or branch is not self._root
         self.asked[key] = None
@@ -89,16 +92,16 @@ class Effects:
         return True
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
-        """Runs the effect of a step, or pretends to."""
+        """Runs a step function, or returns a known result in its place."""
         raise NotImplementedError
 
     def apply(self, key: str, effect: MemoryEffect, data: dict[str, object]) -> object:
-        """Applies an effect of the store, or pretends to."""
+        """Applies the effect of a `run.transact`, or returns a known result in its place."""
         raise NotImplementedError
 
 
 class RealEffects(Effects):
-    """Runs the effects, and remembers what each call gave.
+    """Really runs the step functions, and remembers the outcome of each attempt.
 
     `count` returns how many records there are.
     """
@@ -107,7 +110,7 @@ class RealEffects(Effects):
         super().__init__()
         self.count: Callable[[], int] = lambda: 0
         self.attempts: dict[str, list[Attempt]] = {}
-        self.ended: dict[str, int] = {}  # the order in which effects first gave a value or raised
+        self.ended: dict[str, int] = {}  # the order in which steps first returned or raised
         self.ran_again: dict[str, None] = {}
         self._passes = 0
         self._branches: dict[str, Branch] = {}
@@ -118,7 +121,7 @@ class RealEffects(Effects):
         )
 
     def given_up(self, records: int) -> set[str]:
-        """Returns the steps from whose `GiveUp` the body had gone on, at so many records."""
+        """Returns the steps whose `GiveUp` the workflow had caught within `records` records."""
         return {
             key
             for key, made in self.attempts.items()
@@ -127,18 +130,18 @@ class RealEffects(Effects):
         }
 
     def learn_from(self, other: RealEffects) -> None:
-        """Adopts the results of those effects of another run that have none here."""
+        """Adopts another run's results for the steps that have none in this run."""
         for key, made in other.attempts.items():
             if made[-1].kind != "unfinished":
                 self.attempts.setdefault(key, made)
 
     def begin_pass(self) -> None:
-        """A pass begins."""
+        """Counts a new pass, and forgets the calls of the previous one."""
         super().begin_pass()
         self._passes += 1
 
     def ask(self, key: str, branch: Branch) -> None:
-        """Notes a call: what failed before in its branch, unrecorded, is passed over."""
+        """Notes a call, and marks earlier failed attempts in its branch as `passed_over`."""
         super().ask(key, branch)
         self._branches[key] = branch
         for attempt in (made[-1] for made in self.attempts.values()):
@@ -156,13 +159,13 @@ class RealEffects(Effects):
                 attempt.passed_over = self.count()
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
-        """Runs the effect of a step."""
+        """Runs a step function, and notes its outcome."""
         with self._attempt(key, effect) as attempt:
             attempt.value = await effect()
         return attempt.value
 
     def apply(self, key: str, effect: MemoryEffect, data: dict[str, object]) -> object:
-        """Applies an effect of the store."""
+        """Applies the effect of a `run.transact`, and notes its outcome."""
         with self._attempt(key, None) as attempt:
             attempt.value = effect(data)
         return attempt.value
@@ -187,7 +190,8 @@ class RealEffects(Effects):
                 raise kept
             yield attempt
             attempt.kind = "value"
-            # it refers to the body's events and locks, which the engine would take for shared
+            # Drop the function. It refers to the workflow's events and locks, which the engine
+            # would otherwise take for shared with other code.
             attempt.effect = None
         except asyncio.CancelledError:
             raise
@@ -201,14 +205,14 @@ class RealEffects(Effects):
 
 
 class KnownEffects(RealEffects):
-    """Runs only those effects that did not run before; the others return their earlier results."""
+    """Runs only the steps that did not run `before`. The others return their earlier results."""
 
     def __init__(self, before: RealEffects) -> None:
         super().__init__()
         self._before = before
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
-        """Runs the effect of a step, or returns its earlier result."""
+        """Runs a step function, or returns its earlier result."""
         return await super().run(key, partial(self._result, key, effect))
 
     async def _result(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
@@ -216,7 +220,7 @@ class KnownEffects(RealEffects):
         return await effect() if made is None or made[-1].kind == "unfinished" else _given(made[-1])
 
     def apply(self, key: str, effect: MemoryEffect, data: dict[str, object]) -> object:
-        """Applies an effect of the store, or returns its earlier result."""
+        """Applies the effect of a `run.transact`, or returns its earlier result."""
         return super().apply(key, partial(self._applied, key, effect), data)
 
     def _applied(self, key: str, effect: MemoryEffect, data: dict[str, object]) -> object:
@@ -240,7 +244,7 @@ def _given(attempt: Attempt) -> object:
 
 
 class RepeatedEffects(Effects):
-    """Runs no effect after a crash: each call returns its result from the run without a crash."""
+    """For a run after a crash: no step function runs, and each returns its original result."""
 
     def __init__(self, real: RealEffects, crashed_at: int, records: Mapping[str, object]) -> None:
         super().__init__()
@@ -254,19 +258,21 @@ class RepeatedEffects(Effects):
         self._calls: dict[str, int] = {}
 
     def may_run(self, key: str) -> bool:
-        """As without the crash."""
+        """Returns whether the step could run in the run without a crash."""
         return self._real.may_run(key)
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
-        """Returns what the step's effect gave."""
-        # it is chance whether the loser of a race had begun
+        """Returns or raises what the step function did in the run without a crash."""
+        # A step that lost a race may never have begun in the first run. That is chance, and no
+        # fault.
         has_lost = key in self._real.losers and key not in self._real.attempts
         if has_lost or (attempt := self._next(key)).kind == "unfinished":
-            return await asyncio.Future[object]()  # until somebody cancels it, as then
+            # Wait forever, until the workflow cancels the step as it did in the first run.
+            return await asyncio.Future[object]()
         return _given(attempt)
 
     def apply(self, key: str, effect: MemoryEffect, data: dict[str, object]) -> object:
-        """Returns what the store's effect gave."""
+        """Returns or raises what the transaction did in the run without a crash."""
         return _given(self._next(key))
 
     def _next(self, key: str) -> Attempt:
@@ -289,7 +295,7 @@ class RepeatedEffects(Effects):
 
 
 def failure_not_kept(key: str) -> str:
-    """Describes the fault of an unrecorded failure that decides what the body does."""
+    """Describes the fault of a workflow that catches a step's failure which is not recorded."""
     return (
         f"step {key!r} failed, the workflow caught the exception and continued, and on a later "
         f"pass the step ran again: declare what it raises, step({key!r}, …, failures=(…,)), or "

@@ -12,8 +12,8 @@ from typing import Final
 from durable_core.frozen import contextmanager
 from durable_flow.testing._patches import shared
 
-# How far the clock is off, and a seed: the first random numbers after one are small, and after the
-# other large.
+# Pairs of a clock shift and a random seed. The first random numbers after one seed are small, and
+# after the other large, so that a threshold decides differently.
 FAKES: Final = (
     (real.timedelta(days=400, hours=8), 8916),
     (real.timedelta(days=801, hours=16), 12024),
@@ -21,8 +21,9 @@ FAKES: Final = (
 
 # Only the resumed run sees the shift. The steps of another test may be running beside it.
 _shift: ContextVar[real.timedelta] = ContextVar("durable_clock_shift", default=real.timedelta(0))
-# The `id` of the variables of the one module whose clocks it sees shifted. Another test may fake
-# others. A reference would lead the engine's search for shared objects through the whole module.
+# The `id` of the globals of the one module whose clocks this context sees shifted. A concurrent
+# test may fake other modules. It is not a reference, which would lead the engine's search for
+# shared objects through the whole module.
 _shifted_names: ContextVar[int] = ContextVar("durable_shifted_names", default=0)
 
 type _Shift = Callable[[], real.timedelta]
@@ -30,10 +31,11 @@ type _Shift = Callable[[], real.timedelta]
 
 @contextmanager
 def fake_clock(body: Callable[..., object], number: int) -> Generator[None]:
-    """Shifts `time.time` and the datetime of the body's module, and seeds `random`.
+    """Shifts `time.time`, and `datetime` in the workflow function's module, and seeds `random`.
 
-    For a decorated body, such as a `@workflow`, that is the decorator's module. To shift its own
-    would fail tests that pass, so `Crashes.warn_of_clocks` does that in further runs.
+    For a decorated function, such as a `@workflow`, that is the decorator's module. A shift in the
+    function's own module can fail a correct workflow, so `Crashes.warn_of_clocks` does that in
+    further runs, and only warns.
 
     The last of several concurrent blocks puts everything back.
     """
@@ -76,7 +78,7 @@ def _nanoseconds(shift: real.timedelta) -> int:
 
 @contextmanager
 def _faking_time() -> Generator[None]:
-    """Replaces the clocks of `time`, and keeps the state of `random`."""
+    """Replaces the clocks of `time` during a block, and restores them and `random` afterwards."""
     names = time.__dict__
     seconds = _ShiftedClock(names["time"], real.timedelta.total_seconds)
     nanoseconds = _ShiftedClock(names["time_ns"], _nanoseconds)
@@ -115,7 +117,7 @@ def _faking_globals(names: dict[str, object]) -> Generator[None]:
 
 
 def globals_of(body: Callable[..., object]) -> dict[str, object]:
-    """Returns the variables of the module that the body is from."""
+    """Returns the globals of the module that defines a function, method or callable object."""
     function: object = body
     while not isinstance(function, FunctionType):
         if isinstance(function, functools.partial):

@@ -25,8 +25,9 @@ add_runner(__name__)
 class EffectsInterceptor(StepInterceptor[MemoryEffect]):
     """Lets `effects` decide what the steps of a pass do."""
 
-    sleeps_by_clock = True  # after a crash it has the whole order, so that races end as they did
-    records_caught_exceptions = False  # so that they are reported
+    # After a crash, the run gets the whole recorded order, so that races end as they did.
+    sleeps_by_clock = True
+    records_caught_exceptions = False  # so that the test can report them as faults
     records_as_worker = True
     answers_for_others = True
 
@@ -53,15 +54,18 @@ class EffectsInterceptor(StepInterceptor[MemoryEffect]):
         self._effects.losers.update(keys)
 
     def on_asyncio_warning(self, message: str) -> None:
-        """Keeps it for the end of the test, since a passing test shows no log."""
+        """Keeps a warning for the end of the test, since a passing test shows no log."""
         self._warnings.add(message)
 
     def on_listen(self, poll: Callable[[], None]) -> None:
-        """Keeps it weakly: it leads to the body's events, which would be taken for shared."""
+        """Keeps the pass's poll function, by a weak reference.
+
+        It refers to the workflow's events, which the engine would otherwise take for shared.
+        """
         self._poll = WeakMethod(poll)
 
     def poll(self) -> None:
-        """Has the pass look at the store now, if a branch waits."""
+        """Makes the pass check the store for signals now, if a branch waits."""
         if self._poll is not None and (poll := self._poll()) is not None:
             poll()
 
@@ -70,12 +74,12 @@ class EffectsInterceptor(StepInterceptor[MemoryEffect]):
         return self._effects.may_run(key)
 
     async def run_effect(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
-        """Has `effects` run the effect of a step, or pretend to."""
+        """Lets `effects` run a step function, or return a known result."""
         with _in_step(), _noting_end(self._effects, key):
             return await self._effects.run(key, effect)
 
     def wrap_transaction(self, key: str, effect: MemoryEffect) -> MemoryEffect:
-        """Has `effects` apply the effect of a transaction, or pretend to."""
+        """Lets `effects` apply a transaction, or return a known result."""
         return InterceptedTransaction(self._effects, key, effect)
 
 
@@ -107,13 +111,17 @@ class InterceptedTransaction:
 
 @contextmanager
 def _in_step() -> Generator[None]:
-    """Uses no token, because a coroutine that is thrown away may be closed in another context."""
+    """Sets `_is_in_step` during a block.
+
+    It does not reset by token, because a discarded coroutine may be closed in another context.
+    """
     before = _is_in_step.get()
     _is_in_step.set(True)
     try:
         yield
     finally:
-        _is_in_step.set(before)  # the start of a child runs in the workflow's task
+        # Restore the value, because the step that starts a child runs in the workflow's own task.
+        _is_in_step.set(before)
 
 
 @contextmanager
@@ -130,14 +138,14 @@ def _noting_end(effects: Effects, key: str) -> Generator[None]:
 def in_root_branch[T](
     body: Callable[[Run[MemoryEffect]], Awaitable[T]],
 ) -> Callable[[Run[MemoryEffect]], Awaitable[T]]:
-    """Returns the body, with its task as the branch above every task that it starts."""
+    """Wraps a workflow function, so that its task is the root `Branch` of all that it starts."""
 
     async def called(run: Run[MemoryEffect]) -> T:
         _branch.set(Branch(asyncio.current_task(), None))
         enter_workflow()
         return await body(run)
 
-    vars(called)["__wrapped__"] = body  # for its return annotation
+    vars(called)["__wrapped__"] = body  # so that its return annotation can still be found
     return called
 
 

@@ -40,8 +40,9 @@ async def intercepted_pass[E, T](
     budget: timedelta,
     alive: timedelta,
 ) -> Outcome[T]:
-    """Is `one_pass`, with an interceptor for its steps."""
-    # A durable has a checkpointer, and a checkpointer has none: that is how the two are told apart.
+    """Like `one_pass`, with an interceptor for its steps."""
+    # `store` is a `Durable` if it has a `checkpointer`, and otherwise it is a `Checkpointer`
+    # itself.
     durable = cast("Durable[E]", store) if hasattr(store, "checkpointer") else None
     checkpointer = cast("Checkpointer[E]", store) if durable is None else durable.checkpointer
     holder = await checkpointer.claim(workflow, budget, alive)

@@ -24,7 +24,10 @@ def next_order_key(records: Mapping[str, object]) -> str:
 
 
 def _precedes_gap(order: object) -> bool:
-    """Returns whether an order record is one that keeps the workers of 0.16 out."""
+    """Returns whether an order record names an engine, after which one key number is skipped.
+
+    That gap in the numbers keeps the workers of 0.16 from running the workflow.
+    """
     match order:
         case {"order": [{"engine": int()}]}:
             return True
@@ -34,7 +37,8 @@ def _precedes_gap(order: object) -> bool:
 
 def _skips_event(order: object) -> bool:
     """Returns whether an order record removes an event of an earlier one."""
-    changes = cast("Mapping[str, Sequence[object]]", order)["order"]  # as the engine writes it
+    # The engine stores each order record in this form.
+    changes = cast("Mapping[str, Sequence[object]]", order)["order"]
     return any(isinstance(change, Mapping) and "skip" in change for change in changes)
 
 

@@ -26,7 +26,7 @@ type RealStore = StoreUrl | Durable[Never]
 
 _LONG = timedelta(days=1)
 
-allow_io_below(__name__)  # it is the test that has asked for the real store
+allow_io_below(__name__)  # I/O on the real store is allowed, since the test has asked for it
 
 
 @asynccontextmanager
@@ -42,17 +42,19 @@ async def stores_for[Encoded](
         if not hasattr(given, "checkpointer"):
             opening = durable_core.open(cast("StoreUrl", real), codec=codec)
             real = await stack.enter_async_context(opening)
-        real = cast("Durable[Never]", real)  # by that attribute
+        # a store that was open already, or has just been opened
+        real = cast("Durable[Never]", real)
         workflow = f"crash_everywhere/{uuid.uuid4()}"
         holder = await real.checkpointer.claim(workflow, _LONG, _LONG)
-        assert holder is not None  # nobody else knows the id
+        assert holder is not None  # the id is new, so nobody else has claimed it
         stack.push_async_callback(real.delete, workflow)
-        scratch = _Scratch(cast("Durable[object]", real), holder)  # it gets the body's effects
+        # The real store gets the workflow's effects, whatever their type.
+        scratch = _Scratch(cast("Durable[object]", real), holder)
         yield lambda clock: _ForwardingStore(scratch, clock, codec)
 
 
 class _Scratch:
-    """The workflow on the real store. Each effect has a key of its own there."""
+    """The scratch workflow on the real store. Each effect has a key of its own there."""
 
     def __init__(self, store: Durable[object], holder: Pass) -> None:
         self.store = store
@@ -85,7 +87,8 @@ class _ForwardingCheckpointer(MemoryCheckpointer):
     scratch: _Scratch
 
     async def transact(self, holder: Pass, key: str, effect: MemoryEffect, /) -> object:
-        assert isinstance(effect, InterceptedTransaction)  # a crash test intercepts every one
+        # A crash test wraps the effect of every `run.transact`.
+        assert isinstance(effect, InterceptedTransaction)
         value = await effect.effects.run(key, partial(self.scratch.transact, key, effect.original))
         effect.effects.returned.append(key)
         return await super().transact(holder, key, lambda _data: value)

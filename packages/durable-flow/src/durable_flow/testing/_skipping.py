@@ -114,7 +114,7 @@ def _check_until(store: MemoryDurable, until: object, listed: Sequence[Listed]) 
 
 
 async def list_queued(store: MemoryDurable) -> Sequence[Listed]:
-    """Unlike `workflows`, this listing has the due times of other queues."""
+    """Lists the unfinished workflows. Unlike `workflows`, it has other queues' due times."""
     return await store.workflows_by_name(limit=sys.maxsize)
 
 
@@ -133,7 +133,10 @@ def for_worker(functions: Functions) -> Mapping[str, _Function] | Sequence[_Func
 
 
 async def _settle(store: MemoryDurable, functions: Functions) -> None:
-    """Also takes work that becomes due during a step, such as the `cancel` that is to stop it."""
+    """Runs workers until no queue has work.
+
+    It also takes work that becomes due during a step, such as the `cancel` that is to stop it.
+    """
     loop = asyncio.get_running_loop()
     deadline = loop.time() + _PATIENCE
     workers: set[asyncio.Task[None]] = set()
@@ -163,7 +166,10 @@ async def queues_with_work(store: MemoryDurable) -> list[str]:
 
 
 async def list_timers(store: MemoryDurable, at_start: Sequence[Listed]) -> list[datetime | None]:
-    """A poll from before this call counts too: the test may have added the missing function."""
+    """Returns the times at which workflows are due, without their polls.
+
+    A poll that was planned before `at_start` counts: the test may have added the missing function.
+    """
     due_at_start = {one.workflow: one.due for one in at_start}
     timers: list[datetime | None] = []
     for one in await list_queued(store):
@@ -190,7 +196,8 @@ async def _without_polls(store: MemoryDurable, one: Listed) -> list[datetime | N
     if not is_poll:
         return [one.due]
     records = await store.checkpointer.load(one.workflow)
-    if start_note(records).deadline is not None:  # which is no wait, so the polls lead to it
+    # A `deadline=` is not listed as a wait, so only the polls move the clock towards it.
+    if start_note(records).deadline is not None:
         return [one.due]
     return [
         awaited.until if (awaited := awaited_by(records, wait.key)) else wait.due for wait in waits

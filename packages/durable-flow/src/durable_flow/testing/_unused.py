@@ -5,7 +5,8 @@ from collections.abc import Iterable
 from durable_core.engines.records import signal_of
 from durable_flow.testing._warnings import warn
 
-_PATIENT_TIMEOUTS = 100  # a loop that reminds until it is answered would never end
+# Warn after this many timeouts already: a loop that reminds until it is answered would never end.
+_PATIENT_TIMEOUTS = 100
 _MOST_NAMES = 5
 
 

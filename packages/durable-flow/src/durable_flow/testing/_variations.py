@@ -7,12 +7,12 @@ from enum import Enum
 from durable_conformance.memory import MemoryEffect
 from durable_flow.testing._effects import Branch, Effects, KnownEffects, RealEffects
 
-_TURNS = 5  # of the event loop, between two effects that are to end one after the other
+_TURNS = 5  # event loop iterations between two steps that are to end one after the other
 _MOST_TURNS = 150
 
 
 class Variation(Enum):
-    """The value says what is different, for a message."""
+    """How a run differs from the first one. The value is the phrase for messages."""
 
     LATE_ANSWERS = "with each answer after the next deadline"
     EARLY_ANSWERS = "with all answers there from the start"
@@ -24,12 +24,12 @@ class Variation(Enum):
 
 
 class VariedEffects(KnownEffects):
-    """The effects on another path.
+    """The step results for a run with other timing.
 
-    `late` are the results of those that the first run did not wait for.
+    `late` are the results of the steps that the first run did not wait for.
 
-    One that has never run does so only with `explores`: the test that calls `crash_everywhere` may
-    count what effects did.
+    A step that has never run does so only with `explores`, because the test that calls
+    `crash_everywhere` may count what its steps did.
     """
 
     def __init__(
@@ -39,7 +39,7 @@ class VariedEffects(KnownEffects):
         self._late, self._is_reversed, self._explores = late, is_reversed, explores
 
     def may_run(self, key: str) -> bool:
-        """Returns whether the effect has a known result, or may be run to get one."""
+        """Returns whether the step has a known result, or may be run to get one."""
         made = self._before.attempts.get(key)
         return (
             self._explores
@@ -54,7 +54,10 @@ class VariedEffects(KnownEffects):
         return self._late[key] if key in self._late else await super()._result(key, effect)
 
     def _overtaken_by(self, key: str) -> int:
-        """Returns how many effects end first: those recorded later that had begun by then."""
+        """Returns how many steps must end before this one, to reverse the order.
+
+        Those are the steps that ended later in the first run, and had begun when this one ended.
+        """
         ended = self._before.ended
         if key not in ended:
             return 0
@@ -68,10 +71,7 @@ class VariedEffects(KnownEffects):
 
 
 class CancellingEffects(KnownEffects):
-    """The workflow is cancelled while one step runs for the first time, which then ends as usual.
-
-    `cancel` does that.
-    """
+    """Calls `cancel` during the first attempt of one step, which then ends as usual."""
 
     def __init__(self, before: RealEffects, step: str) -> None:
         super().__init__(before)
@@ -97,7 +97,7 @@ class OutageEffects(KnownEffects):
         self._step: str | None = step
 
     def ask(self, key: str, branch: Branch) -> None:
-        """Notes a call. It passes over no failure, as the engine records those in such a run."""
+        """Notes a call. No failure counts as `passed_over`: in this run the engine records them."""
         Effects.ask(self, key, branch)
 
     async def _result(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:

@@ -10,5 +10,5 @@ def warn(message: str) -> None:
     warning = UserWarning(message)
     try:
         warnings.warn(warning, stacklevel=_CALLER)
-    except UserWarning:  # warnings are errors
+    except UserWarning:  # a filter has turned warnings into errors
         warnings.showwarning(warning, UserWarning, __file__, 0)

@@ -12,7 +12,10 @@ from durable_flow.testing._driver import Messages
 def as_written[Encoded](
     value: object, answers: Mapping[str, object], codec: CheckpointCodec[Encoded] | None
 ) -> tuple[object, Mapping[str, object]]:
-    """Returns both with sets, bytes, paths and keys in their stored form. [RUN-VALUE-DECLARED]"""
+    """Returns the input and the answers in their stored form. [RUN-VALUE-DECLARED]
+
+    That converts sets, bytes, paths and the keys of dicts.
+    """
     store = MemoryDurable(codec=codec)
 
     def convert(answer: object) -> object:

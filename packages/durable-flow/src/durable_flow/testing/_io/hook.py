@@ -25,7 +25,8 @@ from durable_flow.testing._patches import shared
 
 type Function = Callable[..., object]
 
-# These hand their first argument to a thread, which may be older than the hook.
+# Methods that run their first argument in a thread. They are wrapped, because that thread may have
+# started before the hook was set.
 _POOLS = (
     ("concurrent.futures.thread", "ThreadPoolExecutor", "submit"),
     ("anyio._backends._asyncio", "AsyncIOBackend", "run_sync_in_worker_thread"),
@@ -39,7 +40,8 @@ _BUILTIN_NAMES = kinds.BUILTIN_NAMES | {"setprofile", "enable"}
 
 _of_task: ContextVar[Origin | None] = ContextVar("durable_io_origin", default=None)
 _creating_task: dict[FrameType, Token[Origin | None]] = {}
-# Not in the context: `to_thread` copies that before it submits, and a plain thread has none.
+# Not a context variable: `to_thread` copies the context before it submits, and a plain thread
+# inherits none.
 _of_thread: WeakKeyDictionary[threading.Thread, Origin] = WeakKeyDictionary()
 
 add_runner(__name__)
@@ -81,7 +83,7 @@ def note_store_call() -> None:
     if _current_origin():
         frame = inspect.currentframe()
         while frame is not None and module_of(frame).startswith(_OWN_PACKAGES):
-            frame = frame.f_back  # the memory store is exempt
+            frame = frame.f_back  # skip the memory store's frames, which would exempt the call
         _note(frame, kinds.Kind.DATABASE, None)
 
 
@@ -128,7 +130,7 @@ def _hooking_this_thread() -> Generator[None]:
 
 
 def _imported_pools() -> Iterator[tuple[type, str]]:
-    """Yields each class with the name of its method."""
+    """Yields each class of `_POOLS` that is imported, with the name of its method to wrap."""
     for module, class_name, method in _POOLS:
         if pool := getattr(sys.modules.get(module), class_name, None):
             yield pool, method
@@ -152,19 +154,20 @@ def _hooking_other_threads() -> Generator[None]:
 
 
 def _carrying_origin(method: Function) -> object:
-    """Wraps a method or a class method of `_POOLS`."""
+    """Wraps a method of `_POOLS`, so that the submitted work is traced to the workflow."""
     original = getattr(method, "__func__", method)
 
     def submit(pool: object, work: Function, /, *args: object, **options: object) -> object:
         origin, frame = _current_origin(), inspect.currentframe()
         if origin and frame:
             work = _working_for(origin.through(frame.f_back), work)
-        del frame  # which would refer to itself
+        del frame  # avoids a reference cycle
         return original(pool, work, *args, **options)
 
     if original is method:
         return submit
-    return cast("object", classmethod(submit))  # it only goes back into the class
+    # The result is only set as a class attribute, so its type does not matter.
+    return cast("object", classmethod(submit))
 
 
 def _working_for(origin: Origin, work: Function) -> Function:
@@ -173,7 +176,9 @@ def _working_for(origin: Origin, work: Function) -> Function:
         with _watching_this_thread(origin.watch):
             _of_thread[thread] = origin
             try:
-                _on_builtin(None, _innermost(work))  # the hook misses what compiled code calls
+                # Check a built-in function here: the hook misses it when compiled code, such as
+                # `partial`, calls it.
+                _on_builtin(None, _innermost(work))
                 return work(*args, **options)
             finally:
                 _of_thread.pop(thread, None)
@@ -184,14 +189,14 @@ def _working_for(origin: Origin, work: Function) -> Function:
 def _innermost(work: object) -> object:
     """Returns the function inside a `partial`, also inside that of `asyncio.to_thread`."""
     while isinstance(work, partial):
-        bound = cast("partial[object]", work)  # its result does not matter
+        bound = cast("partial[object]", work)  # the result type does not matter here
         is_context_run = isinstance(getattr(bound.func, "__self__", None), Context)
         work = bound.args[0] if is_context_run and bound.args else bound.func
     return work
 
 
 def _on_event(frame: FrameType, event: str, called: BuiltinFunctionType) -> None:
-    """Runs for every call and return, so it leaves early. Its errors would reach the workflow."""
+    """The profile hook. It runs for every call and return, so it must be fast, and never raise."""
     if event == "call":
         if frame.f_code.co_name in _FUNCTION_NAMES:
             _on_function(frame)
@@ -230,13 +235,13 @@ def _on_function(frame: FrameType) -> None:
 
 
 def _on_new_task(frame: FrameType) -> None:
-    """Changes the context for as long as it takes the new task to copy it."""
+    """Passes the origin on to a new task, by setting it while the task copies the context."""
     if origin := _origin_of_task():
         _creating_task[frame] = _of_task.set(origin.through(frame.f_back))
 
 
 def _on_new_thread(thread: threading.Thread, caller: FrameType | None) -> None:
-    """Follows the application's own threads. That of a library may go on to serve others."""
+    """Traces a thread that the application starts. A library's thread may later serve others."""
     origin = _current_origin()
     if origin and caller and origin.watch.is_own(caller):
         _of_thread[thread] = origin.through(caller)

@@ -21,9 +21,10 @@ class Kind(enum.Enum):
 
 
 _SENDS = {"connect", "connect_ex", "send", "sendall", "sendmsg"}
-# `print` and `csv` write unseen, so the end of the writing counts too.
+# The hook does not see the writes of `print` and `csv`, so flushing and closing count too.
 _WRITES = {"write", "writelines", "truncate", "flush", "close", "__exit__"}
-# A driver's C library sends unseen. These are the methods of PEP 249, psycopg and asyncpg.
+# The hook does not see a driver's C library send, so query methods count: those of PEP 249,
+# psycopg and asyncpg.
 _QUERIES = {
     *("execute", "executemany", "executescript", "callproc"),
     *("copy", "copy_expert", "copy_from", "stream", "fetch", "fetchrow", "fetchval"),
@@ -47,10 +48,10 @@ _FUNCTIONS = {
     # `os.mkdir` and `os.open` may change nothing, but below these they always do.
     ("tempfile", "mkdtemp"): Kind.FILE,
     ("tempfile", "mkstemp"): Kind.FILE,
-    # Our own clients hand their work to a thread.
-    ("durable_sqlite._thread", "call"): Kind.DATABASE,  # flow imports no store
+    # Our own clients hand their work to a thread. named by a string, because flow imports no store
+    ("durable_sqlite._thread", "call"): Kind.DATABASE,
     (store_thread.__name__, "submit"): Kind.DATABASE,
-    # Under uvloop, all that is below these is compiled.
+    # Under uvloop, these call only compiled code, which the hook does not see.
     ("asyncio.streams", "write"): Kind.NETWORK,
     ("asyncio.streams", "writelines"): Kind.NETWORK,
     ("asyncio.subprocess", "create_subprocess_exec"): Kind.PROCESS,
@@ -72,7 +73,8 @@ def kind_of_builtin(name: str, owner: object) -> Kind | None:
     """Returns the I/O of a compiled function of a module, or of a method of an object."""
     if isinstance(owner, ModuleType):
         return _SYSTEM_CALLS.get(name) if owner.__name__ in _SYSTEM_MODULES else None
-    if isinstance(owner, socket.socket):  # datagrams are metrics and logs
+    # UDP is allowed, since it usually carries metrics and logs.
+    if isinstance(owner, socket.socket):
         return Kind.NETWORK if name in _SENDS and owner.type == socket.SOCK_STREAM else None
     if type(owner).__module__ == "_ssl":
         return Kind.NETWORK
@@ -86,7 +88,8 @@ def _is_query(name: str, owner: object) -> bool:
 
 
 def _is_written_file(stream: io.IOBase) -> bool:
-    for console in (sys.stdout, sys.stderr):  # which a test runner redirects to files
+    # Printing is allowed, although a test runner redirects these streams to files.
+    for console in (sys.stdout, sys.stderr):
         if stream is console or stream is getattr(console, "buffer", None):
             return False
     try:

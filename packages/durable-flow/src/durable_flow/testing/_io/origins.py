@@ -13,8 +13,8 @@ from durable_flow.testing._changes import is_application
 from durable_flow.testing._io.kinds import Kind
 
 _runners = {inline.__name__}
-# All that these call is allowed. Not listed are the modules that run the application's own code:
-# the engine, loguru's `catch`, and the integrations of Sentry and OpenTelemetry.
+# Any I/O below these modules is allowed. Modules that run the application's own code are not
+# listed: the engine, loguru's `catch`, and the integrations of Sentry and OpenTelemetry.
 _exempt_modules = {
     *("logging", "structlog", "loguru._handler", "sentry_sdk.client", "opentelemetry.sdk"),
     *("importlib", "bdb", "pdb", memory.__name__),
@@ -34,7 +34,7 @@ type Lines = tuple[Line, ...]  # the workflow's own line comes first
 
 
 class Found(NamedTuple):
-    """The first I/O of some lines. A crash test has only one workflow, and leaves out its id."""
+    """The first I/O that some lines caused. A crash test leaves `workflow` empty."""
 
     kind: Kind
     workflow: str
@@ -77,7 +77,8 @@ class Watch:
         code = frame.f_code
         if _is_exempt(module_of(frame)) or code.co_name in _EXEMPT_FUNCTIONS:
             return True
-        if code.co_name in ("encode", "decode") and frame.f_back:  # a codec may ask a key service
+        # A codec that we call may do I/O, for example to get its key from a service.
+        if code.co_name in ("encode", "decode") and frame.f_back:
             return module_of(frame.f_back).startswith("durable_")
         if self.ignore and "self" in code.co_varnames:
             return self.ignores(frame.f_locals.get("self"))
@@ -93,7 +94,7 @@ class Origin:
     workflow: str = ""
 
     def of_caller(self) -> Origin | None:
-        """Returns it with the id of the calling workflow, or `None` if the caller is no such."""
+        """Returns this origin with the calling workflow's id, or `None` outside a workflow."""
         if self.watch.find_workflow is None:
             return self
         workflow = self.watch.find_workflow()
@@ -113,12 +114,12 @@ class Origin:
 
 
 def add_runner(module: str) -> None:
-    """Says that a module runs a workflow's code, so that no frame further out belongs to that."""
+    """Registers a module that calls workflow code. The search for callers stops at its frames."""
     _runners.add(module)
 
 
 def allow_io_below(module: str) -> None:
-    """Allows all that a module calls."""
+    """Allows any I/O that a module does, directly or through its calls."""
     _exempt_modules.add(module)
 
 

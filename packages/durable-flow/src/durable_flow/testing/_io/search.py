@@ -33,7 +33,7 @@ class IoSearch:
             raise cannot_watch(repr(self._workflow))
 
     def wants(self, path: Hashable) -> bool:
-        """Returns whether to watch the next run. `path` is all that tells its path from others."""
+        """Returns whether to watch the next run. `path` is a key that identifies its path."""
         return bool(self._suspected) or path not in self._covered
 
     @contextmanager
@@ -44,7 +44,8 @@ class IoSearch:
         """
         if hook.is_taken():
             raise cannot_watch(repr(self._workflow))
-        # To confirm I/O takes the whole run: the line that has started its task may excuse it.
+        # To confirm suspected I/O, watch the whole run: the line that started its task may have an
+        # ignore comment.
         watch = Watch([self._package], self._ignore, () if self._suspected else skipped)
         with hook.watching(watch):
             yield
@@ -60,7 +61,7 @@ class IoSearch:
             self._suspected = {lines: found[lines] for lines in found if self._is_news(lines)}
 
     def faults(self) -> list[str]:
-        """Returns a message for each place."""
+        """Returns a message for each line whose I/O was repeated."""
         return [describe_io("it", kind, lines) for lines, kind in self._repeated.items()]
 
     def _is_news(self, lines: Lines) -> bool:
@@ -68,7 +69,7 @@ class IoSearch:
 
 
 def describe_io(subject: str, kind: Kind, lines: Lines) -> str:
-    """Returns the message for one place."""
+    """Returns the message for I/O outside a step, with the lines that led to it."""
     shown = " > ".join(f"{line.path}:{line.number}" for line in dict.fromkeys(lines))
     return (
         f"{subject} {kind.value} outside a step, so every replay repeats it: {shown}. Move that "
@@ -77,7 +78,7 @@ def describe_io(subject: str, kind: Kind, lines: Lines) -> str:
 
 
 def cannot_watch(subject: str) -> Misconfigured:
-    """Returns the error for a hook that is taken or lost."""
+    """Returns the error for when another tool holds or has replaced the profile hook."""
     return Misconfigured(
         f"fail_on_io cannot watch {subject}, because a profiler or another tool uses "
         "`sys.setprofile`: run the test without that tool, or pass fail_on_io=False"

@@ -1,9 +1,9 @@
 """The fault `no worker`: a message or a cancellation waits in the store, and a timer passes.
 
-The workers stay away until just after the next timer, so that no timer is late. Only the answer to
-the message is, which must not upset the scenario's own timetable. So every trial notes where the
-workers could stay away, and the search tries those places at which, in that trial, the scenario
-had time to spare, and did not go on to a timer that the answer had set.
+No worker runs until just after the next timer, so that no timer is late. Only the reaction to the
+message is late, and that must not upset the scenario's own timetable. So every trial notes where
+the workers could pause. The search then tries the points at which, in that trial, the scenario had
+time to spare, and did not reach a timer that the reaction had set.
 
 With `no worker + cancel`, a cancellation follows the message instead. That needs no timer, and
 takes none of the scenario's time.
@@ -24,20 +24,20 @@ from durable_flow.testing._simulation.trial import Absence, OwnStore, Trial
 from durable_flow.testing._skipping import list_queued, list_timers, queues_with_work
 
 _JUST_AFTER = timedelta(seconds=1)
-_SLACK = timedelta(hours=1)  # which the manual tells a scenario to allow for a fault
+_SLACK = timedelta(hours=1)  # the extra time that the manual tells a scenario to allow
 _TURN = timedelta(minutes=1)  # the budget of a turn that is held back
 
 
 @dataclass(frozen=True)
 class _Rest:
-    """The store when no work is due: the application's open workflows by id, and all timers."""
+    """A snapshot of the store when no work is due: the open workflows by id, and all timers."""
 
     listed: dict[str, Listed]
     timers: set[datetime]
 
 
 class Absences:
-    """Finds the places of this fault in one trial, and lets it strike."""
+    """Finds where the fault `no worker` could be injected in one trial, and injects it."""
 
     def __init__(self, trial: Trial) -> None:
         self._trial = trial
@@ -56,7 +56,7 @@ class Absences:
         await self._cancel_while_unread()
 
     async def note_rest(self) -> None:
-        """Follows the work that was due."""
+        """After the due work has run, notes the first new timer that each message led to."""
         if not self._unanswered:
             return
         timers = await self._timers()
@@ -65,12 +65,15 @@ class Absences:
         self._unanswered.clear()
 
     async def remember(self) -> None:
-        """Precedes a time in which something may be sent."""
+        """Takes a snapshot of the store, so that messages which are sent later can be noticed."""
         listed = _open(await self._trial.list_all())
         self._rest = _Rest({one.workflow: one for one in listed}, await self._timers())
 
     async def note_arrivals(self) -> None:
-        """Notes a place if a workflow has got something since `remember`, and a timer is set."""
+        """Notes a fault point if a workflow got a record since `remember`, and a timer is set.
+
+        If the trial's plan has `no worker` there, the clock moves to just after that timer.
+        """
         trial, now = self._trial, self._trial.clock.now()
         listed = await list_queued(trial.store)
         recipients = [one.workflow for one in listed if self._has_got_news(one)]
@@ -96,9 +99,10 @@ class Absences:
 
     @asynccontextmanager
     async def timers_first(self) -> AsyncGenerator[None]:
-        """Keeps the messages waiting while the block does the other work, if the fault has struck.
+        """After `no worker`, holds back the recipients of messages while the block runs the rest.
 
-        Returning workers take both at once, and either may be quicker.
+        Real workers would take the timer's work and the message concurrently, and either may be
+        quicker.
         """
         overtaken, self._overtaken = self._overtaken, ()
         held: list[tuple[OwnStore, Turn]] = []
@@ -115,7 +119,7 @@ class Absences:
             await store.put_back(turn)
 
     async def _cancel_while_unread(self) -> None:
-        """Notes a place for each workflow that has got a message, and lets a cancel follow it."""
+        """Notes a fault point for each workflow with an unread message, and may cancel it."""
         trial, point = self._trial, Point.UNREAD
         for one in filter(self._has_got_news, await trial.list_all()):
             if keys.CANCEL in records_of(trial.store, one.workflow):
@@ -123,7 +127,8 @@ class Absences:
             if trial.reach(one.workflow, "(unread)", point.value, point=point):
                 trial.note(f"no worker reads what was sent to {one.workflow}", is_fault=True)
                 await trial.cancel_family_of(one.workflow)
-                self._overtaken = [one.workflow]  # so that its parent passes the cancel on first
+                # Hold this workflow back, so that its parent first passes the cancellation on.
+                self._overtaken = [one.workflow]
 
     def _has_got_news(self, one: Listed) -> bool:
         before = self._rest.listed.get(one.workflow)
@@ -132,9 +137,11 @@ class Absences:
     def _has_time_until(self, back_at: datetime, listed: Sequence[Listed]) -> bool:
         if self._awaited is None:
             return self._end is not None and back_at + _SLACK <= self._end
-        if self._end is not None:  # the caller of an `ask` waits
+        # A workflow and a duration together mean an `ask`, whose caller is waiting for the reply.
+        if self._end is not None:
             return False
-        # The call would have ended before the timer, which must not concern other workflows.
+        # Without the fault, `sim.run` may end before the timer. So the timer may pass only if it
+        # belongs to the awaited workflow or a descendant.
         now = self._trial.clock.now()
         every = *self._rest.listed.values(), *listed
         passed = (one for one in every if one.due is not None and now < one.due <= back_at)
@@ -146,7 +153,7 @@ class Absences:
         return workflow is not None
 
     def _has_deadline(self, listed: Sequence[Listed]) -> bool:
-        """A workflow that no worker runs rightly misses its `deadline=`."""
+        """Returns whether an open workflow has a `deadline=`, which it may miss without workers."""
         store = self._trial.store
         return any(start_note(records_of(store, one.workflow)).deadline for one in _open(listed))
 

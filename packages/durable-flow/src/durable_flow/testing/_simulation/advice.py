@@ -1,4 +1,4 @@
-"""Says what to write after a failed trial. It never suggests `skip=`, which hides true faults."""
+"""The advice after a failed trial. It never suggests `skip=`, which would hide real bugs."""
 
 import sys
 from collections.abc import Iterator, Sequence
@@ -144,7 +144,7 @@ def _without_fault(trial: Trial, listed: Sequence[Listed]) -> list[str]:
     advice = [_DJANGO] if _lacks_helper_of_django() else []
     failed = {one.workflow for one in listed if one.state == "failed"}
     for one in reversed(trial.attempts.values()):
-        if isinstance(one.error, _BUGS):  # which no retry cures
+        if isinstance(one.error, _BUGS):  # a programming error, which no retry fixes
             return [_on_own_error(one), *advice]
         if one.error and _has_given_up(one):
             if one.step.workflow in failed and one.step.retry and not one.step.is_job:
@@ -199,7 +199,7 @@ def _on_steps(trial: Trial, listed: Sequence[Listed]) -> Iterator[str]:
 
 
 def _on_call(trial: Trial) -> Iterator[str]:
-    """Tells by what the step did next why a fault at one of its calls has done harm."""
+    """Explains why a fault at a call inside a step did harm, from what the step did next."""
     fault, place = trial.struck[-1]
     own = next(one for one in trial.attempts.values() if place in one.struck)
     if Fault.CRASH not in fault and not (own.failures or own.snoozes):
@@ -213,7 +213,11 @@ def _on_call(trial: Trial) -> Iterator[str]:
 
 
 def _has_bug(attempts: Attempts) -> bool:
-    """A refusal that `failures=` lists may have any class, but ends the step at once."""
+    """Returns whether a step's own error looks like a bug.
+
+    It must have failed more than once: an exception in `failures=` may be of any class, but ends
+    the step immediately.
+    """
     is_suspect = isinstance(attempts.error, _BUGS) and attempts.failures > 1
     return is_suspect or _is_among(attempts.error, _OF_REPEATED_ROWS)
 
@@ -247,7 +251,10 @@ def _is_among(error: BaseException | None, names: set[str]) -> bool:
 
 
 def _has_given_up(attempts: Attempts) -> bool:
-    """Without a policy the worker's counts, whose delays each message cuts short."""
+    """Returns whether a step has used up its attempts or its time limit.
+
+    Without `retry=`, the worker's default policy applies. Each message cuts its delays short.
+    """
     limit = time_limit_of(attempts.step.retry)
     if limit is not None and attempts.last_at - attempts.first_at >= limit:
         return True
@@ -260,7 +267,7 @@ def _first_unretried(failing: Sequence[Attempts], listed: Sequence[Listed]) -> A
 
 
 def _on_giving_up(attempts: Attempts) -> str:
-    if attempts.step.key.startswith(UNDO):  # no other undo gives up
+    if attempts.step.key.startswith(UNDO):  # only an optional undo can give up
         return f"The {attempts.step} is optional, and was left out. Allow for that, or require it."
     seconds = (attempts.last_at - attempts.first_at).total_seconds()
     after = f"{attempts.failures} attempts in {seconds:.0f} s"

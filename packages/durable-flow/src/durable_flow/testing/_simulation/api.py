@@ -108,7 +108,7 @@ class Simulation:
             ```
         """
         wrapped = wrapping.wrap_fake(self._trial, self._workers, fake, raises)
-        return cast("T", wrapped)  # to which it delegates
+        return cast("T", wrapped)  # the wrapper delegates to the fake
 
     @overload
     async def run(self, until: str) -> Finished[object] | Failed: ...
@@ -242,7 +242,8 @@ async def _play(
 ) -> None:
     """Runs the scenario once, and leaves its error in the trial."""
     __tracebackhide__ = True
-    task = cast("asyncio.Task[object]", asyncio.current_task())  # a coroutine runs in one
+    # A coroutine always runs in a task.
+    task = cast("asyncio.Task[object]", asyncio.current_task())
     workers = Workers(trial, functions)
     sim = Simulation()
     sim.store = ScenarioStore(trial, workers, task, trial.memory)
@@ -262,7 +263,10 @@ async def _play(
 
 
 async def _await_unless_failed(scenario: Awaitable[object], trial: Trial) -> object:
-    """Ends a scenario that waits for another task, which has died of a refusal."""
+    """Awaits the scenario, but times out soon after the trial has failed.
+
+    The scenario may be waiting for another task that the failure has ended.
+    """
     __tracebackhide__ = True
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle

@@ -18,13 +18,14 @@ from durable_flow.testing._simulation.trial import OwnStore, Refused, Trial
 from durable_flow.testing._simulation.workers import Workers, refuse_wait_in_step
 
 _PATIENCE = 5.0  # real seconds of waiting while nothing runs
-_NOBODY = f"{keys.REPLY}nobody"  # the `ask` of an entity watches this id while its key is held up
+# An entity's `ask` watches this placeholder id while its key is held up.
+_NOBODY = f"{keys.REPLY}nobody"
 
 _holds_up_scenario: ContextVar[bool] = ContextVar("holds_up_scenario", default=False)
 
 
 class _AnyLoop(Home):
-    """A `TestClient` has an event loop of its own, and the memory is safe in any thread."""
+    """Allows calls from any event loop, such as a `TestClient`'s. The memory is thread-safe."""
 
     def check(self) -> asyncio.AbstractEventLoop:
         if (simulator := core.Simulator.inherited.get()) is not None:
@@ -34,7 +35,7 @@ class _AnyLoop(Home):
 
 
 class ScenarioStore(JoinableStore):
-    """`Simulation.store`. No wait for a workflow hangs on its manual clock."""
+    """The class of `Simulation.store`. It keeps a wait from hanging on the manual clock."""
 
     def __init__(
         self,
@@ -72,11 +73,14 @@ class ScenarioStore(JoinableStore):
         return await super().deliver_or_start(start, message, once=once)
 
     def _note_sender(self) -> None:
-        """Only here is the `ask` of a workflow still in its caller's task."""
+        """Notes whether the scenario itself sends this message.
+
+        It is noted here, because the rest of a workflow's `ask` runs outside its caller's task.
+        """
         _holds_up_scenario.set(self._is_called_by_scenario())
 
     def _is_called_by_scenario(self) -> bool:
-        """A blocking client has its own loop."""
+        """Returns whether the caller is the scenario's task, or a blocking client's own loop."""
         is_blocking = asyncio.get_running_loop() is not self._scenario.get_loop()
         return is_blocking or asyncio.current_task() is self._scenario
 
@@ -96,13 +100,14 @@ class ScenarioStore(JoinableStore):
             watching.cancel()
 
     async def _run_until(self, reply: str, wait: timedelta) -> None:
-        """Runs the workflows for an `ask`, whose caller cannot get to `Simulation.run`."""
+        """Runs the workflows for an `ask`, whose blocked caller cannot call `Simulation.run`."""
         work = self._workers.run(reply, wait)
         loop = self._scenario.get_loop()
         running = asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, loop))
         try:
             await self._await_while_running(running)
-        except asyncio.CancelledError:  # the workflow has ended, and others may be in a pass
+        except asyncio.CancelledError:
+            # The `ask` has its reply, but other workflows may be in a pass. Let those end first.
             await self._await_while_running(running)
             raise
 
@@ -127,12 +132,12 @@ class ScenarioStore(JoinableStore):
 
 
 class OpenedStore(ScenarioStore):
-    """What the application gets for its URL."""
+    """The store that the application gets when it opens its own URL during a trial."""
 
     def __init__(
         self, trial: Trial, workers: Workers, scenario: asyncio.Task[object], queue: str
     ) -> None:
-        memory = cast("Memory", _DuringTrial(trial))  # to which it delegates
+        memory = cast("Memory", _DuringTrial(trial))  # `_DuringTrial` delegates to a `Memory`.
         super().__init__(trial, workers, scenario, memory, queue)
 
     async def begin(
@@ -143,7 +148,10 @@ class OpenedStore(ScenarioStore):
 
 
 class _DuringTrial:
-    """Stands for the memory, so that a store which the application keeps loses no later write."""
+    """A proxy of the trial's memory that raises once the trial is over.
+
+    Otherwise a store that the application keeps would silently lose its later writes.
+    """
 
     def __init__(self, trial: Trial) -> None:
         self._trial = trial

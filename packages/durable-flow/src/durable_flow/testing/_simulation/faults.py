@@ -22,7 +22,10 @@ class Fault(Flag):
 
 
 class Point(Enum):
-    """Where a place lies in its step, or what waits for a worker. The value is part of its name."""
+    """Where a fault can strike: around a step, at a call in it, or at an unread message.
+
+    The value is part of the name by which `only=` selects the fault.
+    """
 
     AROUND = ""
     CALL = "the service"
@@ -37,9 +40,10 @@ type Plan = dict[str, Fault]
 """The faults of one trial, by the names of their places."""
 
 NO_FAULT = Fault(0)
-CANCEL_AFTER_CRASH = Fault.CRASH | Fault.CANCEL  # so an undo meets a step that is half done
-CANCEL_IN_OUTAGE = Fault.OUTAGE | Fault.CANCEL  # so an undo runs although its step has done nothing
-CANCEL_WHILE_UNREAD = Fault.NO_WORKER | Fault.CANCEL  # so a worker finds a signal and a cancel
+CANCEL_AFTER_CRASH = Fault.CRASH | Fault.CANCEL  # so that an undo meets a step that is half done
+CANCEL_IN_OUTAGE = Fault.OUTAGE | Fault.CANCEL  # so that an undo runs although its step did nothing
+# So that a worker finds both a signal and a cancellation waiting.
+CANCEL_WHILE_UNREAD = Fault.NO_WORKER | Fault.CANCEL
 
 SENTENCES = {
     Fault.CRASH: "the worker dies after {place} has had its effect, and before that is recorded",
@@ -61,7 +65,8 @@ FIRST_FAULTS = tuple(
 )
 FAULTS_AT = {
     Point.AROUND: _OF_STEPS - {CANCEL_AFTER_CRASH},
-    Point.CALL: _OF_STEPS - {Fault.CANCEL},  # which would be the one around the step
+    # A plain cancel at a call that cannot be interrupted equals the one around its step.
+    Point.CALL: _OF_STEPS - {Fault.CANCEL},
     Point.STOPPABLE_CALL: _OF_STEPS,
     Point.BEFORE_CALL: {Fault.CRASH},
     Point.MESSAGE: {Fault.NO_WORKER},
@@ -74,7 +79,7 @@ _THEN = ", then "
 
 
 def sentence_for(fault: Fault, point: Point) -> str:
-    """Returns a text with the fields `place` and `root`."""
+    """Returns the description of a fault, as a format string with `place` and `root`."""
     if point is Point.BEFORE_CALL:
         return "the worker dies just before {place}"
     if point is not Point.AROUND and fault == Fault.CRASH:
@@ -83,7 +88,7 @@ def sentence_for(fault: Fault, point: Point) -> str:
 
 
 def name_of(plan: Plan) -> str:
-    """Returns what `only=` takes."""
+    """Returns the name of a plan, in the form that `only=` takes."""
     return _THEN.join(f"{fault} at {place}" for place, fault in plan.items())
 
 
@@ -111,6 +116,6 @@ def parse_skip(skip: Collection[str]) -> Fault:
                 "spared: allow in your assertion for what may happen to it"
             )
         skipped |= _BY_NAME[name]
-    if Fault.OUTAGE in skipped:  # this is an outage of the workers
+    if Fault.OUTAGE in skipped:  # `no worker` is an outage too, of the workers
         skipped |= Fault.NO_WORKER
     return skipped

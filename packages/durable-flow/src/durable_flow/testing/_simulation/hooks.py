@@ -1,4 +1,4 @@
-"""Puts a trial in the place of the stores of the whole process."""
+"""Replaces every store of the process with the trial's store."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator
@@ -26,7 +26,7 @@ class TrialHooks(core.Simulator):
 
     @contextmanager
     def installed(self) -> Generator[None]:
-        """Holds for all threads, since one that a view starts has no context variables."""
+        """Installs the hooks for all threads: a thread that a view starts inherits no context."""
         if core.Simulator.current is not None:
             raise Refused("simulate() is running already in this process: await each call in turn")
         core.Simulator.current = self
@@ -34,7 +34,8 @@ class TrialHooks(core.Simulator):
         try:
             yield
         finally:
-            if core.Simulator.current is self:  # unless a test's timeout has abandoned this trial
+            # A later trial may have taken over, if a test's timeout has abandoned this one.
+            if core.Simulator.current is self:
                 core.Simulator.current = None
             self._trial.is_over = True
             core.Simulator.inherited.reset(token)
@@ -58,11 +59,12 @@ class TrialHooks(core.Simulator):
         return OpenedStore(self._trial, self._workers, self._scenario, queue)
 
     def check_store(self, store: object, name: str, /) -> None:
-        home = getattr(store, "_home", store)  # also through a wrapper
+        home = getattr(store, "_home", store)  # this also works through a wrapper of the store
         if isinstance(home, Home) and home in self._trial.homes:
             return
         current = core.Simulator.current
-        if current is not None and current is not self:  # for a task of an earlier trial
+        # The caller is a task left from an earlier trial, so let the current trial decide.
+        if current is not None and current is not self:
             current.check_store(store, name)
             return
         raise self._trial.fail(

@@ -22,11 +22,13 @@ from durable_flow.testing._simulation.trial import Attempts, Stalled, Trial
 from durable_flow.testing._simulation.workers import Link, Workers, running_step
 
 _NOTICING = timedelta(seconds=4)  # a pass looks for a cancellation every three seconds
-_STOPPING = 2.0  # real seconds in which a pass stops a cancellable step, unless that is protected
-_LONGEST_TURN = 2.0  # real seconds that a thread may hold up the next, for which it may be waiting
-_MOST_FAILURES = 200  # of the fake itself, in a step with practically unlimited attempts
-_MOST_SNOOZES = 1_000  # of a job without `give_up_after`
-_UNLIMITED = 1_000  # attempts
+_STOPPING = 2.0  # real seconds to wait for a pass to stop a cancellable step
+# The most real seconds that a step's thread may block the next one. It may be waiting for that one.
+_LONGEST_TURN = 2.0
+# After this many failures, a step with practically unlimited attempts fails the trial.
+_MOST_FAILURES = 200
+_MOST_SNOOZES = 1_000  # the same bound for a job that snoozes without `give_up_after`
+_UNLIMITED = 1_000  # more attempts than this count as unlimited
 
 
 def failed_assertions() -> tuple[type[BaseException], ...]:
@@ -36,18 +38,21 @@ def failed_assertions() -> tuple[type[BaseException], ...]:
 
 
 class Injector:
-    """Stands between the workers of a trial and its step functions."""
+    """Wraps each step function that the workers of a trial call, and injects the planned fault."""
 
     def __init__(self, trial: Trial, workers: Workers) -> None:
         self._trial = trial
         self._workers = workers
         self._turns: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # by workflow
-        self._unstoppable: dict[str, set[asyncio.Task[object]]] = defaultdict(set)  # likewise
-        self.polls: dict[str, Callable[[], None]] = {}  # by workflow, of its latest pass
+        # By workflow: the tasks of blocking and transactional steps, which a crash has to wait for.
+        self._unstoppable: dict[str, set[asyncio.Task[object]]] = defaultdict(set)
+        # By workflow: the function that makes its latest pass check the store.
+        self.polls: dict[str, Callable[[], None]] = {}
 
     async def run(self, link: Link, step: Step, call: Callable[[], Awaitable[object]]) -> object:
-        """Returns or raises what the engine is to take for the end of the attempt."""
-        running_step.set(f"{step} of {step.workflow}")  # in the step's own task
+        """Runs one attempt under its planned fault, and returns or raises what the engine sees."""
+        # Needs no reset, because this is the step's own task.
+        running_step.set(f"{step} of {step.workflow}")
         async with AsyncTransparent(self._turn_of(step.workflow)) if step.blocks else nullcontext():
             if link.is_cut:
                 _end_pass(link, step)
@@ -69,7 +74,8 @@ class Injector:
                 if isinstance(error, Exception) or attempt.owed:
                     await self._strike(link, attempts, fault | attempt.owed)
                 raise
-            if attempt.is_interrupted:  # the step has swallowed that
+            # The step swallowed the simulated crash or cancellation, which a real step could not.
+            if attempt.is_interrupted:
                 self._void(link, step)
             await self._strike(link, attempts, fault | attempt.owed)
             return bare(value)
@@ -81,7 +87,7 @@ class Injector:
 
     @asynccontextmanager
     async def _turn_of(self, workflow: str) -> AsyncGenerator[None]:
-        """Keeps the threads of a workflow from racing. Like a thread, it cannot be cancelled."""
+        """Runs a workflow's blocking steps one at a time. Like a thread, it is not cancellable."""
         lock = self._turns[workflow]
         acquiring = asyncio.ensure_future(lock.acquire())
         await _wait_like_a_thread(acquiring, _LONGEST_TURN)
@@ -113,12 +119,14 @@ class Injector:
             self._note(step, "is stopped")
             raise
         except BaseException as error:
-            if attempt.cut_off_after is not None:  # on a real store the commit records the step
+            # The fault hit a hook after the commit. On a real store that commit has recorded the
+            # step.
+            if attempt.cut_off_after is not None:
                 attempt.owed &= ~Fault.CRASH
                 attempts.has_lost_hooks = True
                 self._note(step, "has committed, and its hooks are cut off", is_fault=True)
                 return attempt.cut_off_after.result
-            if link.is_cut and attempt.raised:  # the worker has died in a step beside this one
+            if link.is_cut and attempt.raised:  # the worker has died in a concurrent step
                 _end_pass(link, step)
             if step.is_job and (snoozes := _snoozes_in(error)):
                 self._note_snooze(link, attempts, snoozes)
@@ -151,7 +159,7 @@ class Injector:
     ) -> None:
         attempts.failures += 1
         attempts.is_last_simulated = bool(attempt.raised)
-        if error not in attempt.raised:  # which the timeline has already
+        if error not in attempt.raised:  # a simulated error is in the timeline already
             attempts.error = error
             self._note(attempts.step, f"raises {type(error).__name__}")
         if (fatal := _assertion_in(error) or self._check_endless(attempts, error)) is not None:
@@ -183,10 +191,10 @@ class Injector:
             _fail(attempts, ConnectionResetError, "simulated loss of the reply")
 
     async def _crash(self, link: Link, step: Step, fault: Fault) -> Never:
-        """Waits for the records of threads and transactions first.
+        """Simulates the worker's death, after the workflow's threads and transactions have ended.
 
-        A thread would outlive the crash. And in memory an ORM commits before the record, while on
-        a real store nothing can come between the two.
+        A thread would outlive the crash. And in memory an ORM commits before the record, while on a
+        real store nothing can come between the two.
         """
         while others := self._unstoppable[step.workflow] - {asyncio.current_task()}:
             await _wait_like_a_thread(others.pop())
@@ -199,8 +207,9 @@ class Injector:
         _end_pass(link, step)
 
     async def _cancel(self, step: Step) -> None:
-        """Makes the step last until its ancestors and its own pass have noticed."""
-        task = cast("asyncio.Task[object]", asyncio.current_task())  # each attempt has one
+        """Cancels the workflow's topmost ancestor, and holds the step until its pass notices."""
+        # An attempt always runs in a task.
+        task = cast("asyncio.Task[object]", asyncio.current_task())
         passing_on = asyncio.ensure_future(self._cancel_and_pass_on(step.workflow))
         await _wait_like_a_thread(passing_on)
         passing_on.result()
@@ -238,7 +247,8 @@ def _fail(attempts: Attempts, kind: type[Exception], text: str) -> Never:
 def _snoozes_in(error: BaseException) -> list[Snooze]:
     """Returns the exceptions that an error stands for, but only if each is a `Snooze`."""
     if isinstance(error, BaseExceptionGroup):
-        group = cast("BaseExceptionGroup[BaseException]", error)  # as every group is
+        # The cast holds for every exception group.
+        group = cast("BaseExceptionGroup[BaseException]", error)
         members = list(map(_snoozes_in, group.exceptions))
         return [one for member in members for one in member] if all(members) else []
     return [error] if isinstance(error, Snooze) else []
@@ -250,7 +260,7 @@ def _end_pass(link: Link, step: Step) -> Never:
 
 
 def _assertion_in(error: BaseException) -> BaseException | None:
-    """Looks inside groups, and behind an error that a job or a client has raised in its place."""
+    """Returns the failed assertion in an error, if any: also in a group, or as its `__cause__`."""
     pending, seen = [error], set[int]()
     while pending:
         one = pending.pop()
@@ -265,7 +275,10 @@ def _assertion_in(error: BaseException) -> BaseException | None:
 
 
 async def _wait_like_a_thread(task: asyncio.Task[object], seconds: float | None = None) -> None:
-    """Ignores cancellations. The engine records the result of a function that returns anyway."""
+    """Waits for a task, and ignores cancellations as a thread would.
+
+    The engine records the result of a step function that returns in spite of a cancellation.
+    """
     while True:
         with suppress(asyncio.CancelledError):
             await asyncio.wait([task], timeout=seconds)

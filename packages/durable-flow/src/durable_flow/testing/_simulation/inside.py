@@ -15,7 +15,9 @@ from durable_flow.testing._simulation.services import Call
 from durable_flow.testing._simulation.trial import Attempts
 from durable_flow.testing._simulation.workers import Link
 
-_MOST_REFUSALS = 100  # in one attempt: the clock stands still for a step that retries by itself
+# After this many simulated errors in one attempt, calls get through. The clock stands still in a
+# step, so an outage would never end for one that retries by itself.
+_MOST_REFUSALS = 100
 
 current_attempt: ContextVar[Attempt | None] = ContextVar("current_attempt", default=None)
 
@@ -31,7 +33,10 @@ class Commit(NamedTuple):
     result: object
 
     def is_pending(self) -> bool:
-        """Returns true in a `before_commit` listener of SQLAlchemy. Django has no such hook."""
+        """Returns whether the commit has yet to happen, as in SQLAlchemy's `before_commit`.
+
+        Django has no such hook.
+        """
         in_transaction = getattr(self.connection, "in_transaction", None)
         is_open = callable(in_transaction) and bool(in_transaction())
         return is_open and getattr(self.connection, "is_active", False)
@@ -54,7 +59,8 @@ class Attempt:
         self.is_stopped = False
         self.is_over = False
         self.cut_off_after: Commit | None = None
-        self.task = cast("asyncio.Task[object]", asyncio.current_task())  # each attempt has one
+        # An attempt always runs in a task.
+        self.task = cast("asyncio.Task[object]", asyncio.current_task())
         self._link = link
         self._trial = link.trial
         self._attempts = attempts
@@ -64,14 +70,15 @@ class Attempt:
 
     @property
     def is_interrupted(self) -> bool:
-        """Whether a real step would not have got past one of the calls."""
+        """Whether a crash or a cancellation has hit a call, which would end a real step."""
         return self.is_stopped or Fault.CRASH in self.owed
 
     def before_call(self, call: Call) -> Fault:
-        """Raises if the call does not arrive. Returns the fault for `after_call`."""
+        """Injects the faults that stop a request. Returns the fault to pass to `after_call`."""
         if len(self.raised) >= _MOST_REFUSALS:
             return NO_FAULT
-        if Fault.CRASH in self.owed or self._link.is_cut:  # as in a `finally`
+        # The worker is already dead, so a later call, as in a `finally`, must not get through.
+        if Fault.CRASH in self.owed or self._link.is_cut:
             self._raise(WorkerDied())
         if self.is_over:
             return NO_FAULT
@@ -89,7 +96,7 @@ class Attempt:
         return fault
 
     def after_call(self, call: Call, fault: Fault) -> None:
-        """Raises if the reply does not arrive."""
+        """Injects the faults that follow a call's effect: a crash, an outage or a lost reply."""
         if len(self.raised) >= _MOST_REFUSALS:
             return
         if Fault.CRASH in fault | self.owed:
@@ -108,7 +115,7 @@ class Attempt:
             await sleep(0)
 
     def before_commit(self, connection: object, result: object) -> None:
-        """Follows the function of an ORM step. One that has swallowed a crash must not commit."""
+        """Runs before an ORM step commits. A step that has swallowed a crash must not commit."""
         if Fault.CRASH in self.owed:
             self._die()
         self._commit = Commit(connection, result)
@@ -133,6 +140,6 @@ class Attempt:
     def _raise(self, error: BaseException) -> Never:
         self.raised.append(error)
         if self._commit is not None and self._commit.is_pending():
-            self._commit = None  # the error rolls it back
+            self._commit = None  # the error rolls the pending commit back
         self.cut_off_after = self._commit
         raise error from None

@@ -28,14 +28,17 @@ def failing_after_start(result: object, failing: _Failing) -> object | None:
         return _iterate(result, failing)
     if inspect.isasyncgen(result):
         return _iterate_async(result, failing)
-    if type(result).__module__ != "contextlib":  # another may be used without `with` too
+    # Replace only the managers of `contextlib`: any other kind may also be used without `with`.
+    if type(result).__module__ != "contextlib":
         return None
     if not hasattr(result, "__aenter__"):
-        return _enter(cast("AbstractContextManager[object]", result), failing)  # by its module
+        # An object of `contextlib` without `__aenter__` is a synchronous manager.
+        return _enter(cast("AbstractContextManager[object]", result), failing)
     if not hasattr(result, "__enter__"):
-        manager = cast("AbstractAsyncContextManager[object]", result)  # likewise
+        # An object of `contextlib` without `__enter__` is an asynchronous manager.
+        manager = cast("AbstractAsyncContextManager[object]", result)
         return _enter_async(manager, failing)
-    return None  # a `nullcontext`
+    return None  # a manager with both protocols is a `nullcontext`
 
 
 def _iterate(items: Generator[object, Never, object], failing: _Failing) -> Generator[object]:

@@ -37,7 +37,7 @@ def has_done_io(trial: Trial) -> bool:
 
 
 def repeated_io(trial: Trial, repeat: Trial) -> list[str]:
-    """Returns a message for each place at which both trials have done such I/O."""
+    """Returns a message for each line at which both trials did I/O outside a step."""
     if trial.io is None or repeat.io is None:
         return []
     return [
@@ -55,6 +55,6 @@ def _calling_workflow() -> str | None:
 
 
 def _packages_of(functions: Functions) -> set[str]:
-    """Returns those that define the functions."""
+    """Returns the top-level packages that define the functions."""
     modules = (str(inspect.unwrap(one).__module__) for one in each_of(functions) if callable(one))
     return {module.partition(".")[0] for module in modules}

@@ -1,4 +1,4 @@
-"""An object that stands for a fake, and lets another wrap the parts that are read from it."""
+"""A proxy for a fake, which lets a callback wrap each attribute or item that is read from it."""
 
 from collections.abc import Awaitable, Callable
 from functools import cache, partial
@@ -49,9 +49,11 @@ class _Proxy:
 def proxy_for(target: Target) -> object:
     """Returns an object with the attributes and the operators of the fake."""
     members = _members_for(frozenset(dir(type(target.fake))))
-    if target.call is not None:  # as it is, so that the engine sees whether it is async
+    # Use the function itself as `__call__`, so that the engine sees whether it is async.
+    if target.call is not None:
         members = members | {"__call__": staticmethod(target.call)}
-    if type(target.fake) is FunctionType:  # of `create_autospec`
+    # A function from `create_autospec` has to bind like a method.
+    if type(target.fake) is FunctionType:
         members = members | {"__get__": _bind}
     return type(type(target.fake).__name__, (_Proxy,), members)(target)
 
@@ -68,7 +70,10 @@ def _target_of(proxy: object) -> Target:
 
 @cache
 def _members_for(offered: frozenset[str]) -> dict[str, object]:
-    """Python looks operators up on the class, as the engine does the marks of a mock."""
+    """Returns the class members of a proxy, for those that the fake's class has.
+
+    Python looks up operators on the class, and the engine looks there to recognize a mock.
+    """
     arithmetic = [side + one for one in _ARITHMETIC.split() for side in ("", "r")]
     plain = [f"__{one}__" for one in (*_OPERATORS.split(), *arithmetic)]
     members: dict[str, object] = {
@@ -85,7 +90,8 @@ def _members_for(offered: frozenset[str]) -> dict[str, object]:
 def _operator(name: str, *, returns_part: bool = False) -> Callable[..., object]:
     def forward(proxy: object, /, *args: object) -> object:
         fake, wrap, _ = _target_of(proxy)
-        is_class = issubclass(type(fake), type)  # whose own attribute serves its instances
+        # For a class, use the metaclass's operator: the class's own attribute is for its instances.
+        is_class = issubclass(type(fake), type)
         method = partial(getattr(type(fake), name), fake) if is_class else getattr(fake, name)
         value = method(*map(bare, args))
         return wrap(value, "") if returns_part else value
@@ -98,5 +104,6 @@ def _bind(proxy: Callable[..., object], instance: object, _owner: object = None)
 
 
 async def _enter_async(proxy: object) -> object:
-    entering = cast("Awaitable[object]", _operator("__aenter__")(proxy))  # as `async with` demands
+    # `__aenter__` must return an awaitable.
+    entering = cast("Awaitable[object]", _operator("__aenter__")(proxy))
     return _target_of(proxy).wrap(await entering, "")

@@ -31,7 +31,7 @@ def running_loop_clock() -> Generator[None]:
     """
     loop = asyncio.get_running_loop()
     if getattr(loop.time, "__func__", None) is not asyncio.BaseEventLoop.time:
-        yield  # it has a clock of its own, as uvloop has
+        yield  # the loop has a clock of its own, as uvloop has
         return
     began = _real_seconds()
 
@@ -65,7 +65,10 @@ def showing_progress(describe: Callable[[], str]) -> Generator[None]:
 
 
 def _print(line: str) -> None:
-    """Passes by `capsys`, on which a test may assert. pytest withholds stderr until a failure."""
+    """Prints a line around `capsys`, on which a test may assert.
+
+    Under pytest it also writes to the terminal, because pytest withholds stderr until a failure.
+    """
     with suppress(OSError, ValueError):  # stderr is closed, or there is no terminal
         print(line, file=sys.__stderr__, flush=True)
         if "PYTEST_CURRENT_TEST" in os.environ and not os.isatty(2):

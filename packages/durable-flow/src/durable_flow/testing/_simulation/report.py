@@ -15,7 +15,7 @@ from durable_flow.testing._simulation.frames import raising_line
 from durable_flow.testing._simulation.trial import Trial
 
 _WIDTH = 300
-_AROUND_FAULT = 3  # lines of a long timeline, which also keeps its last ones
+_AROUND_FAULT = 3  # lines of a long timeline that are kept around each fault and the end
 _MOST_LINES = 14
 _MOST_ENDS = 3
 _MOST_OTHERS = 5
@@ -97,7 +97,7 @@ def _struck_lines(trial: Trial) -> list[str]:
 
 def _timeline(trial: Trial) -> list[str]:
     lines: list[str] = []
-    faults: dict[str, int] = {}  # the first line of each
+    faults: dict[str, int] = {}  # the first timeline line of each fault, by its text
     for text, repeats in groupby(trial.timeline, key=lambda event: event.text):
         first, *later = repeats
         line = f"  {first.at}  {text}"
@@ -124,7 +124,8 @@ async def _ends(trial: Trial, listed: Sequence[Listed]) -> list[str]:
         is_child = keys.PARENT in trial.memory.see(one.workflow).ledger.records
         return is_child, one.state == "finished"
 
-    # The line of an entity only waits, and its requests say more.
+    # Leave out an entity key's own workflow unless it has failed: it only waits, and its requests
+    # say more.
     listed = [one for one in listed if one.reason or not is_line(trial.store, one.workflow)]
     lines: list[str] = []
     for one in sorted(listed, key=rank)[:_MOST_ENDS]:
@@ -142,13 +143,13 @@ async def _ends(trial: Trial, listed: Sequence[Listed]) -> list[str]:
 
 
 def _as_one_line(text: str) -> str:
-    """Shortens between words, or half a random id would stay."""
+    """Escapes and shortens a text. It cuts between words, so that no half of a random id stays."""
     if len(text) > _WIDTH:
         text = text[:_WIDTH].rsplit(" ", 1)[0] + " ..."
     return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
 def _without_random_ids(text: str) -> str:
-    """Numbers them, so that the same test gives the same message."""
+    """Replaces random ids by numbers, so that the same test always gives the same message."""
     numbers: dict[str, int] = {}
     return _RANDOM.sub(lambda found: f"<id {numbers.setdefault(found[0], len(numbers) + 1)}>", text)

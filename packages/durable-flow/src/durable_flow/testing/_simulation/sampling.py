@@ -1,4 +1,4 @@
-"""Which of the places of a scenario get a fault."""
+"""Chooses at which places (step attempts, calls and waits) of a scenario a fault is tried."""
 
 import re
 from collections import defaultdict
@@ -7,9 +7,11 @@ from collections.abc import Sequence
 from durable_flow.testing._simulation.faults import FAULTS_AT, Fault, Plan, Point
 from durable_flow.testing._simulation.trial import Place, Trial
 
-_ALL_UP_TO = 20  # places; a longer scenario gets a sample
-_MOST_OUTAGES = 5  # among similar places: each outage costs a dozen attempts of them all
-_MOST_ATTEMPTS = 5  # of one step; more are an outage of the scenario's own, and all alike
+_ALL_UP_TO = 20  # a scenario with more places than this gets only a sample
+# The most outages that are tried among similar places. Each costs a dozen attempts of all of them.
+_MOST_OUTAGES = 5
+# A step with more attempts is in an outage of the scenario's own making, and they are all alike.
+_MOST_ATTEMPTS = 5
 _NUMBER_OR_ID = re.compile(r"[0-9a-f-]{16,}|\d+")
 
 
@@ -39,7 +41,7 @@ def _without_long_retries(places: Sequence[Place]) -> list[Place]:
 
 
 def _around(places: Sequence[Place], fault: Fault) -> list[Place]:
-    """Returns the steps, and then the waits."""
+    """Returns a sample of the steps, and then of the waits, at which to try a fault."""
     # Nothing can come between the effect of a transactional step and its record.
     splits_step = bool(fault & (Fault.CRASH | Fault.LOST_REPLY))
     steps = [one for one in places if one.step and not (splits_step and one.step.is_transactional)]
@@ -72,7 +74,7 @@ def _similar_among(places: Sequence[Place]) -> list[list[Place]]:
 
 
 def _kind_of(place: Place) -> tuple[str, str]:
-    """An undo may have the function of its step, so the key counts too."""
+    """Returns what makes places alike: function and key. An undo may share its step's function."""
     return place.group, _NUMBER_OR_ID.sub("", place.key)
 
 
@@ -89,7 +91,11 @@ class Detours:
         self._best: dict[tuple[str, str], Trial] = {}
 
     def note(self, trial: Trial) -> None:
-        """Prefers the trial that has done the most: a refund before the charge does nothing."""
+        """Notes the steps that only this trial's fault led to.
+
+        For each, it keeps the trial that has completed the most steps: a refund before the charge
+        does nothing, and so tests nothing.
+        """
         kinds = {_kind_of(one): one.point for one in trial.places if one.step}
         new = [kind for kind in kinds if kind not in self._usual]
         for kind in new:
@@ -99,7 +105,7 @@ class Detours:
             self.cleaned_up.setdefault(place.by_count, place)
 
     def reached(self) -> list[tuple[Plan, list[Place]]]:
-        """Returns the first attempts of those steps, and the faults that lead there."""
+        """Returns each plan that leads to unusual steps, with the first attempts of those steps."""
         found: list[tuple[Plan, list[Place]]] = []
         for trial in dict.fromkeys(self._best.values()):
             firsts: dict[object, Place] = {}

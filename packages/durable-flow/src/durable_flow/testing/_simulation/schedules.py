@@ -25,7 +25,8 @@ class Schedules:
             return
         self._deployed = jobs
         listed = await self._trial.store.workflows(prefix=keys.SCHEDULE, limit=sys.maxsize)
-        existing = {one.workflow.partition("/")[0] for one in listed}  # also with a key
+        # Cut off the key, so that a schedule with a key counts for its job too.
+        existing = {one.workflow.partition("/")[0] for one in listed}
         for job in jobs:
             schedule = keys.SCHEDULE + job.workflow_name
             if job.settings.cron is not None and schedule not in existing:
@@ -37,5 +38,5 @@ class Schedules:
 
 def _jobs_among(functions: Functions) -> list[JobWorkflow[object]]:
     workflows = (getattr(one, "workflow", one) for one in each_of(functions))
-    # whatever they return
+    # The jobs' result types do not matter here.
     return [cast("JobWorkflow[object]", one) for one in workflows if isinstance(one, JobWorkflow)]

@@ -41,8 +41,8 @@ class Search:
         self._skipped = skipped
         self._failures: list[Failure] = []
         self._trials = 0
-        self._faults = 0  # the trials in which one has struck
-        self._expected = 0  # trials, as far as they are known
+        self._faults = 0  # the number of trials in which a fault has struck
+        self._expected = 0  # the number of trials that are planned so far
         self._current: Plan = {}
         self._uses = Uses()
 
@@ -54,14 +54,15 @@ class Search:
         return f"simulate(): run {number}{total}, {len(self._failures)} failed, now with {fault}"
 
     async def run(self, only: Plan) -> None:
-        """Raises: `AssertionError` for the failed trials, or `Misconfigured`."""
+        """Runs all trials. Raises: `AssertionError` for the failed ones, or `Misconfigured`."""
         __tracebackhide__ = True
         if only and (await self._must_pass(only)).pending:
             raise Misconfigured(f"the scenario does not come to {name_of(only)!r}: remove only=")
         first = await self._must_pass({})
         if self._skipped == ~NO_FAULT:
             return
-        second = await self._must_pass({})  # exposes stale fakes and random ids
+        # A second run without a fault exposes fakes that keep state, and ids that are random.
+        second = await self._must_pass({})
         await self._try_each_fault(first, {place.name for place in second.places})
         self._raise_failures()
         if not self._faults and not await _has_only_decided(first):
@@ -100,7 +101,10 @@ class Search:
         return trial
 
     async def _fail_if_io_repeats(self, trial: Trial) -> None:
-        """Ends the search at once, since that I/O is the likely cause of any other failure."""
+        """Repeats a trial that did I/O outside a step, and ends the search if it does so again.
+
+        That I/O is the likely cause of any other failure.
+        """
         __tracebackhide__ = True
         repeat = Trial(trial.plan)
         await self._play(repeat, False)

@@ -16,7 +16,7 @@ class Use(Flag):
     NONE = 0
     IN_STEP = auto()
     IN_UNKNOWN_THREAD = auto()
-    AS_FACTORY = auto()  # without arguments, for a client that is not wrapped
+    AS_FACTORY = auto()  # called without arguments, and returned a client that is not wrapped
     FOR_REPLY = auto()
 
 
@@ -36,7 +36,7 @@ class Service:
 
     def error(self, text: str) -> Exception:
         """Returns what the client raises for a fault."""
-        with suppress(Exception):  # it takes other arguments
+        with suppress(Exception):  # the class may need other arguments
             return self.raises(text)
         return without_arguments(self.raises)(text)
 
@@ -62,7 +62,7 @@ class Call:
 
 
 class Uses:
-    """Sums up all trials, since a fake may be called only by an undo."""
+    """How each fake was used over all trials. Only an undo may call one, and so only in some."""
 
     def __init__(self) -> None:
         self._uses: dict[tuple[str, int], Use] = {}

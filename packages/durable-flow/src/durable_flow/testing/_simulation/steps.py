@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 _OF_JOBS = JobStep.__module__
 _OF_WAITING_KEYS = WaitingRun.__module__
-_OF_AGENTS = "durable_ai."  # which depends on this package
+_OF_AGENTS = "durable_ai."  # a string, because that package depends on this one
 _AFTER_TURN = re.compile(r"/\d+/([^/.]+)")  # the tool in `support/2/refund/call_7`
 
 
@@ -44,7 +44,7 @@ class Step:
 
     @property
     def subject(self) -> str:
-        """Its name in the timeline."""
+        """The step's name in the timeline of a failure report."""
         return self.workflow if self.is_job else f"{self.workflow} {self.key!r}"
 
     @property
@@ -58,11 +58,15 @@ class Step:
         return getattr(self.retry, "on", None) or ()
 
     def network_error(self, usual: type[Exception], text: str) -> Exception:
-        """Takes the first class in `Retry(on=...)` for the client's own, unless `usual` fits."""
+        """Returns a simulated network error that the step retries.
+
+        It is of the class `usual`, unless `Retry(on=...)` excludes that. The first class there is
+        then taken for the client's network error.
+        """
         if issubclass(usual, self.retried):
             return usual(text)
         for kind in self.retried:
-            with suppress(TypeError):  # it allows no subclass
+            with suppress(TypeError):  # the class may forbid subclasses
                 return without_arguments(kind)(text)
         return usual(text)
 
@@ -74,19 +78,21 @@ def without_arguments(kind: type[Exception]) -> type[Exception]:
 
 
 def describe_step(given: durable_core.simulation.SimulatedStep) -> Step | None:
-    """Returns `None` for a step of the library's own, which calls only the store."""
+    """Describes a step, or returns `None` for one of our own, which calls only the store."""
     function = getattr(given.function, "__func__", given.function)
     module = str(getattr(function, "__module__", ""))
     if given.workflow.startswith(keys.OWN_WORKFLOWS) or module == _OF_WAITING_KEYS:
         return None
-    retry = cast("Retry | None", given.options.get("retry"))  # which the engine has checked
+    # The engine has checked the type of this option.
+    retry = cast("Retry | None", given.options.get("retry"))
     has_one_attempt = isinstance(retry, Retry) and retry.count_lost and retry.attempts == 1
     return Step(
         workflow=given.workflow,
         key=given.key,
         service=_service_of(given.workflow, given.key, function, module),
         is_job=module == _OF_JOBS and given.key == JOB_STEP,
-        is_transactional=issubclass(type(function), TransactionalStep),  # which no mock is
+        # Test the real type, because a mock with a spec would pass `isinstance`.
+        is_transactional=issubclass(type(function), TransactionalStep),
         is_cancellable=bool(given.options.get("cancellable")),
         is_single=has_one_attempt or bool(given.options.get("at_most_once")),
         blocks=given.blocks,
@@ -95,12 +101,17 @@ def describe_step(given: durable_core.simulation.SimulatedStep) -> Step | None:
 
 
 def _service_of(workflow: str, key: str, function: object, module: str) -> str:
-    """Jobs and agents wrap their functions, and a mock has no name."""
+    """Returns the name of the service behind a step. Steps with the same name share an outage.
+
+    It is usually the function's name. But jobs and agents wrap their functions, and a mock has
+    none.
+    """
     if module == _OF_JOBS:
         return workflow.partition("/")[0] if key == JOB_STEP else key
     if module.startswith(_OF_AGENTS):
         return _agent_service(key)
-    qualified = getattr(function, "__qualname__", "")  # which `autospec` makes another mock
+    # Under `autospec`, this attribute is itself a mock.
+    qualified = getattr(function, "__qualname__", "")
     name = qualified.rpartition("<locals>.")[2] if isinstance(qualified, str) else ""
     return name or key.rstrip("0123456789 ") or key
 

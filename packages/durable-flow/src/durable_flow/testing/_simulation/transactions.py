@@ -41,7 +41,8 @@ class JoinableStore(OwnStore):
                     "start the workflow in sim.store"
                 )
             )
-        draft = cast("Memory", _Draft(self.memory, transaction))  # to which it delegates
+        # `_Draft` delegates to a `Memory`.
+        draft = cast("Memory", _Draft(self.memory, transaction))
         return OwnStore(self._trial, draft, self._queue)
 
 
@@ -102,7 +103,7 @@ def _transaction_of(connection: object) -> Transaction | None:
     blocking = getattr(connection, "sync_session", connection)
     if orm is None or not isinstance(blocking, orm.Session):
         return None
-    session = cast("Session", blocking)  # as just checked
+    session = cast("Session", blocking)  # checked just above
     if _OfSession not in session.info:
         session.info[_OfSession] = _OfSession(session)
     transaction: Transaction = session.info[_OfSession]

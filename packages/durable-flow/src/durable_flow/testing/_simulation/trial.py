@@ -28,12 +28,13 @@ _MOMENT = timedelta(milliseconds=1)
 
 @dataclass(frozen=True)
 class Place:
-    """An attempt of a step, a `call` inside one, or without a `step`, a wait or a message.
+    """A point at which a fault can strike: a step's attempt, a `call` in it, a wait or a message.
 
     Attributes:
         name: The workflow's id and the call's key.
         by_count: Another name, for an id or a key that differs from trial to trial.
         group: What similar places share, of which a long scenario gets a sample.
+        step: The step, or `None` for a wait or a message.
         ignores_cancel: Whether it lies in the request of an entity.
         attempt: Its step, as `Trial.identify` returns it, and the number of earlier attempts.
     """
@@ -91,13 +92,13 @@ class Attempts:
 
 @dataclass
 class Absence:
-    """A place at which the workers could stay away until the next timer.
+    """A point at which all workers could pause until the next timer, for the fault `no worker`.
 
     Attributes:
         timers_before: The timers that were set by then.
-        moves_the_end: Whether that call of `run` would end later.
+        moves_the_end: Whether that call of `Simulation.run` would end later.
         has_time: Whether the scenario can wait for so long.
-        next_timer: The first of the timers that the workers have set in answer.
+        next_timer: The first of the timers that were set in reaction to the message.
     """
 
     place: Place
@@ -120,7 +121,7 @@ class Refused(Misconfigured):
 
 
 class Stalled(TimeoutError):
-    """A trial has used up a limit of real time or of timers, as each further one might."""
+    """A trial has run out of real time or of timers. Further trials might too, so none follows."""
 
 
 class Trial:
@@ -179,7 +180,7 @@ class Trial:
         return error
 
     def begin_outage(self, service: str | Service) -> None:
-        """Takes the name of a step's function, or a wrapped fake."""
+        """Begins a ten-minute outage of a step function, by its name, or of a wrapped fake."""
         self._down_until[service] = self.clock.now() + _OUTAGE
 
     def is_down(self, service: str | Service) -> bool:
@@ -211,7 +212,9 @@ class Trial:
         )
         self.places.append(place)
         fault = self.pending.pop(name, NO_FAULT) or self.pending.pop(place.by_count, NO_FAULT)
-        if Fault.CANCEL in fault and ignores_cancel:  # by `only=`, or in a varying scenario
+        # An entity's request ignores a cancel, so the fault stays pending. `only=` can plan one
+        # there, and so can a scenario that varies between runs.
+        if Fault.CANCEL in fault and ignores_cancel:
             self.pending[name] = fault
             return NO_FAULT
         if fault:
@@ -219,24 +222,25 @@ class Trial:
         return fault
 
     def harmless_absences(self) -> list[Place]:
-        """Returns the places at which a late answer would leave the rest of this trial on time."""
+        """Returns the places at which `no worker` would leave the rest of this trial on time."""
         now = self.clock.now()
         on_time = (one for one in self.absences if one.next_timer is None or one.next_timer > now)
         return [one.place for one in on_time if one.has_time]
 
     def identify(self, workflow: str, key: str) -> object:
-        """Returns what tells a call from all others, also from those before an `Again`."""
+        """Returns a unique identity for a call, which also differs after an `Again`."""
         return workflow, self.memory.see(workflow).ledger.records.get(keys.LIFE), key
 
     async def list_all(self) -> list[Listed]:
         """Returns the application's workflows in the order of their passes: ids may be random."""
         every = *await self.store.workflows(limit=sys.maxsize), *await list_queued(self.store)
-        by_id = {one.workflow: one for one in every}  # only the second has other queues' timers
+        # The rows of `list_queued` win, because only they have the timers of other queues.
+        by_id = {one.workflow: one for one in every}
         own = (one for one in by_id.values() if not one.workflow.startswith(keys.OWN_WORKFLOWS))
         return sorted(own, key=lambda one: self.memory.see(one.workflow).ledger.issued)
 
     def attempts_of(self, step: Step) -> Attempts:
-        """Notes that an attempt begins."""
+        """Notes that an attempt of a step begins, and returns that step's `Attempts`."""
         first = Attempts(step, self.elapsed, self.elapsed)
         attempts = self.attempts.setdefault(self.identify(step.workflow, step.key), first)
         attempts.last_at = self.elapsed
@@ -250,7 +254,9 @@ class Trial:
                 break
             workflow = parent
         if children(await self.store.checkpointer.load(workflow)):
-            self.clock.advance(_MOMENT)  # a child compares its signals with this by their times
+            # A child orders its signals and the cancellation by time, so they must not have the
+            # same one.
+            self.clock.advance(_MOMENT)
         await cancel(self.store, workflow, "simulated")
         self.cancelled = workflow
         self.note(f"{workflow} is cancelled", is_fault=True)

@@ -38,17 +38,19 @@ from durable_flow.testing._skipping import (
 )
 
 _TICK = 1.0  # real seconds; a pause in a debugger counts as one
-_PATIENCE = 30  # ticks in which no step begins or ends
-_MOST_EVENTS = 100_000  # at one instant of the clock
-_MOST_SCHEDULED = 200  # runs of schedules and entities, which might signal the awaited workflow
-_CLIENT_TURNS = 30  # of the event loop, in which a task of the scenario gets to its next wait
+_PATIENCE = 30  # after this many ticks without a step beginning or ending, the trial hangs
+_MOST_EVENTS = 100_000  # more timeline events at one instant of the clock are an endless loop
+# How many timers of schedules and entities may fire while nothing else is due. They might still
+# signal the awaited workflow.
+_MOST_SCHEDULED = 200
+_CLIENT_TURNS = 30  # event loop iterations, in which a task of the scenario gets to its next wait
 
 current_link: contextvars.ContextVar[Link | None] = contextvars.ContextVar("link", default=None)
 running_step: contextvars.ContextVar[str] = contextvars.ContextVar("running_step", default="")
 
 
 class Link:
-    """Stands for the memory in the workers' stores. Once it is cut, no write of theirs arrives."""
+    """The workers' connection to the trial's memory. Once it is cut, their writes are lost."""
 
     def __init__(self, trial: Trial) -> None:
         self.trial = trial
@@ -59,7 +61,7 @@ class Link:
         return getattr(self._memory, name)
 
     def cut(self) -> None:
-        """Is a kill of the workers: their claims stay until the leases expire."""
+        """Simulates a kill of the workers: their claims stay until the leases expire."""
         self.is_cut = True
         self._memory = Memory(self.trial.clock)
 
@@ -107,7 +109,7 @@ class Workers:
             raise TimeoutError(f"sim.run() cannot reach the end: {why}")
 
     async def _skip_timers(self, workflow: str | None) -> bool:
-        """Returns false if no timer is left that could end the workflow."""
+        """Runs due work and jumps from timer to timer. Returns whether it reached the end."""
         store, clock = self._trial.store, self._trial.clock
         at_start = await list_queued(store)
         scheduled_runs = 0
@@ -138,7 +140,7 @@ class Workers:
                 await sleep(0)
             if trial.error is not None:
                 raise trial.error
-            if trial.is_over:  # the scenario has left this call behind, in a task
+            if trial.is_over:  # The scenario has ended, and left this call running in a task.
                 raise asyncio.CancelledError
             if await queues_with_work(trial.store):
                 async with self._absences.timers_first():
@@ -149,7 +151,7 @@ class Workers:
                 return
 
     def begin_due_work(self) -> asyncio.Task[None]:
-        """Starts another worker process, as it were, for all that is due. A step may do so too."""
+        """Starts a simulated worker process for all that is due, possibly during a step."""
         link = Link(self._trial)
         work = asyncio.create_task(self._work(link), context=self._context.copy())
         self._at_work[work] = link
@@ -165,7 +167,9 @@ class Workers:
             worker = Worker(store, limit=1, grace=timedelta(0), name="simulated")
             try:
                 await worker.settle(for_worker(self.functions))
-            except (Misconfigured, TypeError, ValueError) as error:  # no workflow's error gets here
+            except (Misconfigured, TypeError, ValueError) as error:
+                # These errors come from the list of functions. A workflow's own errors never get
+                # here.
                 raise self._trial.fail(
                     Refused(f"the list of simulate() is wrong: {error}")
                 ) from error
@@ -216,7 +220,8 @@ class Workers:
 async def _cancel_during(trial: Trial, workflow: str, wait: Wait) -> bool:
     """Notes a wait as a place if it is new, and returns whether a fault has struck it."""
     identity = trial.identify(workflow, wait.key)
-    # A parent is cancelled at the places of its child, and a step at its attempts.
+    # Skip waits that get a cancel elsewhere: a parent's at its child's steps, and a step's backoff
+    # at its attempts.
     is_covered = wait.kind == "child" or identity in trial.attempts
     if is_covered or wait.key == keys.CANCEL or identity in trial.seen_waits:
         return False
@@ -274,7 +279,7 @@ def refuse_wait_in_step(trial: Trial) -> None:
 
 class _WorkersStore(JoinableStore):
     def __init__(self, link: Link, queue: str) -> None:
-        super().__init__(link.trial, cast("Memory", link), queue)  # to which it delegates
+        super().__init__(link.trial, cast("Memory", link), queue)  # `Link` delegates to a `Memory`.
         self._checkpointer = _WorkersCheckpointer(self.memory, home=self._home)
 
     async def pause(
@@ -290,7 +295,8 @@ class _WorkersStore(JoinableStore):
         await super().pause(turn, due, waiting=waiting, reason=reason, trace=trace)
         if not turn.holder.workflow.startswith(keys.OWN_WORKFLOWS):
             self._trial.paused.append(turn.holder.workflow)
-        for wait in waiting:  # an entity replies before the workers come to rest
+        # Cancel during a `run.ask` here, because the entity replies before the workers become idle.
+        for wait in waiting:
             if asked_line(self, turn.holder.workflow, wait) is not None:
                 await _cancel_during(self._trial, turn.holder.workflow, wait)
 
@@ -301,7 +307,7 @@ class _WorkersStore(JoinableStore):
 
 class _WorkersCheckpointer(MemoryCheckpointer):
     async def transact(self, holder: Pass, key: str, effect: MemoryEffect, /) -> Never:
-        link = cast("Link", self.memory)  # as the store has set it
+        link = cast("Link", self.memory)  # `_WorkersStore` passes a `Link` as the memory
         raise link.trial.fail(
             Refused(
                 f"{holder.workflow} calls run.transact({key!r}), for which simulate() has no "

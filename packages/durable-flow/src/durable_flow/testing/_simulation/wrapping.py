@@ -21,7 +21,7 @@ from durable_flow.testing._simulation.services import Call, Service, Use
 from durable_flow.testing._simulation.trial import Refused, Trial
 from durable_flow.testing._simulation.workers import Workers
 
-_OF_RESPONSES = "json", "raise_for_status"  # which make no request
+_OF_RESPONSES = "json", "raise_for_status"  # methods of a response, which make no request
 
 _is_in_fake: ContextVar[bool] = ContextVar("is_in_fake", default=False)
 
@@ -42,9 +42,10 @@ def wrap_fake(trial: Trial, workers: Workers, fake: object, raises: object) -> o
     trial.services.append(service)
     wrapper = _Wrapper(service, workers)
     if type(fake) is dict:
-        clients = cast("dict[object, object]", fake)  # with any content
+        clients = cast("dict[object, object]", fake)  # the keys and values may be of any type
         return {key: wrapper.wrap_part("", one, str(key)) for key, one in clients.items()}
-    # On a class, as after `setattr(Gateway, "charge", ...)`, these must not take another `self`.
+    # Keep a bound method bound. Set on a class, as by `setattr(Gateway, "charge", ...)`, its
+    # wrapper must not receive a second `self`.
     if type(fake) is MethodType:
         return MethodType(wrapper.wrap_callable(fake.__func__, name), fake.__self__)
     if type(fake) is BuiltinMethodType:
@@ -53,18 +54,19 @@ def wrap_fake(trial: Trial, workers: Workers, fake: object, raises: object) -> o
 
 
 class _Wrapper:
-    """Wraps the parts of one fake, as the application comes to them."""
+    """Wraps the attributes and results of one fake, when the application first uses them."""
 
     def __init__(self, service: Service, workers: Workers) -> None:
         self._service = service
         self._workers = workers
-        # By the id of the part, which its proxy keeps alive. The engine knows a mock by identity.
+        # One proxy for each wrapped object, by its `id`, because the engine recognizes a mock by
+        # identity. The proxy keeps the object alive.
         self._proxies: dict[int, object] = {}
 
     def wrap(self, part: object, name: str) -> object:
-        """Returns a function for a function, since the engine and respx inspect it."""
+        """Wraps a part of the fake. A function stays one, as the engine and respx inspect it."""
         if type(part) is partial:
-            whole = cast("partial[object]", part)  # with any result
+            whole = cast("partial[object]", part)  # the result type does not matter here
             return partial(self.wrap_callable(whole.func, name), *whole.args, **whole.keywords)
         if id(part) not in self._proxies:
             call = self.wrap_callable(part, name) if callable(part) else None
@@ -83,7 +85,7 @@ class _Wrapper:
         return part
 
     def _wrap_result(self, result: object, effect: partial[object], called: str) -> object:
-        """Leaves a reply as it is, since the application may do anything with it."""
+        """Wraps a result if it is a mock or a session. A plain reply is returned as it is."""
         if id(result) in self._proxies or shapes.is_mock(result) or shapes.is_session(result):
             return self.wrap(result, f"{called}()" if called else "")
         if not _is_in_fake.get() and shapes.takes_requests(result):
@@ -102,17 +104,20 @@ class _Wrapper:
 
         async def call_async(*args: object, **kwargs: object) -> object:
             reply = self._call(partial(function, *args, **kwargs), name, is_async=True)
-            return await cast("Awaitable[object]", reply)  # as `is_async` has found
+            # `is_async` has found that the function returns a coroutine.
+            return await cast("Awaitable[object]", reply)
 
         if shapes.is_async(function):
             wrapper: Callable[..., object] = call_async
         else:
             wrapper = construct if shapes.is_class(function) else call
-        with suppress(TypeError, ValueError, AttributeError):  # a mock or a builtin lacks some
+        # A mock or a built-in function lacks some of these attributes.
+        with suppress(TypeError, ValueError, AttributeError):
             update_wrapper(wrapper, function, updated=())
             vars(wrapper)["__signature__"] = signature_of(function)
             if type(plain := getattr(function, "__func__", function)) is FunctionType:
-                # without a return annotation, core then keeps its results as it does a mock's
+                # With this mark, core treats a fake without a return annotation like a mock, and
+                # keeps its results.
                 vars(wrapper)["_durable_fake"] = plain
         return wrapper
 
@@ -144,7 +149,7 @@ class _Wrapper:
 
 
 class _Request:
-    """A call that has arrived at the fake. Without an attempt it meets no fault."""
+    """A call of the fake. It gets a fault only if it is made in a step's attempt."""
 
     def __init__(self, attempt: Attempt | None, call: Call) -> None:
         self._attempt = attempt
@@ -154,7 +159,10 @@ class _Request:
 
     @contextmanager
     def in_fake(self) -> Generator[None]:
-        """What the fake itself calls meets no fault. Its refusal is a reply, and can be lost."""
+        """Runs the fake's own code, whose calls get no fault.
+
+        An exception that the fake raises counts as its reply, and so can be lost like one.
+        """
         token = _is_in_fake.set(self._attempt is not None or _is_in_fake.get())
         try:
             yield
@@ -168,7 +176,7 @@ class _Request:
 
     @contextmanager
     def unanswered(self) -> Generator[None]:
-        """Raises after the block, if `loses_reply`."""
+        """Runs the block as the fake's code, and then injects the fault that loses the reply."""
         with self.in_fake():
             yield
         self.reply()
