@@ -71,7 +71,11 @@ async def waiting(coroutine):
 def test_no_other_module_of_the_runtime_reads_internals():
     folder = Path(durable_flow.runtime.__file__).parent
     found = [path for path in folder.rglob("*.py") if re.search(INTERNALS, path.read_text())]
-    elsewhere = [path for path in found if path.parent != folder / "_introspection"]
+    # The last two look at a whole process before it forks, and never at a workflow.
+    allowed = ["_introspection", "worker/_preload", "worker/_processes/collector.py"]
+    elsewhere = [
+        path for path in found if not any(path.is_relative_to(folder / one) for one in allowed)
+    ]
     assert elsewhere == [folder / "execution/frames.py"]  # which is public
 
 
