@@ -144,7 +144,7 @@ class Scope:
 
     @property
     def decorator_calls(self) -> list[ast.Call]:
-        """Those of its decorators that have arguments."""
+        """The decorators that are called with arguments."""
         written = [] if isinstance(self.node, ast.Module) else self.node.decorator_list
         return [one for one in written if isinstance(one, ast.Call)]
 

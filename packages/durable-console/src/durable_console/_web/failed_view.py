@@ -46,7 +46,7 @@ class FailedView:
             since = await queries.moment(self._store, text, UTC)
         search, selection = await read_failures(self._store, request.query_params, since)
         groups, counts = await together(selection.groups(self._store), read_counts(self._store))
-        # the id of the bulk retry that has redirected here
+        # The id of the bulk retry that has redirected here.
         own = request.query_params.get("retry", "")
         failed = {one.workflow for group in groups for one in group.workflows}
         retries = [

@@ -16,12 +16,12 @@ _around: ContextVar[frozenset[str]] = ContextVar("durable_around_hooks", default
 
 
 def is_around_hook(alias: str) -> bool:
-    """Returns whether the caller is a hook, and the database's transaction began earlier."""
+    """Returns whether an `on_commit` hook is running, and `alias` was in a transaction before it."""
     return alias in _around.get()
 
 
 def watch_hooks(connection: BaseDatabaseWrapper, **_: object) -> None:
-    """A receiver of `connection_created`. Django has no signal around its hooks."""
+    """Wraps a new connection's run of its `on_commit` hooks, for which Django has no signal."""
     vars(connection).setdefault("run_and_clear_commit_hooks", partial(_run_hooks, connection))
 
 

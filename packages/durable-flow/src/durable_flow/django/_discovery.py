@@ -65,7 +65,7 @@ def _project_jobs() -> list[JobWorkflow[object]]:
 
 
 def _workflows_beside_jobs() -> list[AnyWorkflow]:
-    """Returns the workflows of the modules of jobs. Raises: `Misconfigured` for a shared name."""
+    """Returns the workflows defined beside jobs. Raises: `Misconfigured` for a duplicate name."""
     jobs = _project_jobs()
     preferred: list[AnyWorkflow] = [*jobs, *_workflows_of(_import_from_apps("workflows"))]
     taken = {(workflow.workflow_name, version_of(workflow)) for workflow in preferred}
@@ -125,7 +125,7 @@ def _import_once(module: str) -> ModuleType | None:
     except Exception as error:
         if not _is_of_third_party(module):
             raise
-        # such as the Celery tasks of a third-party app, in a project without Celery
+        # This happens with the Celery tasks of a third-party app, in a project without Celery.
         log.warning("%s is not searched for jobs, because importing it raises %r", module, error)
         return None
 

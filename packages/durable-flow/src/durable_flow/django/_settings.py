@@ -27,7 +27,7 @@ _KEYS = (
     "STEP_CONTEXT",
     "URL",
 )
-# options of a Postgres database that Django or psycopg reads, and libpq does not know
+# Options of a Postgres database that Django or psycopg reads, and libpq does not know.
 _NOT_FOR_LIBPQ = (
     "assume_role",
     "context",
@@ -65,7 +65,7 @@ def configuration() -> Configuration:
         raise Misconfigured(f"DURABLE['DATABASE'] is {alias!r}, which is not in DATABASES")
     url = _text_of(values["URL"]) if values.get("URL") else None
     is_eager = values.get("EAGER", False)
-    # the text "0" from an environment variable would count as true
+    # The text "0" from an environment variable would count as true.
     if not isinstance(is_eager, bool):
         raise Misconfigured(f"DURABLE['EAGER'] is {is_eager!r}: write True or False")
     options = _options_of(values.get("OPTIONS", {}))

@@ -314,7 +314,7 @@ class Driver[T]:
             got = (Recorded(records[one], False) for one in ended_waits(records, key))
             if not any(first_by_value(self.durable, value, one).first for one in got):
                 self._answers[name] = value
-                # the answer is late already, so do not delay it again
+                # The answer is late already, so do not delay it again.
                 self.delayed.setdefault(name, self.records)
 
     async def _deliver(self, listening: tuple[str, ...]) -> None:

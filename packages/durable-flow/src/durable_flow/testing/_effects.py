@@ -248,7 +248,7 @@ class RepeatedEffects(Effects):
 
     def __init__(self, real: RealEffects, crashed_at: int, records: Mapping[str, object]) -> None:
         super().__init__()
-        # how many failed attempts of a step with `retry` were recorded before the crash
+        # How many failed attempts of a step with `retry` were recorded before the crash.
         self._kept: dict[str, int] = {}
         for number, event in enumerate(map(Reader(records).event, records)):
             if event is not None and event.what in ("attempt failed", "reopened"):

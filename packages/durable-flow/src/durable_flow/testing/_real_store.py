@@ -42,7 +42,7 @@ async def stores_for[Encoded](
         if not hasattr(given, "checkpointer"):
             opening = durable_core.open(cast("StoreUrl", real), codec=codec)
             real = await stack.enter_async_context(opening)
-        # a store that was open already, or has just been opened
+        # `real` is a store by now: it was open already, or has just been opened.
         real = cast("Durable[Never]", real)
         workflow = f"crash_everywhere/{uuid.uuid4()}"
         holder = await real.checkpointer.claim(workflow, _LONG, _LONG)

@@ -105,7 +105,7 @@ def _is_unguarded(
 
     Without `cleanup`, it returns whether the exception would leave the function.
     """
-    # the awaitable may be passed to `asyncio.shield`
+    # The awaitable may be passed to `asyncio.shield`.
     if not isinstance(scope.parents[call], ast.Await):
         return False
     for node, child in scope.around(call):

@@ -9,7 +9,7 @@ from durable_console._check.syntax import field_of, option, receiver, variable_n
 
 CREATORS = ("asyncio.create_task", "asyncio.ensure_future")
 _COLLECTIONS = ("list", "set", "frozenset", "tuple", "sorted", "reversed", "enumerate", "zip")
-# values of `return_when` that wait for all tasks, unless one fails
+# Values of `return_when` that wait for all tasks, unless one fails.
 _UNTIL_ALL = ("ALL_COMPLETED", "FIRST_EXCEPTION")
 _ADDS = ("append", "add", "extend", "update", "insert")
 _LOOKS = ("done", "result", "exception", "cancelled", "get_name", "set_name", "remove", "discard")

@@ -18,7 +18,7 @@ _SAMPLING = timedelta(seconds=2)  # how late a worker may report the start of a 
 
 
 async def find_cancelling(store: Store, workflows: Sequence[str]) -> set[str]:
-    """Returns those of some workflows that have a request to cancel them, and do not ignore it."""
+    """Returns the workflows that have a cancellation request, unless they ignore it."""
     found = await _find_requested(store, workflows)
     for workflow in await read_roles(store, sorted(found)):
         with suppress(NotParsed):

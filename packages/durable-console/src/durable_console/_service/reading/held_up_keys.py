@@ -85,7 +85,7 @@ async def find_held_up_keys(
         cut_short |= sample.cut_short
         are_all = are_all and sample.has_all_names
         for one in sample.runs:
-            # only a request can fail permanently, never the key's own workflow
+            # Only a request can fail permanently, never the key's own workflow.
             if state == "failed":
                 may_hold_up = one.workflow != line_of(one.workflow)
             else:

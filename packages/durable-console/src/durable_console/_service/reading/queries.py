@@ -321,7 +321,7 @@ def asked(history: Mapping[str, Written], key: str) -> Question:
         case {"kind": str(kind), "tool": str(tool), "arguments": object() as arguments}:
             return Question(kind, tool, arguments)
         case _:
-            # the wait may be for the interrupt of a LangGraph node
+            # The wait may be for the interrupt of a LangGraph node.
             node = key.removesuffix("/answer")
     match history[node].value if node in history else None:
         case {"interrupt": [object() as question]}:

@@ -98,7 +98,7 @@ async def _read_each[T, R](
     pairs: list[tuple[T, R]] = []
     for first in range(0, len(items), _CONCURRENT_READS):
         batch = items[first : first + _CONCURRENT_READS]
-        # not a task group, which would wrap the store's error
+        # Not a task group, which would wrap the store's error in an `ExceptionGroup`.
         for found in await asyncio.gather(*map(read_one, batch)):  # noqa: TID251
             pairs += found
     return pairs

@@ -30,7 +30,7 @@ class BackfillQuestion:
 
 
 class ScheduleEntry:
-    """One schedule."""
+    """One schedule's entry on the page."""
 
     def __init__(self, report: ScheduleReport, own_queue: str) -> None:
         self.report = report

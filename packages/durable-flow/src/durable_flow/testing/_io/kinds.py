@@ -45,10 +45,12 @@ _FUNCTIONS = {
     ("django.core.mail.backends.locmem", "send_messages"): Kind.NETWORK,
     ("django.core.mail.backends.console", "send_messages"): Kind.NETWORK,
     ("django.core.mail.backends.dummy", "send_messages"): Kind.NETWORK,
-    # `os.mkdir` and `os.open` may change nothing, but below these they always do.
+    # `os.mkdir` and `os.open` may change nothing, but these two always create a file or a folder.
     ("tempfile", "mkdtemp"): Kind.FILE,
     ("tempfile", "mkstemp"): Kind.FILE,
-    # Our own clients hand their work to a thread. named by a string, because flow imports no store
+    # Our own clients hand their work to a thread. SQLite's module is named by a string, because
+    # flow
+    # imports no store.
     ("durable_sqlite._thread", "call"): Kind.DATABASE,
     (store_thread.__name__, "submit"): Kind.DATABASE,
     # Under uvloop, these call only compiled code, which the hook does not see.

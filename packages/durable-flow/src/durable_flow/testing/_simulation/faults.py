@@ -93,7 +93,7 @@ def name_of(plan: Plan) -> str:
 
 
 def parse_only(only: object) -> Plan:
-    """Reads the result of `name_of`. Raises: `Misconfigured`."""
+    """Parses `only=` into a plan: the inverse of `name_of`. Raises: `Misconfigured`."""
     names = "|".join(map(re.escape, _BY_NAME))
     before, *parts = re.split(rf"(?:^|{_THEN})({names}) at ", str(only or ""))
     if before:
