@@ -16,7 +16,7 @@ _around: ContextVar[frozenset[str]] = ContextVar("durable_around_hooks", default
 
 
 def is_around_hook(alias: str) -> bool:
-    """Returns whether an `on_commit` hook is running, and `alias` was in a transaction before it."""
+    """Returns whether a hook is running, and the transaction of `alias` began before that hook."""
     return alias in _around.get()
 
 
