@@ -127,7 +127,9 @@ def unread_signals(records: History, read: Container[str]) -> list[Signal]:
     return _untaken_signals(records, read)[0]
 
 
-def _untaken_signals(records: History, read: Container[str]) -> tuple[list[Signal], list[Signal]]:
+def _untaken_signals(
+    records: History, read: History | Container[str]
+) -> tuple[list[Signal], list[Signal]]:
     """Returns the signals that a restart keeps, and those that only a later wait could take."""
     by_key: dict[str, list[Signal]] = {}
     for signal in signals_in(records):
