@@ -1,8 +1,9 @@
 """What `run.ask` and `run.send` share: when the message is sent, and how.
 
-Two reads of the clock decide whether the call begins. A cancellation can land at the first, which
-is outside the shield, and the second proves to a replay that the shield has begun. The step that
-follows has the name of the call.
+A call that has begun is completed despite a cancellation, so its step runs in `asyncio.shield`.
+Two recorded reads of the clock decide whether the call begins. A cancellation can be raised at the
+first, which is outside the shield. The second proves to a replay that the shielded part has begun.
+The step that follows has the name of the call.
 """
 
 import asyncio
@@ -41,7 +42,7 @@ class EntityCall(ABC):
         context: The context that a `carrying` block has chosen for a message that is yet to go.
     """
 
-    method: str  # of `Run`
+    method: str  # the name of the method of `Run`: "ask" or "send"
     _advice_in_step: str
 
     def __init__(
@@ -55,13 +56,15 @@ class EntityCall(ABC):
         keys.check_own_key(run.workflow, name)
         self._check_caller()
         with deferring_refusals() as self._refusals:
-            # The undo of a saga may send under the idempotency key of the call itself.
+            # The suffix keeps this id apart from the call's own idempotency key, which the undo of
+            # a saga may use as its `once`.
             once = run.idempotency_key(f"{name} ({self.method}s)")
             self.letter = letter = address.letter(key, message, once)
         self.messages = address.messages
         self.context: Mapping[str, object] | None = None
         if name not in records and question_of(records, name) is None:
-            # The step is exempt from the limit for a value, since it may copy a reply.
+            # Check the message now: the step is exempt from the size limit for values, since it may
+            # copy a reply.
             stored_message(records.checkpointer, letter.line, keys.INBOX, letter.message)
             self.context = trusted_hooks(run).turns.chosen_context(letter.line)
 
@@ -131,9 +134,12 @@ class EntityCall(ABC):
 
 
 class Posting(FlowPolicy, ABC):
-    """The function and the policy of the step of a call, which has begun at `since`."""
+    """The step that sends the message of a `run.ask` or `run.send`, and that step's policy.
 
-    has_marked_shield = True  # by the second read of the clock
+    `since` is the recorded time at which the call began.
+    """
+
+    has_marked_shield = True  # the call's second clock read records that it is shielded
 
     def __init__(self, call: EntityCall, since: datetime) -> None:
         self._call = str(call)
@@ -169,9 +175,10 @@ class Posting(FlowPolicy, ABC):
             return await self._letter.post(self._store, is_new=is_new)
 
     async def _check_line(self) -> None:
-        """Another workflow would take the message into its inbox, and never handle it."""
+        """Raises if an ordinary workflow has the key's id: it would never handle the message."""
         line = self._letter.line
-        if role_of(await self._read(line)) == "line":  # whose input is the whole state
+        # Read the input only if needed: that of a key's workflow holds the whole state.
+        if role_of(await self._read(line)) == "line":
             return
         records = await self._read(line, keys.INPUT, keys.OUTCOME)
         if keys.INPUT in records and keys.OUTCOME not in records and role_of(records) != "line":
@@ -182,17 +189,24 @@ class Posting(FlowPolicy, ABC):
             )
 
     async def _has_request(self) -> bool:
-        """Returns whether an earlier attempt has got as far. Raises: `OnceReused`."""
+        """Returns whether the entity already has a request for this message.
+
+        Raises: `OnceReused`.
+        """
         receipt = await self._read(self._letter.request, keys.INPUT)
         if role_of(receipt) != "request":
             return False
-        given = cast("RequestInput", receipt[keys.INPUT])  # from the line
+        # The key's workflow has written this input.
+        given = cast("RequestInput", receipt[keys.INPUT])
         if datetime.fromisoformat(given["at"]) < self._since:
             self._check_older_request(given)
         return True
 
     def _check_older_request(self, given: RequestInput) -> None:
-        """It is of a deleted workflow with this id, or of this one before a failover."""
+        """Checks that a request from before this call has the same message, and warns.
+
+        A deleted workflow with this id has sent that message, or this workflow before a failover.
+        """
         letter = self._letter
         try:
             self._messages.check_repeat(

@@ -1,4 +1,4 @@
-"""How the runtime has to treat lines and requests when it cancels, deletes or replays them."""
+"""How the runtime cancels, deletes and replays the workflows of keys and their requests."""
 
 from typing import Never
 
@@ -11,7 +11,7 @@ from durable_flow.runtime.history import History
 
 
 class _OfEntity(Kind):
-    """Clauses: [RUN-ENTITY-CANCEL]"""
+    """The rules that a key's workflow and its requests share. [RUN-ENTITY-CANCEL]"""
 
     screens_cancel = True
     name_of_whole = WHOLE_REQUEST
@@ -26,14 +26,15 @@ class _OfEntity(Kind):
 
 class _Line(_OfEntity):
     async def delete(self, store: Durable[Never], workflow: str, records: History) -> int:
-        # It loads jobs and workflows. Every worker would perform a `lazy import` when it starts.
+        # This module loads jobs and workflows. It is imported here because every worker would
+        # perform a `lazy import` when it starts.
         from durable_flow.entities._erasing.deleting import delete_key
 
         return await delete_key(store, workflow)
 
 
 class _Request(_OfEntity):
-    may_skip_cleanup = True  # it is cancelled only by a decision to skip it
+    may_skip_cleanup = True  # a request is cancelled only if somebody decides to skip it
     may_return_early = True
     why_calls_are_left = "a step that was renamed, or has become a call of then(), has run again"
 

@@ -1,7 +1,8 @@
 """What the test tools know of entities.
 
-The *line* of a key, such as `account/7`, starts a *request* for each message and each timer, such
-as `account/7/evt_1`. The note of the start says which of the two a workflow is.
+The workflow of a key, such as `account/7`, is called its *line*. It starts a *request* for each
+message and each timer, such as `account/7/evt_1`. The note of the start says which of the two a
+workflow is.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,7 +20,7 @@ lazy from durable_conformance.memory import MemoryDurable
 
 
 def refuse_entity(function: object, tool: str) -> None:
-    """Is for a tool that follows a single workflow. Raises: `Misconfigured`."""
+    """Raises `Misconfigured` for an entity, in a test tool that follows a single workflow."""
     if isinstance(function, Entity):
         raise Misconfigured(
             f"{tool}() follows one workflow, and {function!r} runs one for each message: use "
@@ -28,7 +29,7 @@ def refuse_entity(function: object, tool: str) -> None:
 
 
 def replies_in(records: Mapping[str, object]) -> dict[str, str]:
-    """Returns the names of the calls of `run.ask` that have a reply, by their records."""
+    """Maps the record key of each `run.ask` that has a reply to the call's name."""
     return {
         key: key
         for key, answer in records.items()
@@ -37,7 +38,7 @@ def replies_in(records: Mapping[str, object]) -> dict[str, str]:
 
 
 def asked_line(store: MemoryDurable, workflow: str, wait: Wait) -> str | None:
-    """Returns the line for whose reply a `run.ask` waits, or `None` for another wait."""
+    """Returns the id of the key whose reply a `run.ask` waits for, or `None` for another wait."""
     records = records_of(store, workflow)
     match records.get(ASKED + wait.key):
         case {"request": str(request)}:
@@ -47,29 +48,29 @@ def asked_line(store: MemoryDurable, workflow: str, wait: Wait) -> str | None:
 
 
 def failed_request_of(line: Listed, listed: Iterable[Listed]) -> Listed | None:
-    """Returns the request that holds up a line by its failure, if any."""
+    """Returns the failed request that blocks a key, if any."""
     awaited = {wait.key for wait in line.waiting if wait.key.startswith(f"{line.workflow}/")}
     return next((one for one in listed if one.workflow in awaited and one.state == "failed"), None)
 
 
 def is_line(store: MemoryDurable, workflow: str) -> bool:
-    """Returns whether a workflow is the line of a key."""
+    """Returns whether a workflow is that of an entity's key."""
     return role_of(records_of(store, workflow)) == "line"
 
 
 def is_request(store: MemoryDurable, workflow: str) -> bool:
-    """Returns whether an id is that of a request, which its line may have yet to start."""
+    """Returns whether an id is that of a request, even if the request has not been started yet."""
     parts = workflow.split("/", 2)
     return len(parts) == 3 and is_line(store, "/".join(parts[:2]))
 
 
 def is_idle_line(one: Listed) -> bool:
-    """Returns whether a workflow is a line that waits for a message or a timer."""
+    """Returns whether a workflow is that of a key, and waits for a message or a timer."""
     return any(wait.key == IDLE for wait in one.waiting)
 
 
 def works_for_entity(store: MemoryDurable, workflow: str) -> bool:
-    """Returns whether a workflow or an ancestor is a line or an open request.
+    """Returns whether a workflow or an ancestor is a key's workflow or an open request.
 
     These ignore a plain `cancel`.
     """

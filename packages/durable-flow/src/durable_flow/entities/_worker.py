@@ -1,4 +1,4 @@
-"""What entities add to a worker's turn: it runs a line, and commits a request."""
+"""What entities add to a worker's turn: it runs a key's workflow, and commits a request."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -40,7 +40,7 @@ from durable_flow.runtime.hooks.note import Notes
 
 type RunLine = Callable[[DirectTurn], Awaitable[LineOutcome]]
 
-# Returns the wait of a line, if that has to go on waiting whatever its inbox has.
+# Returns what a key's workflow waits for, if it has to go on waiting whatever its inbox has.
 type WaitOn = Callable[[Checkpointer, str, datetime], Awaitable[Wait | None]]
 
 _LONGEST_FOR_LINE = timedelta(minutes=1)
@@ -53,13 +53,13 @@ _NO_ENTITY = HandBack(
 
 
 class Line(Feature):
-    """Runs a line. It replays nothing, so it does without a pass, which would double its cost."""
+    """Runs a key's workflow. That replays nothing, so it skips the engine, at half the cost."""
 
     def __init__(self, turn: TurnView) -> None:
         self._turn = turn
 
     async def replace_pass(self, *, may_run: bool) -> Decision | None:
-        """Returns what the line has decided."""
+        """Runs the key's workflow, and returns what the worker should do next."""
         turn = self._turn
         if not may_run:
             return None
@@ -78,12 +78,12 @@ class Line(Feature):
     def adjust_backoff(
         self, again_in: timedelta | None, failures: int, error: BaseException | None
     ) -> timedelta | None:
-        """A line never gives up. [RUN-ENTITY-LINE]"""
+        """Always returns a delay, so a key's workflow never fails permanently. [RUN-ENTITY-LINE]"""
         return min(Retry().delay(failures), _LONGEST_FOR_LINE) if again_in is None else again_in
 
 
 class Request(Feature):
-    """Admits a request, and gives its report to the line."""
+    """Checks that a request may run, and sends its report to the key's workflow."""
 
     def __init__(self, turn: TurnView, notes: Notes) -> None:
         delivery = turn.lease.turn.delivery
@@ -110,7 +110,7 @@ class Request(Feature):
     async def check_return(self) -> None:
         """Raises if a request that has returned must not end. [RUN-ENTITY-MOVED]"""
         if (check := self._handover.check) is not None:
-            self._handover.check = None  # it refers to the records
+            self._handover.check = None  # drop the callback, which refers to the pass's records
             await check(self._turn.reached)
 
     async def prepare(self, decision: Decision) -> Decision:
@@ -118,9 +118,10 @@ class Request(Feature):
         return await self._commit(decision) if isinstance(decision, Finish) else decision
 
     async def _commit(self, finish: Finish) -> Finish:
-        """Gives the line the report, and returns how the request finishes.
+        """Sends the report to the key's workflow, and returns how the request finishes.
 
         The ending is recorded first, so that no later pass and no `delete` can report another one.
+
         Clauses: [RUN-ENTITY-COMMIT]
         """
         store, notes = self._turn.store, self._notes
@@ -137,32 +138,39 @@ class Request(Feature):
         with notes.crossing():
             has_line = await report_ending(store, notes, recorded, ahead)
         if not has_line:
-            await delete_request(store, notes, notes.workflow)  # its key is gone
+            await delete_request(store, notes, notes.workflow)  # the request's key was deleted
         return _finish_with(recorded)
 
     async def _keep_last_failure(self) -> None:
-        """Without a step, nothing else would show why an operator has skipped the request."""
+        """Records the last failure of a skipped request.
+
+        Without a step, nothing else would show why an operator has skipped the request.
+        """
         store, notes = self._turn.store, self._notes
         if not offers(store, Catalog):
             return
         failure = await notes.claim.insist(None, partial(store.failure, notes.workflow))
         if failure is not None:
-            with suppress(TooLarge):  # which must not keep the key held up
+            with suppress(TooLarge):  # an oversized failure must not keep the key blocked
                 await notes.note(LAST_FAILURE, failure_record(Sealer.of(store).reveal(failure)))
 
 
 async def _keep_waiting(turn: TurnView) -> Pause | None:
-    """Spares a line that only goes on waiting the load of a long history. [RUN-ENTITY-HELD-UP]"""
-    wait_on = cast("WaitOn | None", getattr(turn.function, "_wait_on", None))  # of `@entity`
+    """Pauses a key whose request is still open, without loading its long history.
+
+    Clauses: [RUN-ENTITY-HELD-UP]
+    """
+    wait_on = cast("WaitOn | None", getattr(turn.function, "_wait_on", None))  # set by `Entity`
     delivery = turn.lease.turn.delivery
-    if wait_on is None or delivery.attempt > 1:  # a loss or a failure needs the records
+    # After a lost worker or a failure, the records have to be loaded.
+    if wait_on is None or delivery.attempt > 1:
         return None
     wait = await wait_on(turn.store.checkpointer, turn.workflow, turn.lease.claim.now())
     return None if wait is None else _pause_for(wait)
 
 
 def _line_runner_of(function: object) -> RunLine | None:
-    return cast("RunLine | None", getattr(function, "_run_line", None))  # of `@entity`
+    return cast("RunLine | None", getattr(function, "_run_line", None))  # set by `Entity`
 
 
 def _pause_for(wait: Wait, kind: type[Pause] = Pause) -> Pause:

@@ -23,11 +23,17 @@ from durable_flow.entities._records.roles import role_of
 
 
 class Refused(_errors.Refused, GiveUp):
-    """As a `GiveUp`, this undoes a saga. It has the name of its base, for `Undone.kind`."""
+    """The `Refused` of `run.ask`. It is also a `GiveUp`, so it undoes a saga.
+
+    It has the same name as its base class, because `Undone.kind` shows that name.
+    """
 
 
 class NoReply(errors.NoReply):
-    """This undoes no saga, because the refund of a transfer that has arrived would create money."""
+    """The `NoReply` of `run.ask`. It does not undo a saga, as the message may have taken effect.
+
+    The refund of a transfer that has arrived would create money.
+    """
 
     asker: str
 
@@ -55,12 +61,12 @@ class WorkflowAsk(EntityCall):
     async def reply(self) -> object:
         """Returns the stored form of the reply. Raises: `Refused`, `NoReply`."""
         await self.make()
-        # The record has the metadata that the step's parser drops.
+        # Read the record, and not the step's result, whose parser drops the value's metadata.
         answer = read_answer(self.letter.request, self.hooks.notes[self.name])
         if isinstance(answer, Finished):
             return answer.value
         if answer.why == "deleted":
             raise NoReply(answer.request, "was deleted", self._run.workflow)
-        # The reason of a `GiveUp` is all that a failed workflow shows.
+        # Always give a reason, since a failed workflow shows nothing else of a `GiveUp`.
         reason = answer.reason or f"the request of {self.name!r} was {answer.why}"
         raise Refused(answer.request, reason, cancelled=answer.why == "skipped")

@@ -30,7 +30,10 @@ class WorkflowSend(EntityCall):
 
 
 class BacklogFull(Exception):
-    """Is retried, unlike `TooLarge`, which after a crash may come although the message was sent."""
+    """Replaces the `TooLarge` of a full backlog, so that the step is retried.
+
+    After a crash, that error may come although the message was sent.
+    """
 
 
 class _Sending(Posting):
@@ -47,8 +50,11 @@ class _Sending(Posting):
         return raised
 
     async def attempt(self) -> None:
-        """Posts a repeat too, which the key drops: a failover may lose the request that it saw."""
-        if self._is_isolated:  # a test tool has no entity
+        """Sends the message, even if its request exists, since a failover may lose that request.
+
+        The key drops the message if it is a repeat.
+        """
+        if self._is_isolated:  # a test tool runs this workflow alone, without the entity
             return
         if not await self._has_request():
             await self._check_line()

@@ -1,1 +1,1 @@
-"""Deletes a key with its requests, which are the receipts of its messages."""
+"""Deletes a key of an entity, with the requests that have handled its messages."""

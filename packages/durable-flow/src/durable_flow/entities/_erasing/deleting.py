@@ -22,10 +22,10 @@ from durable_flow.runtime import client
 
 
 async def delete_key(store: Durable[Never], line: str) -> int:
-    """Deletes a line and its requests, and returns the number of their records.
+    """Deletes a key's workflow and its requests, and returns the number of their records.
 
-    The line goes after its requests, so that a repeated call finds it. A mark keeps its later
-    passes from starting more.
+    The key's workflow is deleted after its requests, so that a repeated call still finds it. The
+    `DELETING` marker keeps its later passes from starting more requests.
     """
     if not offers(cast("object", store), Catalog):
         raise Misconfigured(
@@ -33,13 +33,15 @@ async def delete_key(store: Durable[Never], line: str) -> int:
             "its requests: that needs a store with the protocol durable_core.contract.Catalog"
         )
     count = 0
-    while True:  # a pass from before the mark may start a request, or restart without the mark
+    # Repeat until nothing is left: a pass that began before the marker was written may still start
+    # a request, or restart the key's workflow without the marker.
+    while True:
         await store.checkpointer.supply(line, keys.DELETING, None)
         await _settle(store, line)
         if not (deleted := await delete_requests(store, line)):
             break
         count += deleted
-    count += max(0, await store.delete(line) - 1)  # without the mark
+    count += max(0, await store.delete(line) - 1)  # the `DELETING` marker is not counted
     deleted_at = await store.scheduler.now() + timedelta.resolution
     async for late in requests_of(store, line, deleted_at):
         await _make_owed_calls(store, line, await _last_report(store, late))
@@ -48,7 +50,10 @@ async def delete_key(store: Durable[Never], line: str) -> int:
 
 
 async def delete_without_requests(store: Durable[Never], workflow: str) -> int:
-    """Is `delete` for a transaction, after whose commit `delete_requests` has to follow."""
+    """Deletes a workflow inside a transaction, but leaves the requests of an entity's key.
+
+    The caller has to call `delete_requests` after the commit.
+    """
     if role_of(await store.checkpointer.load(workflow)) != "line":
         return await client.delete(store, workflow)
     await _settle(store, workflow)
@@ -56,7 +61,7 @@ async def delete_without_requests(store: Durable[Never], workflow: str) -> int:
 
 
 async def _settle(store: Durable[Never], line_id: str) -> None:
-    """Ends the open request of a line, and makes the calls that the last request owes."""
+    """Ends a key's open request, and makes the `then` calls that its last request left unmade."""
     records = await store.checkpointer.load(line_id)
     line = Line(records)
     if line.turn is not None and line.report is None:
@@ -68,7 +73,7 @@ async def _settle(store: Durable[Never], line_id: str) -> None:
 
 
 async def _last_report(store: Durable[Never], workflow: str) -> Report | None:
-    """Ends a request that has no line any more, and returns its report."""
+    """Ends a request whose key's workflow is deleted already, and returns its report."""
     if role_of(request := await store.checkpointer.load(workflow)) == "request":
         await end_request(store, workflow, request)
     ending = (await store.checkpointer.load(workflow)).get(ENDING)
@@ -92,10 +97,10 @@ async def _make_owed_calls(
 
 
 async def delete_requests(store: Durable[Never], line: str, before: datetime | None = None) -> int:
-    """Deletes the requests of a line, and returns the number of their records.
+    """Deletes the requests of a key, and returns the number of their records.
 
-    If the line is gone already, a new message may start it anew. Then `before` is when it was
-    deleted, and later requests stay.
+    If the key's workflow is gone already, a new message may start it anew. In that case, pass the
+    time of its deletion as `before`, so that later requests stay.
     """
     counts = [await client.delete(store, one) async for one in requests_of(store, line, before)]
     return sum(counts) + await delete_cleanups(store, line)

@@ -24,8 +24,8 @@ from durable_flow.runtime.hooks.note import Notes
 async def requests_of(
     store: Durable[Never], line: str, before: datetime | None = None
 ) -> AsyncIterator[str]:
-    """Yields the requests of a line, or only those that were started `before`."""
-    catalog = cast("Catalog", store)  # or `workflows` refuses it
+    """Yields the ids of a key's requests, or only of those that were started before `before`."""
+    catalog = cast("Catalog", store)  # `client.workflows` refuses a store without a catalog
     after = None
     while page := await client.workflows(catalog, prefix=f"{line}/", after=after):
         for listed in page:
@@ -43,10 +43,12 @@ async def _was_started_before(store: Durable[Never], request: str, moment: datet
 
 
 async def erase_requests(store: Durable[Never], line: str, ticket: str) -> None:
-    """Deletes all requests of a line, for the timer whose turn has this ticket.
+    """Deletes all requests of a key, for `end_entity(erase=True)` in the turn named by `ticket`.
 
-    Not every store fences a deletion. But the line restarts before it starts another request, so a
-    worker that has stalled here finds the turn gone, and spares what has come since.
+    Not every store refuses a deletion from a worker that has lost its claim. But the key's workflow
+    restarts before it starts another request. So a worker that has stalled here finds the turn's
+    record gone, and does not delete the newer requests.
+
     Test: `test_a_stalled_erasure_spares_what_has_come_since`.
     """
     async for request in requests_of(store, line):
@@ -61,15 +63,16 @@ async def _has_turn(store: Durable[Never], line: str, ticket: str) -> bool:
 
 
 async def delete_request(store: Durable[Never], notes: Notes, request: str) -> None:
-    """Deletes a request, unless the claim of `notes` was replaced. Raises: `Fenced`.
+    """Deletes a request, unless another worker has taken over the claim. Raises: `Fenced`.
 
-    Another pass may have made that request the receipt of a message. Each try asks the store with
-    a marker, because a deletion ends a claim early, and a paused machine's clock may stand still.
+    The other worker's pass may be using that request for a message. Each try first writes a marker,
+    so that the store checks the claim. The local clock is not enough: a deletion ends a claim
+    early, and a paused machine's clock may stand still.
     """
 
     async def fence_and_delete() -> None:
         await notes.note(DELETES, None)
-        await notes.check_claim()  # the marker's reply may have come after a stall
+        await notes.check_claim()  # this process may have stalled since the marker was written
         with notes.crossing():
             await store.delete(request)
 

@@ -34,7 +34,10 @@ _LONGEST = timedelta(days=1)
 
 
 async def leave_to_caller(store: Durable[Never], request: str) -> bool:
-    """For an erasure: returns whether the caller of `ask` or a cleanup will delete a request."""
+    """Returns whether an erasure has to leave a request, because `ask` still needs its reply.
+
+    In that case, the caller of `ask` or a delayed cleanup workflow deletes the request.
+    """
     given = await _input_of(store, request)
     if given is None or (timeout := _timeout_of(given)) is None:
         return False
@@ -42,7 +45,7 @@ async def leave_to_caller(store: Durable[Never], request: str) -> bool:
     if (await load_at_least(store.checkpointer, request, [mark])).get(mark) is True:
         return False
     cleanup = _cleanup_of(request, given)
-    with starts_carry(lambda _workflow: {}):  # the timer's context is erased too
+    with starts_carry(lambda _workflow: {}):  # the cleanup must not keep the erased context
         await client.start(store, cleanup, request, delay=min(timeout, _LONGEST))
     is_read = (await store.checkpointer.supply(request, mark, False)).value is True
     if is_read:
@@ -51,22 +54,29 @@ async def leave_to_caller(store: Durable[Never], request: str) -> bool:
 
 
 async def mark_as_read(store: Durable[Never], request: str, given: RequestInput) -> None:
-    """For an `ask` that has its reply: allows an erasure to delete the request, or completes it."""
+    """Records that `ask` has its reply, and deletes the request if an erasure was waiting."""
     if _timeout_of(given) is None:
         return
-    with suppress(Exception):  # the caller needs its reply, and a cleanup makes up for this
+    # `ask` must return its reply in any case. After an error, the cleanup workflow deletes the
+    # request.
+    with suppress(Exception):
         marked = await store.checkpointer.supply(request, REPLY_READ + given["ticket"], True)
         if marked.value is False:
             await client.delete(store, request)
             await client.delete(store, _cleanup_of(request, given))
         elif keys.STARTED not in await load_at_least(store.checkpointer, request, [keys.STARTED]):
-            await client.delete(store, request)  # it was deleted, and the mark is all that it has
+            # The request was deleted meanwhile, and the write above has left a stray record.
+            await client.delete(store, request)
 
 
 async def run_cleanup(run: Run[Never]) -> Again[None] | None:
-    """Is the workflow function of a cleanup. It restarts to drop its input, which has a `once`."""
+    """Deletes an erased request whose reply nobody has read. This is a workflow function.
+
+    The workflow then restarts, to drop its own input, which contains the request's `once`.
+    """
     records = trusted_hooks(run).notes
-    store = cast("Durable[Never]", records.claim.store)  # which has started it
+    # A whole store has started this workflow.
+    store = cast("Durable[Never]", records.claim.store)
 
     @internal_step
     async def erase(request: str) -> None:
@@ -82,8 +92,8 @@ async def run_cleanup(run: Run[Never]) -> Again[None] | None:
 
 
 async def delete_cleanups(store: Durable[Never], line: str) -> int:
-    """Deletes the cleanups of a key that has no requests left, and returns their records' count."""
-    catalog = cast("Catalog", store)  # or `workflows` refuses it
+    """Deletes the cleanup workflows of a key without requests, and counts their records."""
+    catalog = cast("Catalog", store)  # `client.workflows` refuses a store without a catalog
     count, after = 0, None
     while page := await client.workflows(catalog, prefix=prefix_of_cleanups(line), after=after):
         for listed in page:
@@ -94,15 +104,19 @@ async def delete_cleanups(store: Durable[Never], line: str) -> int:
 
 async def _input_of(store: Durable[Never], request: str) -> RequestInput | None:
     records = await load_at_least(store.checkpointer, request, [keys.INPUT])
-    return cast("RequestInput | None", records.get(keys.INPUT))  # from the line
+    # The key's workflow has written this input.
+    return cast("RequestInput | None", records.get(keys.INPUT))
 
 
 def _timeout_of(given: RequestInput) -> timedelta | None:
-    """Returns `None` unless the message is from an `ask`, and the entity has timers."""
+    """Returns the timeout of the `ask` that sent the message, if the entity has timers."""
     seconds = given["message"].get("awaited") if "message" in given else None
     return None if seconds is None else timedelta(seconds=seconds)
 
 
 def _cleanup_of(request: str, given: RequestInput) -> str:
-    """With the ticket in it, a later request with the same `once` has another cleanup."""
+    """Returns the id of the workflow that deletes an erased request later.
+
+    The id depends on the request's ticket, so a later request with the same `once` gets another.
+    """
     return prefix_of_cleanups(line_of(request)) + digest(request + given["ticket"])

@@ -1,1 +1,1 @@
-"""The line of a key: gives each message and timer its turn, one at a time. Begin at `lines`."""
+"""The workflow of a key, which runs its messages and timers one at a time. Begin at `lines`."""

@@ -1,7 +1,9 @@
-"""`Arrivals`: when the waiting messages of a line have reached the store.
+"""`Arrivals`: when the waiting messages of a key have reached the store.
 
-Only `history` has these times, and it reads the whole backlog. So a line reads it once for many
-messages, and keeps their times in one text, which takes no Python calls to load.
+Only the store's `history` has these times, and it reads the whole backlog. So the key's workflow
+reads it once for many messages, and stores their times in one string, which takes no Python calls
+to load.
+
 Test: `test_a_message_makes_as_many_calls_behind_any_backlog`.
 """
 
@@ -16,16 +18,17 @@ from durable_core.errors import Fenced
 from durable_flow.entities._records.forms import ARRIVALS, Line
 from durable_flow.runtime.hooks.note import Notes
 
-_MOST = 1_000  # messages whose times are kept
-_FEW = 4  # messages, for which another `history` costs no more than a record
+_MOST = 1_000  # the most messages whose arrival times are stored
+# For up to this many messages, reading `history` again costs no more than storing their times.
+_FEW = 4
 
 
 class Arrivals:
-    """The known times of one pass. A line stores them as ` 7=2030-01-01T00:00:00+00:00 8=...`."""
+    """The arrival times that one pass knows, stored as ` 7=2030-01-01T00:00:00+00:00 8=...`."""
 
     def __init__(self, records: Notes) -> None:
         self._records = records
-        self._history: Mapping[str, Written] = {}  # as this pass has read it
+        self._history: Mapping[str, Written] = {}  # empty until this pass reads the history
 
     async def of(self, line: Line, entry: str) -> datetime:
         """Returns when the first waiting message has arrived."""
@@ -39,7 +42,7 @@ class Arrivals:
         return self._history[entry].at
 
     def known(self, line: Line, waiting: list[str]) -> list[datetime]:
-        """Returns the times of the first waiting messages, as far as they need no read."""
+        """Returns the arrival times of the first waiting messages that need no store call."""
         if waiting[0] in self._history:
             return [self._history[key].at for key in takewhile(self._history.__contains__, waiting)]
         pairs = self._stored(line, waiting[0]).split(" ", len(waiting) + 1)[1 : len(waiting) + 1]
@@ -56,14 +59,14 @@ class Arrivals:
         return "".join(f" {keys.inbox_number(key)}={at.isoformat()}" for key, at in pairs)
 
     async def keep(self, line: Line, entry: str) -> None:
-        """Notes what this pass has read, before it ends to wait for the request of `entry`."""
+        """Stores the arrival times that this pass has read, so that the next need not read them."""
         if entry not in self._history or self._stored(line, entry):
             return
         if len(self._records.entries(line.handled)) > _FEW:
             await self._records.note(ARRIVALS + entry, self.as_text(line))
 
     def _stored(self, line: Line, entry: str) -> str:
-        """Returns the stored times from a message on, or an empty text if that one is unknown."""
+        """Returns the stored arrival times from `entry` on, or "" if they lack `entry`."""
         records = self._records
         noted = [key for key in records.without_backlog() if key.startswith(ARRIVALS)]
         if noted:

@@ -1,11 +1,12 @@
-"""`Batches`: the line of an entity with `steps=False` runs requests itself, many to a commit.
+"""`Batches`: with `steps=False`, a key's workflow runs requests itself, many to a commit.
 
-Such a function has no effect before its commit. So the line can run several requests in a row, and
-then file them as finished workflows, together with the last turn and its report. Every release
-reads what that leaves. A request that does not fit this path runs as a workflow.
+Such a function has no effect before its commit. So the key's workflow (its *line*) can run several
+requests in a row, and then store them as finished workflows, together with the last turn and its
+report. The records have the same form as without a batch. A request that does not fit this path
+runs as a workflow.
 
-The line has no turn for the other requests of a batch. So if one of those is deleted while a later
-request holds up the key, a repeated `ask` raises `NoReply` instead of running it again.
+The line records no turn for the other requests of a batch. So if one of those is deleted while a
+later request holds up the key, a repeated `ask` raises `NoReply` instead of running it again.
 
 [RUN-ENTITY-BATCH] With `steps=False` and `Filer`, up to 100 requests share one commit, which also
     ends the pass if the key is then idle. Each leaves the records that it would leave as a
@@ -43,13 +44,15 @@ from durable_flow.entities._records.roles import REPORT
 from durable_flow.entities._request.draft import Draft
 lazy from durable_flow.runtime._interface.turns import DirectTurn
 
-_MOST = 100  # requests
-_LONGEST = 0.05  # seconds for the requests of a batch, which also limits the size of its commit
+_MOST = 100  # requests in one batch
+# A batch ends once its requests have run for this many seconds, which also limits the size of its
+# commit.
+_LONGEST = 0.05
 
 
 @dataclass(frozen=True, slots=True)
 class _Batch:
-    """Requests that have run. `turn` is that of the last one, and `saved` what they have left."""
+    """Requests that have run in memory, with the last one's turn and the state after it."""
 
     drafts: list[Draft]
     turn: Turn
@@ -57,11 +60,11 @@ class _Batch:
 
 
 class Batches:
-    """Runs the batches of one pass.
+    """Runs the batches of one pass of a key's workflow.
 
     Attributes:
         has_filed: Whether a batch was committed.
-        wait: What the line waits for, once a batch has ended the pass.
+        wait: What the key's workflow waits for, once a batch has ended the pass.
     """
 
     def __init__(self, declaration: Declaration, worker: DirectTurn, turns: Turns) -> None:
@@ -72,29 +75,34 @@ class Batches:
         self._worker = worker
         self._turns = turns
         self._size = _MOST
-        self._failed = ""  # the request that has raised
-        self._unused: set[str] = set()  # ids that were looked up, and have not had their turn
-        self._until = math.inf  # when the slice ends, which begins after the reads of a backlog
+        self._failed = ""  # the id of a request that has raised, and must run as a workflow
+        self._unused: set[str] = set()  # request ids that are known to be free in the store
+        # When this key's time slice ends. It begins with the first batch, after the backlog is
+        # read.
+        self._until = math.inf
 
     @property
     def has_used_slice(self) -> bool:
-        """Whether the others in the queue should have their turn."""
+        """Whether this key has used up its time slice, and should let other workflows run."""
         return self.has_filed and self._records.claim.monotonic() >= self._until
 
     async def run(self, line: Line, first: Turn, saved: Saved | None) -> bool:
         """Commits a batch. Returns false if `first` has to run as a workflow instead."""
         if first["request"] == self._failed:
             return False
-        if "timer" in first and "skipped" in timer_of(first, saved):  # [RUN-ENTITY-HANG]
+        # A timer that was skipped may hang again, so it must not run on this event loop.
+        # [RUN-ENTITY-HANG]
+        if "timer" in first and "skipped" in timer_of(first, saved):
             return False
         self._until = min(self._until, self._records.claim.monotonic() + SLICE.total_seconds())
         planned = await self._until_repeat(self._turns.starting_with(line, first, self._size))
-        self._unused.discard(first["request"])  # which may be started as a workflow
+        # The id may not stay free: the request may be started as a workflow instead.
+        self._unused.discard(first["request"])
         if (batch := await self._draft(planned, saved)) is None:
             return False
         count = len(batch.drafts)
         if not await self._commit(line, batch):
-            self._size = 1  # to find the request that the store does not take
+            self._size = 1  # retry one by one, to find the request that the store refuses
             return count > 1 and await self.run(line, first, saved)
         self._size = min(2 * (count if count < len(planned) else self._size), _MOST)
         self.has_filed = True
@@ -102,11 +110,11 @@ class Batches:
             self._unused.discard(draft.workflow)
             self._worker.announce(draft.workflow)
         if self.wait is None and self._records.entries(batch.turn.get("entry", line.handled)):
-            await self._records.refresh()  # a deletion must not wait for the backlog
+            await self._records.refresh()  # notice a deletion of the key before the next batch
         return True
 
     async def _until_repeat(self, turns: list[Turn]) -> list[Turn]:
-        """Returns the turns before the first one whose request exists, or is an earlier turn's."""
+        """Returns the turns up to the first repeat: a request id that is stored or listed twice."""
         requests = [turn["request"] for turn in turns]
         if unknown := [request for request in requests if request not in self._unused]:
             taken = await self._records.claim.insist(None, partial(self._started, unknown))
@@ -126,7 +134,7 @@ class Batches:
         return {request for request in requests if keys.INPUT in await read(request)}
 
     async def _draft(self, turns: list[Turn], saved: Saved | None) -> _Batch | None:
-        """Runs the first of the turns. Returns `None` if not even one has returned."""
+        """Runs in memory as many turns as fit a batch. Returns `None` if the first fails."""
         records, monotonic = self._records, self._records.claim.monotonic
         drafts: list[Draft] = []
         spent = 0.0
@@ -145,7 +153,7 @@ class Batches:
             drafts.append(draft)
             saved = draft.report.get("saved", saved)
             spent += monotonic() - began
-            if "then" in draft.report:  # the calls precede the next request
+            if "then" in draft.report:  # its `then` calls must be made before the next request runs
                 break
         return _Batch(drafts, turns[len(drafts) - 1], saved) if drafts else None
 
@@ -174,17 +182,26 @@ class Batches:
 
 
 def count_alone(worker: DirectTurn) -> int:
-    """Returns how many requests run as workflows, from the first of this iteration on."""
+    """Returns how many requests must run as workflows after a crash, and not in a batch.
+
+    The count begins at the last restart of the key's workflow.
+    """
     records = worker.notes
     has_marker = any(key.startswith(keys.BEGAN) for key in records.without_backlog())
-    if has_marker or worker.lapses:  # the records lack the marker of this turn
-        return _MOST + MOST_TURNS  # of which some may have come before the crash
-    memory = cast("Memory | None", records[keys.INPUT])  # as `Line.memory`
+    # A lost worker shows in a `BEGAN` marker, or in `lapses` if its marker is not in the records
+    # yet.
+    if has_marker or worker.lapses:
+        return _MOST + MOST_TURNS  # up to `MOST_TURNS` of them may have run before the crash
+    # The input of a key's workflow is its `Memory`.
+    memory = cast("Memory | None", records[keys.INPUT])
     return 0 if memory is None else memory.get("alone", 0)
 
 
 def _may_follow_timer(turn: Turn, saved: Saved | None) -> bool:
-    """If so, `Turns.next` decides which is first. [RUN-ENTITY-DEADLINE]"""
+    """Returns whether a timer was due when a message arrived, and so may have to run first.
+
+    `Turns.next` decides the order in that case. [RUN-ENTITY-DEADLINE]
+    """
     return _is_timer_due(saved, datetime.fromisoformat(turn["at"]))
 
 

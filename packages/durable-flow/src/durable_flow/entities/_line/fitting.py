@@ -1,4 +1,4 @@
-"""What `replay` checks of a line, which has no history to replay."""
+"""What `replay` checks for the workflow of a key, which has no calls to replay."""
 
 from durable_flow.entities._declaration import Declaration
 from durable_flow.entities._records.forms import Line, open_letter

@@ -1,7 +1,8 @@
-"""`HeldUp`: spares a process the backlog of a key whose request is open for long.
+"""`HeldUp`: avoids loading a key's whole backlog again while one request stays open.
 
-Each message wakes the line, and only the whole history says which turn is the last. But a turn
-without a report is the last one. So whoever has seen the turn needs only a few records next time.
+Each message wakes the key's workflow, and only the whole history says which turn is the last. But a
+turn without a report is the last one. So a process that has seen the turn needs only a few records
+next time.
 
 Clauses: [RUN-ENTITY-HELD-UP]
 """
@@ -19,8 +20,8 @@ from durable_flow.entities._records.forms import PUT_OFF, TURN, Line, Turn, turn
 from durable_flow.entities._records.roles import ENDING, REPORT
 from durable_flow.runtime.history import History
 
-_LONG = 32  # records; fewer are not worth a read that may be in vain
-_MOST = 1_000  # lines
+_LONG = 32  # A history with fewer records is simply loaded again: an extra read might be wasted.
+_MOST = 1_000  # keys that one process remembers
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,24 +31,24 @@ class _Seen:
 
 
 class HeldUp:
-    """The open turns that this process has seen in the long lines of one entity."""
+    """Remembers the open request of each key of one entity that has a long history."""
 
     def __init__(self) -> None:
         self._seen: dict[str, _Seen] = {}
 
     def remember(self, line: str, records: History, turn: Turn) -> None:
-        """Notes the open turn in the whole history of a line."""
+        """Remembers that the request of `turn` is open. `records` is the key's whole history."""
         if len(every := list(records)) < _LONG:
             return
         if len(self._seen) >= _MOST:
-            self._seen = {}  # and not a removal, which another thread's could cross
+            self._seen = {}  # replace the dict, since removing one entry could race with a thread
         of_turns = [key for key in every if key.startswith((TURN, REPORT, PUT_OFF))]
         self._seen[line] = _Seen(turn, [keys.STARTED, keys.INPUT, *of_turns])
 
     async def load_for_state(
         self, checkpointer: Checkpointer[Never], line: str
     ) -> Mapping[str, object]:
-        """Returns at least the records of a line that show its state."""
+        """Loads the records that show a key's state, without the backlog if possible."""
         if (seen := self._seen.get(line)) is not None:
             records = await self._read_if_open(checkpointer, line, seen.turn, seen.of_state)
             if records is not None and all(key in records for key in seen.of_state):
@@ -60,7 +61,7 @@ class HeldUp:
     async def wait_on(
         self, checkpointer: Checkpointer[Never], line: str, now: datetime
     ) -> Wait | None:
-        """Returns the wait of a line whose pass would only find that it has to go on waiting."""
+        """Returns a key's wait if its request is still open, or `None` if it needs a pass."""
         if (seen := self._seen.get(line)) is None:
             return None
         turn = seen.turn

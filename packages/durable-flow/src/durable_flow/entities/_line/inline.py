@@ -1,4 +1,4 @@
-"""Runs a request of an entity with `steps=False` in its line, and writes nothing."""
+"""Runs a request with `steps=False` inside the key's workflow, without writing to the store."""
 
 from durable_core import keys
 from durable_core.contract import Failed
@@ -14,7 +14,10 @@ from durable_flow.runtime.history import read_outcome
 
 
 async def run_inline(declaration: Declaration, draft: Draft, may_log_messages: bool) -> bool:
-    """Completes the history of a request. Returns false if the request has to run as a workflow."""
+    """Runs a request in memory, and adds its result to `draft`.
+
+    Returns false if the request has to run as a workflow instead.
+    """
     token = inline_request.set(draft.workflow)
     try:
         with scope_of_turn(draft.workflow):
@@ -22,7 +25,8 @@ async def run_inline(declaration: Declaration, draft: Draft, may_log_messages: b
             outcome, draft.report, _ = await handling.handle()
     except KeyboardInterrupt:
         raise
-    except BaseException as error:  # nothing was awaited, so a `CancelledError` is the function's
+    # Nothing was awaited, so even a `CancelledError` comes from the entity's function.
+    except BaseException as error:
         kind = type(error).__name__
         log.info("%s: has raised %s, and runs again as a workflow", draft.workflow, kind)
         return False
@@ -30,4 +34,5 @@ async def run_inline(declaration: Declaration, draft: Draft, may_log_messages: b
         inline_request.reset(token)
     draft.history[ENDING] = Ending(outcome=outcome, report=draft.report)
     draft.history[keys.OUTCOME] = outcome
-    return not isinstance(read_outcome(outcome), Failed)  # a reply that the engine refuses
+    # The engine refuses a reply that looks like a stored failure.
+    return not isinstance(read_outcome(outcome), Failed)

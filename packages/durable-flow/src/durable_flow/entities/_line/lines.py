@@ -70,13 +70,16 @@ from durable_flow.runtime._interface.records import IGNORED_CANCEL
 from durable_flow.runtime.events import log
 lazy from durable_flow.runtime._interface.turns import DirectTurn
 
-_MANY_MESSAGES = 32  # after a restart, the worker keeps so many in memory [RUN-BACKLOG]
+# Restart once this many new messages wait, since the worker then keeps them in memory.
+# [RUN-BACKLOG]
+_MANY_MESSAGES = 32
 _PUT_OFF = timedelta(days=1)
-_TURN_BYTES = 500  # what a turn weighs without its report, and the unit for a waiting message
+# The estimated size of a turn's records without the report, and also of a waiting message.
+_TURN_BYTES = 500
 
 
 class Lines:
-    """Runs the lines of one entity."""
+    """Runs the key workflows of one entity."""
 
     def __init__(self, entity: object, declaration: Declaration) -> None:
         self.entity: object = entity
@@ -84,12 +87,12 @@ class Lines:
         self.held_up: HeldUp = HeldUp()
 
     async def run(self, worker: DirectTurn) -> LineOutcome:
-        """Works until a line has to wait, to restart or to finish. The worker calls this."""
+        """Works until a key's workflow has to wait, restart or finish. The worker calls this."""
         return await LinePass(self, worker).run()
 
 
 class LinePass:
-    """One pass of a line."""
+    """One pass of a key's workflow."""
 
     def __init__(self, lines: Lines, worker: DirectTurn) -> None:
         self._held_up = lines.held_up
@@ -98,7 +101,7 @@ class LinePass:
         self._worker = worker
         self._turns = Turns(self._records)
         is_plain = lines.declaration.caller is None
-        # requests of this iteration and later ones that may not join a batch
+        # After a crash: how many requests, counted from the last restart, may not join a batch.
         self._alone = count_alone(worker) if is_plain else 0
         self._starts = Starts(lines.declaration, worker, follows_loss=self._alone > 0)
         self._batches: Batches | None = None
@@ -106,11 +109,12 @@ class LinePass:
             self._batches = Batches(lines.declaration, worker, self._turns)
 
     async def run(self) -> LineOutcome:
-        """Is `Lines.run`."""
+        """Runs requests until the key's workflow has to wait, restart or finish."""
         records = self._records
         if IGNORED_CANCEL in records and keys.CANCELLED not in records:
             log.warning("%s: is an entity, and ignores a cancellation", records.workflow)
-            await records.note(keys.CANCELLED, None)  # so that the next restart removes it
+            # The next restart removes a cancellation that has this record.
+            await records.note(keys.CANCELLED, None)
         while True:
             line = Line(records, records.without_backlog())
             if line.turn is not None:
@@ -128,7 +132,8 @@ class LinePass:
                     )
                 return Wait("time", keys.DELETING, None)
             if line.report is not None and erases(line.report):
-                return self._restart(line, None)  # which drops the line's own copies
+                # the restart erases this workflow's copies of the state
+                return self._restart(line, None)
             saved = line.saved()
             if self._is_full(line):
                 return self._restart(line, saved)
@@ -145,23 +150,24 @@ class LinePass:
                 return wait_for(turn, records.claim.now())
 
     async def _rest(self, line: Line, saved: Saved | None) -> LineOutcome:
-        """Decides for a line that has nothing to do."""
+        """Returns whether to finish, wait or restart when no message waits and no timer is due."""
         if saved is None:
             return LineEnd(line.handled)
         wait = idle_wait(saved)
         if not line.turn_count and keys.CANCELLED not in self._records:
             return wait
         restart = self._restart(line, saved)  # an idle key keeps only its state
-        if files(self._store):  # which spares the next iteration a pass
+        if files(self._store):  # restart and pause in one commit, which saves a pass
             with copying():
                 if await self._worker.file_and_restart(restart, {}, wait):
                     return wait
         return restart
 
     async def _is_open(self, line: Line, turn: Turn) -> bool:
-        """Looks at the request of an earlier pass, which may have died before it could start it.
+        """Returns whether the request of an earlier pass's turn has yet to end.
 
-        If the request has ended, this records its report.
+        If that pass died before it could start the request, this starts it. If the request has
+        ended, this records its report.
         """
         records = self._records
         wanted = [keys.STARTED, ENDING, keys.OUTCOME]
@@ -169,11 +175,13 @@ class LinePass:
         request = await records.claim.insist(None, read)
         key = REPORT + turn["ticket"]
         if not is_request_of(turn, request):
-            await records.refresh()  # a request that was deleted meanwhile has reported
+            # A request that was deleted meanwhile has sent its report first.
+            await records.refresh()
             return key not in records and await self._starts.start(turn, line.saved())
         if ENDING in request:
-            # A failover may lose what was just read. Then it loses this note too, which fences the
-            # pass, or the second read goes to the new primary.
+            # A failover may lose the ending that was just read, so write a marker and read again.
+            # Either the marker is lost too, which stops this pass, or the second read goes to the
+            # new primary.
             await records.note(f"{DUE}{records.claim.holder.token}:{turn['ticket']}", None)
             if (await records.claim.insist(None, read)).get(ENDING) != request[ENDING]:
                 return True
@@ -189,11 +197,13 @@ class LinePass:
         kept = self._worker.count_kept()
         if line.turn_count >= MOST_TURNS and not self._may_go_on(line, kept):
             return True
-        if self._batches is not None and self._batches.has_filed:  # and counts as one turn
+        # A whole batch counts as one turn, so the time slice limits batches too.
+        if self._batches is not None and self._batches.has_filed:
             return self._batches.has_used_slice
         arrived = len(records.entries(None)) - kept
         has_many = line.turn_count > 0 and arrived >= max(_MANY_MESSAGES, 2 * isqrt(kept))
-        return has_many and not lead_of(self._worker)  # a restart would cost the key its place
+        # A restart would send the key to the end of the queue.
+        return has_many and not lead_of(self._worker)
 
     def _may_go_on(self, line: Line, backlog: int) -> bool:
         """Returns whether a restart would cost more than it saves. [RUN-ENTITY-BACKLOG]
@@ -203,7 +213,7 @@ class LinePass:
         """
         if self._batches is not None or backlog <= MOST_TURNS**2:
             return False
-        if line.turn_count % MOST_TURNS:  # to weigh the reports takes time too
+        if line.turn_count % MOST_TURNS:  # measuring the reports takes time, so do it rarely
             return True
         weight = line.turn_count * _TURN_BYTES + least_size(line.reports())
         return line.turn_count * weight < backlog * _TURN_BYTES
@@ -214,7 +224,7 @@ class LinePass:
             memory["alone"] = self._alone - line.turn_count
         return LineRestart(memory, line.handled)
 
-    # Acting on its report
+    # Acting on a request's report
 
     async def _follow_up(self, line: Line, turn: Turn, report: Report) -> None:
         if "then" in report:
@@ -223,7 +233,11 @@ class LinePass:
             await self._put_off(line, turn)
 
     async def _make_calls(self, line: Line, turn: Turn, report: Report) -> None:
-        """Notes how far it got, or a long outage of one receiver could outlast another's job."""
+        """Makes the remaining `then` calls of a request, and records how many are done.
+
+        Otherwise, a long outage of one receiver could outlast the job of an earlier call, which a
+        retry would enqueue again.
+        """
         calls = report.get("then", [])
         made = before = line.calls_made()
         try:
@@ -231,7 +245,9 @@ class LinePass:
                 for call in calls[before:]:
                     await self._records.check_claim()
                     await make_call(self._store, call, report.get("context", {}))
-                    if call["kind"] != "erase":  # or `ask` would return before the restart
+                    # An erasure is not counted, or `ask` would return before the restart that
+                    # completes it.
+                    if call["kind"] != "erase":
                         made += 1
         except Exception as error:
             error.add_note(f"It holds up this key: {turn['request']!r} calls {calls[made]['id']!r}")

@@ -1,4 +1,4 @@
-"""How the work of a line ends, for the worker to act on."""
+"""How a pass of a key's workflow ends, for the worker to act on."""
 
 from typing import NamedTuple
 
@@ -6,9 +6,9 @@ from durable_core.contract import Wait
 
 
 class LineRestart(NamedTuple):
-    """A line begins again, with an input to which no size limit applies.
+    """The key's workflow restarts, with `memory` as its input, to which no size limit applies.
 
-    `handled` is the key of the last message that has had its turn, or an empty text.
+    `handled` is the record key of the last message that was taken from the inbox, or "".
     """
 
     memory: object
@@ -16,7 +16,7 @@ class LineRestart(NamedTuple):
 
 
 class LineEnd(NamedTuple):
-    """A line finishes, unless it has a message after `handled`."""
+    """The key's workflow finishes, unless its inbox has a message after `handled`."""
 
     handled: str
 

@@ -1,4 +1,4 @@
-"""`Starts`: how a line starts the request of a turn as a workflow."""
+"""`Starts`: how a key's workflow starts the request for a message or a timer as a workflow."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -41,12 +41,16 @@ from durable_flow.runtime.history import History
 from durable_flow.runtime.hooks.note import Notes
 lazy from durable_flow.runtime._interface.turns import DirectTurn
 
-# A report wakes the line. These looks are for a request that has an outcome but no ending.
+# A request's report wakes the key's workflow. It also polls, at intervals within these bounds, in
+# case the request has finished without an `ENDING` record, and so sends no report.
 _FIRST_LOOK, _LAST_LOOK = timedelta(minutes=1), timedelta(hours=6)
 
 
 class Starts:
-    """Starts the requests of one pass of a line. See `RequestInput` for `follows_loss`."""
+    """Starts the requests of one pass of a key's workflow.
+
+    `follows_loss` says that a worker was lost on this key, perhaps because a request hung.
+    """
 
     def __init__(self, declaration: Declaration, worker: DirectTurn, *, follows_loss: bool) -> None:
         self._declaration = declaration
@@ -56,7 +60,10 @@ class Starts:
         self._worker = worker
 
     async def start(self, turn: Turn, saved: Saved | None) -> bool:
-        """Starts the request of a turn. Returns false if the turn has its report instead."""
+        """Starts the request of a turn.
+
+        Returns false if its id was taken, as for a repeat. The turn's report is then recorded here.
+        """
         start = describe_start(
             self._declaration, self._records, turn, saved, follows_loss=self._follows_loss
         )
@@ -82,16 +89,18 @@ class Starts:
         await self._records.note(REPORT + turn["ticket"], report)
         return False
 
-    # The id of a request is taken. These return the turn's report, or `None` to replace `first`.
+    # The next two methods are for a request id that is taken by the request with the input `first`.
+    # They return the turn's report, or `None` if the existing request should be replaced.
 
     def _report_for_timer(
         self, turn: Turn, saved: Saved | None, first: RequestInput
     ) -> Report | None:
         timer = timer_of(turn, saved)
-        if "timer" not in first:  # a sender has used that `once`, so the timer gets another id
+        # A sender has used this id as a `once`, so the timer gets another id.
+        if "timer" not in first:
             timer["id"] = digest(f"{timer['id']} {first['ticket']}")
             return Report(saved=saved)
-        if first["ticket"] != timer.get("skipped"):  # a later pass has started it
+        if first["ticket"] != timer.get("skipped"):  # a newer pass has started the request
             raise Fenced(self._records.workflow, self._records.claim.holder.token)
         return None
 
@@ -105,11 +114,14 @@ class Starts:
         return Report()
 
     async def _was_mistyped(self, request: str, message: Message) -> bool:
-        """A message that an operator has sent and skipped must not keep the real one out."""
+        """Returns whether `durable send` sent this message, and an operator then skipped it.
+
+        Such a message must not block the real one with the same `once`.
+        """
         return message.get("by_hand", False) and is_skipped(await self._read(request, [ENDING]))
 
     async def _write_start(self, start: Start) -> object:
-        """Returns the input that the store has under the id."""
+        """Starts a request, and returns the stored input: an older one if the id was taken."""
 
         async def write() -> object:
             await self._records.check_claim()
@@ -120,9 +132,9 @@ class Starts:
         return await self._records.claim.insist(None, write)
 
     async def _start_ended(self, start: Start, cause: str) -> object:
-        """Is `_write_start` for a request whose input the store cannot hold.
+        """Starts a request as refused or skipped, because the store cannot hold its input.
 
-        The request gets its ending before its start, so that no release runs it without the state.
+        The request gets its ending before its start, so that no worker runs it without the state.
         """
         records, request = self._records, start.workflow
         if keys.INPUT in (earlier := await self._read(request, [keys.INPUT])):
@@ -133,14 +145,14 @@ class Starts:
         outcome = {"refused": reason}
         report = with_answer(Report(refused=reason), request, given, outcome)
         ending: object = Ending(outcome=outcome, report=report)
-        if timer is not None:  # which cannot be refused
+        if timer is not None:  # a timer cannot be refused, so it is skipped
             ending = skipped_ending(reason)
         await records.check_claim()
         supply = partial(records.checkpointer.supply, request, ENDING, ending)
         await records.claim.insist(None, supply)
         log.error("%s: does not run, and leaves the state as it was: %s", request, reason)
         given["saved"] = None if timer is None else Saved(state=None, timers=[timer])
-        with suppress(NotEncodable):  # `ask` compares the message with its own
+        with suppress(NotEncodable):  # keep the message if possible: `ask` compares it with its own
             return await self._write_start(replace(start, value=given))
         given.update({"saved": None, "message": Message(value=None)})
         return await self._write_start(replace(start, value=given))
@@ -158,7 +170,7 @@ def describe_start(
     *,
     follows_loss: bool = False,
 ) -> Start:
-    """Returns the id, the input and the note of the request to which a line gives a turn."""
+    """Returns the id, the input and the start note of the request for a turn."""
     given = RequestInput(ticket=turn["ticket"], at=turn["at"], saved=saved)
     if declaration.caller is None:
         given["steps"] = False
@@ -176,11 +188,11 @@ def describe_start(
 
 
 def is_request_of(turn: Turn, request: History) -> bool:
-    """Returns whether the workflow under a turn's id was started for that turn."""
+    """Returns whether `request` holds the records of the request that `turn` has started."""
     return role_of(request) == "request" and report_address(request)[1] == REPORT + turn["ticket"]
 
 
 def wait_for(turn: Turn, now: datetime) -> Wait:
-    """Returns the wait of a line whose request is open."""
+    """Returns the wait of a key's workflow for its open request, with a time to poll it."""
     age = now - datetime.fromisoformat(turn["since"])
     return Wait("child", turn["request"], now + min(max(age, _FIRST_LOOK), _LAST_LOOK))

@@ -1,4 +1,4 @@
-"""`Turns`: which message or timer of a line comes next."""
+"""`Turns`: which message or timer of a key is handled next."""
 
 from datetime import datetime
 
@@ -23,25 +23,28 @@ from durable_flow.entities._sending.messages import digest
 from durable_flow.runtime.history.messages import message_in
 from durable_flow.runtime.hooks.note import Notes
 
-MOST_TURNS = 16  # in one iteration, unless it has a long backlog [RUN-ENTITY-BACKLOG]
+# A key's workflow restarts after this many turns, unless it has a long backlog.
+# [RUN-ENTITY-BACKLOG]
+MOST_TURNS = 16
 
 
 class Turns:
-    """Makes the turns of one pass."""
+    """Chooses and records the turns of one pass. A turn is the decision to run one request."""
 
     def __init__(self, records: Notes) -> None:
         self._records = records
         self._arrivals = Arrivals(records)
 
     async def next(self, line: Line, saved: Saved | None) -> Turn | None:
-        """Returns whose turn it is, unless no message waits and no timer is due."""
+        """Returns the turn of the next message or due timer, or `None` if there is neither."""
         records = self._records
         timer = next(iter(pending_timers(saved)), None)
         waiting = records.entries(line.handled)
         if not waiting:
             if timer is None or due_at(timer) > records.claim.now():
                 return None
-            # This write waits for a transaction that has sent a message. [RUN-ENTITY-DEADLINE]
+            # This write blocks while an open transaction has sent a message to the key, so the read
+            # below sees that message. [RUN-ENTITY-DEADLINE]
             await records.note(f"{DUE}{records.claim.holder.token}:{line.turn_count}", None)
             await records.refresh()
             waiting = records.entries(line.handled)
@@ -53,7 +56,10 @@ class Turns:
         return self._of_timer(last_time(line), timer)
 
     def starting_with(self, line: Line, first: Turn, most: int) -> list[Turn]:
-        """Returns the next turns, if no timer comes between. That of a timer stays alone."""
+        """Returns `first` and the turns of the following messages, at most `most` in all.
+
+        This ignores timers, and returns a timer's turn alone.
+        """
         turns = [first]
         waiting = self._records.entries(line.handled)[:most]
         if "entry" in first and len(waiting) > 1:
@@ -63,22 +69,23 @@ class Turns:
         return turns
 
     async def take(self, line: Line, turn: Turn) -> None:
-        """Notes a turn whose request is going to run as a workflow."""
+        """Records a turn whose request is going to run as a workflow."""
         if "entry" in turn:
             await self._arrivals.keep(line, turn["entry"])
         for key, value in self.records_of(turn).items():
             await self._records.note(key, value)
 
     def records_of(self, turn: Turn) -> dict[str, object]:
-        """Returns the records with which a line takes a turn."""
+        """Returns the records that a key's workflow writes for a turn."""
         taken: dict[str, object] = {}
         if "entry" in turn and self._records.limits.messages is not None:
-            taken[keys.READ + turn["entry"]] = turn["entry"]  # by which a sender counts the unread
+            # Senders count the unread messages from this marker, to enforce the backlog limit.
+            taken[keys.READ + turn["entry"]] = turn["entry"]
         taken[turn_key(turn)] = turn
         return taken
 
     def memory(self, line: Line, saved: Saved | None) -> Memory:
-        """Returns what the next iteration has to know."""
+        """Returns the input with which the key's workflow restarts."""
         memory = Memory(saved=saved, at=last_time(line) or "")
         if arrivals := self._arrivals.as_text(line):
             memory["arrivals"] = arrivals
@@ -98,7 +105,8 @@ class Turns:
         return turn
 
     def _new_turn(self, last: str | None, name: str, ticket: str, moment: datetime) -> Turn:
-        if last:  # a message from a long transaction may be earlier
+        # Time must not go backwards, and a message from a long transaction may have an earlier one.
+        if last:
             moment = max(moment, datetime.fromisoformat(last))
         return Turn(
             request=f"{self._records.workflow}/{name}",
@@ -109,7 +117,7 @@ class Turns:
 
 
 def idle_wait(saved: Saved) -> Wait:
-    """Returns the wait of a line that has no message."""
+    """Returns the wait of a key without messages, which lasts until its next timer, if any."""
     timers = pending_timers(saved)
     return Wait("message", IDLE, due_at(timers[0]) if timers else None)
 
@@ -121,20 +129,21 @@ def last_time(line: Line) -> str | None:
 
 
 def message_of(records: Notes, turn: Turn) -> Message:
-    """Returns the message that has a turn."""
+    """Returns the message that a turn handles."""
     return open_letter(message_in(records[turn.get("entry", "")]))[1]
 
 
 def timer_of(turn: Turn, saved: Saved | None) -> Timer:
-    """Returns the timer that has a turn, as a part of `saved`."""
+    """Returns the timer that a turn handles. Changing the result changes `saved`."""
     return next(timer for timer in pending_timers(saved) if timer["id"] == turn.get("timer"))
 
 
 def _ticket_for(cause: str, detail: str | None, moment: datetime) -> str:
-    """With the time in it, a ticket is new also after a deletion.
+    """Returns the unique id of a turn. It includes the time, so it is new after a deletion too.
 
-    It does not depend on the pass. In a cluster, a failover can lose a turn and keep its request,
-    which the line would otherwise take for a repeat, and so drop its change of the state.
+    It does not depend on the pass. In a cluster, a failover can lose a turn and keep its request.
+    With another ticket, that request would count as a repeat, and its change of the state be lost.
+
     Test: `test_a_key_goes_on_if_the_latest_writes_are_lost`.
     """
     return digest(f"{cause} {detail} {moment.timestamp()}")

@@ -1,7 +1,7 @@
 """What `run.ask` stores in the workflow that asks.
 
 The step of the call records an *answer*. That is the entity's reply as it is, so that a test or an
-operator can supply one, or else a mark that says why there is no reply.
+operator can supply one, or else a tagged dict that says why there is no reply.
 """
 
 import hashlib
@@ -15,22 +15,22 @@ from durable_flow.runtime.history import History
 from durable_flow.runtime.history.waiters import end_record, read_end
 
 ASKED = "life:entity:asked:"
-"""Followed by the name of the call: a `Question`. A fork leaves it out, and so sends again."""
+"""Prefix of the record of a call's `Question`. A fork leaves it out, and so sends again."""
 HELD_UP = "life:entity:held-up:"
-"""Followed by a digest of a request's id and of the advice that the log has given on it."""
+"""Prefix of a marker that a warning was logged, followed by a digest of request and advice."""
 IN_CIRCLE = "life:entity:circle:"
-"""Followed by a digest of a `Circle` that the log has named."""
+"""Prefix of a marker that a deadlock was logged, followed by a digest of the `Circle`."""
 LOOKED = "life:entity:looked:"
-"""Followed by a digest that makes it new: a marker between two reads of a request."""
+"""Prefix of a marker that is written between two reads of a request, to detect a failover."""
 
 _NO_REPLY = "durable:no-reply"
 
 
 class Question(TypedDict):
-    """A message that the store has taken."""
+    """Says that a `run.ask` has sent its message, and which request handles it."""
 
     request: str
-    entry: str | None  # in the line's inbox, unless the request existed already
+    entry: str | None  # the message's key in the inbox, or `None` if the request existed already
 
 
 class Unanswered(NamedTuple):
@@ -46,7 +46,7 @@ class Unanswered(NamedTuple):
 
 
 def begun_name(call: str) -> str:
-    """Returns the name of the read of the clock that precedes the step of a call."""
+    """Returns the name of the `run.now` that records that a `run.ask` or `run.send` has begun."""
     return f"{call} (begun)"
 
 
@@ -56,7 +56,7 @@ def notice_key(request: str) -> str:
 
 
 def answer_of(request: str, outcome: object, report: Report) -> object:
-    """Returns the answer that the ending of a request stands for."""
+    """Returns what `run.ask` records for an ended request: the reply, or why it has none."""
     if "refused" in report:
         return Unanswered(request, "refused", report["refused"]).as_answer()
     if "skipped" in report:
@@ -71,7 +71,7 @@ def _has_mark(reply: object) -> bool:
 
 def read_answer(request: str, answer: object) -> Finished[object] | Unanswered:
     """Returns the stored form of the reply, or why there is none. A test may give a `Failed`."""
-    members = cast("Mapping[str, list[str]]", answer)  # if the condition below holds
+    members = cast("Mapping[str, list[str]]", answer)  # used only after the `isinstance` below
     ended = read_end(answer)
     if isinstance(answer, Mapping) and _NO_REPLY in members:
         return Unanswered._make(members[_NO_REPLY])

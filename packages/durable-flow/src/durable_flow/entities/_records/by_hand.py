@@ -1,7 +1,7 @@
 """How `durable send` stores a message for the key of an entity.
 
-It is a letter like those of `Entity.send`, which every release with entities reads. A worker that
-does not know `by_hand` ignores it.
+The message has the same stored form as one from `Entity.send`, with the flag `by_hand`. A worker
+that does not know the flag ignores it.
 """
 
 import secrets
@@ -28,7 +28,10 @@ RECEIPT_KEYS = (keys.STARTED, keys.INPUT, ENDING)
 
 
 class Receipt(NamedTuple):
-    """The request that has used a `once`. It has no `message` for a timer, and no `report` yet."""
+    """The request that has used a `once`.
+
+    `message` is `None` for a timer, and `report` is `None` until the request has ended.
+    """
 
     ticket: str
     message: Message | None
@@ -36,35 +39,40 @@ class Receipt(NamedTuple):
 
     @property
     def has_changed_nothing(self) -> bool:
-        """Whether it was refused or skipped."""
+        """Whether the request was refused or skipped."""
         return self.report is not None and ("refused" in self.report or "skipped" in self.report)
 
     @property
     def frees_once(self) -> bool:
-        """Whether the line gives its id to the next message with that `once`."""
+        """Whether the next message with the same `once` replaces this request."""
         is_by_hand = self.message is not None and self.message.get("by_hand", False)
         return is_by_hand and self.report is not None and "skipped" in self.report
 
 
 def read_receipt(records: History) -> Receipt | None:
-    """Returns `None` for a workflow that is no request."""
+    """Reads a request's records. Returns `None` if the workflow is not a request."""
     if role_of(records) != "request":
         return None
-    given = cast("RequestInput", records[keys.INPUT])  # from the line
+    # The key's workflow has written this input.
+    given = cast("RequestInput", records[keys.INPUT])
     report = cast("Ending", records[ENDING])["report"] if ENDING in records else None
     return Receipt(given["ticket"], given.get("message"), report)
 
 
 def waiting_message(records: History, once: str) -> Message | None:
-    """Returns the first message with a `once` that has yet to get its turn in a line."""
-    handled = Line(records).handled  # a batch records only the last of its turns
+    """Returns the first message with this `once` that still waits in a key's inbox, if any."""
+    # Compare with the last handled message, since a batch records no turn for the others.
+    handled = Line(records).handled
     waiting = (key for key in records if key.startswith(keys.INBOX) and key > handled)
     letters = (open_letter(message_in(records[key])) for key in waiting)
     return next((message for own_once, message in letters if own_once == once), None)
 
 
 def may_repeat(typed: Message, first: Message | None) -> bool:
-    """Compares without the classes. An operator may leave out the class, and default values."""
+    """Returns whether a message that an operator has typed may be the same as `first`.
+
+    The message classes are not available here. The operator may omit the class, and default values.
+    """
     if first is None:
         return False
     kinds = {one["kind"] for one in (typed, first) if "kind" in one}
@@ -91,7 +99,7 @@ def message_by_hand(value: object, kind: str | None) -> Message:
 
 
 def as_letter(once: str, message: Message) -> dict[str, object]:
-    """Returns what `open_letter` reads."""
+    """Returns the inbox form of a message and its `once`, which `open_letter` reads."""
     return {ONCE: once, "message": message}
 
 

@@ -1,4 +1,4 @@
-"""Finds a request that waits for a workflow which asks the request's own key.
+"""Finds a deadlock: a request waits for a workflow, which asks the request's own key.
 
 [RUN-ENTITY-CIRCLE] If a request waits, with `result_of` or through children, for a workflow that is
     in a `run.ask` of that key, the log names both, and so does `durable list --stuck`. Nothing is
@@ -22,11 +22,11 @@ from durable_flow.runtime.history.waiters import awaited_by
 from durable_flow.runtime.hooks.note import Notes
 lazy from durable_flow.runtime._interface.histories import Inspection
 
-_MOST_READ = 50  # workflows, in one search
+_MOST_READ = 50  # the most workflows that one search reads
 
 
 class Circle(NamedTuple):
-    """A request, and the workflow that it waits for, with the name of its `run.ask`."""
+    """A deadlock: `request` waits for the workflow `asker`, whose `run.ask` waits for the key."""
 
     request: str
     asker: str
@@ -42,7 +42,7 @@ class Circle(NamedTuple):
 
 
 async def find_circle(checkpointer: Checkpointer[Never], request: str) -> Circle | None:
-    """Follows the waits of an open request. Returns `None` for any other workflow."""
+    """Follows what an open request waits for, and returns the deadlock if it finds one."""
     found = [request]
     for workflow in found:
         try:
@@ -58,7 +58,7 @@ async def find_circle(checkpointer: Checkpointer[Never], request: str) -> Circle
 
 
 async def warn_if_in_circle(records: Notes, request: str) -> None:
-    """Logs the circle of a request, once for the workflow of `records`."""
+    """Logs a warning if a request is deadlocked, once for the workflow of `records`."""
     if (circle := await find_circle(records.checkpointer, request)) is None:
         return
     warned = IN_CIRCLE + hashlib.sha256(ascii(tuple(circle)).encode()).hexdigest()[:20]

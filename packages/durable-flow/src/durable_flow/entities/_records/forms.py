@@ -1,8 +1,9 @@
 """How an entity is stored. `roles` has the note of a start, and the ending of a request.
 
-`account/7` is the line of a key, and `account/7/evt_1` is one of its requests. A line's input is
-the `Memory` that its earlier iterations have left. For each request it then records a `Turn`, and
-gets a `Report`. So the records alone say what the state is: see `Line`.
+`account/7` is the workflow of a key, called its *line*, and `account/7/evt_1` is one of its
+requests. A line's input is the `Memory` from before its last restart. For each request it then
+records a `Turn`, whose unique id is its *ticket*, and gets a `Report`. So the records alone say
+what the state is: see `Line`.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,27 +20,30 @@ lazy from durable_flow.runtime._interface.histories import Inspection
 ONCE = "durable:once"
 """Marks a message from `Entity.send`, which is `{ONCE: id, "message": Message}`."""
 IDLE = "durable:entity"
-"""The key of the wait of a line that has no open request."""
+"""The name of the wait of a key's workflow that has no open request."""
 
 TURN = keys.ENTITY_TURN
-"""In a line, followed by the key of a message, or by the ticket of a timer: a `Turn`."""
+"""Prefix of the record of a `Turn`, followed by a message's inbox key or a timer's ticket."""
 CALLS_MADE = "life:entity:calls:"
-"""In a line, followed by a ticket and a number: so many calls of `then` have been made."""
+"""Prefix of a marker that says how many `then` calls of a request are made. See `calls_key`."""
 PUT_OFF = "life:entity:put-off:"
-"""In a line, followed by the ticket of a skipped timer: the `Saved` with the timer's next time."""
+"""Prefix of the record of a `Saved` that postpones a skipped timer, followed by its ticket."""
 ARRIVALS = "life:entity:arrivals:"
-"""In a line, followed by the key of a message: when it and the next messages have arrived."""
+"""Prefix of a record of arrival times, followed by the inbox key of the first message in it."""
 DUE = "life:entity:due:"
-"""In a line, followed by a token and a number or a ticket: a write that a read has to follow."""
+"""Prefix of a marker that a key's workflow writes only so that its next read is up to date."""
 
 FIRST_STATE = "life:entity:state"
-"""In a request: the state to begin with, if the defaults of its class vary."""
+"""A request's record of its initial state, if its class has defaults that vary, like `uuid4`."""
 REPLY_READ = "life:entity:read:"
-"""In a request, followed by its ticket: true if its `ask` had the reply before any erasure."""
+"""Prefix of a request's record that is true if `ask` had the reply before any erasure.
+
+The request's ticket follows the prefix.
+"""
 BEFORE_WORK = "life:entity:before-work:"
-"""In a request, followed by a number: whether the last pass has failed before any step."""
+"""Prefix of a request's numbered records of whether its last pass failed before any step."""
 HAS_STEPS = "life:entity:has-steps:"
-"""In a request, followed by a number: whether the code has steps from here on, after a deploy."""
+"""Prefix of a request's numbered records of the entity's `steps=`, after a deploy changed it."""
 
 
 class Message(TypedDict):
@@ -55,40 +59,43 @@ class Message(TypedDict):
 class Timer(TypedDict):
     """One pair that `timers=` has listed."""
 
-    id: str  # new each time that the pair enters the list
+    id: str  # new each time that `timers=` begins to list the pair
     at: str
     message: Message
-    context: NotRequired[Mapping[str, object]]  # of the request that first listed it
+    context: NotRequired[Mapping[str, object]]  # of the request that first listed the timer
     has_fired: NotRequired[bool]
-    depth: NotRequired[int]  # timers in a row before it, of which none was earlier
-    listed_at: NotRequired[str]  # when it entered the list
-    put_off_to: NotRequired[str]  # after its request was skipped, or ran on code that lacks it
-    skipped: NotRequired[str]  # the ticket of that request
+    # How many timers in a row have each listed a new one that was due no later. This detects a
+    # loop.
+    depth: NotRequired[int]
+    listed_at: NotRequired[str]  # when `timers=` first listed the timer
+    # The new due time, after the timer's request was skipped or ran on code that does not list it.
+    put_off_to: NotRequired[str]
+    skipped: NotRequired[str]  # the ticket of the request that set `put_off_to`
 
 
 class Saved(TypedDict):
-    """A state, and the timers that it calls for."""
+    """The stored state of a key, and its timers."""
 
     state: object
     timers: list[Timer]
 
 
 class Memory(TypedDict):
-    """The input of a line. It is `None` until a request has run."""
+    """What a key's workflow carries over a restart, as its input. The first input is `None`."""
 
     saved: Saved | None
-    at: str  # of the last request
+    at: str  # the `arrived_at` of the last request
     arrivals: NotRequired[str]
-    alone: NotRequired[int]  # after a crash: so many more requests run as workflows
+    alone: NotRequired[int]  # after a crash: how many more requests may not join a batch
 
 
 class Turn(TypedDict):
-    """A line's decision to run a request, for the message `entry` or for the timer `timer`."""
+    """A key's decision to run a request, for the message `entry` or for the timer `timer`."""
 
     request: str
-    ticket: str  # differs for each message and each firing of a timer
-    at: str  # is `arrived_at`
-    since: str  # when the line took the decision
+    ticket: str  # a unique id, which differs for each message and each firing of a timer
+    at: str  # the request's `arrived_at`
+    since: str  # when the decision was taken
     entry: NotRequired[str]
     timer: NotRequired[str]
 
@@ -101,30 +108,34 @@ class RequestInput(TypedDict):
     saved: Saved | None
     message: NotRequired[Message]
     timer: NotRequired[str]
-    steps: NotRequired[Literal[False]]  # as the line's code was declared
-    follows_loss: NotRequired[bool]  # of the line's worker, which this request may have blocked
+    steps: NotRequired[Literal[False]]  # present if the entity had `steps=False` at the start
+    # The key's worker was lost shortly before, perhaps because this request hung.
+    follows_loss: NotRequired[bool]
 
 
 class Call(TypedDict):
     """One call of `then`. The last call may be the answer to a `run.ask`, or an erasure."""
 
     kind: Literal["enqueue", "start", "send", "answer", "erase"]
-    id: str  # of the job, the workflow or the line
+    id: str  # of the job, the workflow or the entity's key that is called
     value: object
-    options: dict[str, object]  # of the start
-    job: NotRequired[list[object]]  # the rest of a job's call
+    options: dict[str, object]  # the `StartOptions`, with times as numbers or text
+    job: NotRequired[list[object]]  # the other parts of a job's call: see `_describe_job`
     is_to_itself: NotRequired[bool]
     may_move: NotRequired[bool]  # the queue in `options` is a default, and not the entity's own
-    enqueued_by: NotRequired[str]  # the line, if the id of a job does not name it
+    enqueued_by: NotRequired[str]  # the id of the calling key, unless the job's id contains it
     context: NotRequired[Mapping[str, object]]  # from `carrying`, in place of the request's
 
 
 class Report(TypedDict, total=False):
-    """How a request has ended. Without `saved` nothing changes, and `None` ends the entity."""
+    """What an ended request tells its key's workflow.
+
+    Without `saved` the state stays as it is, and `saved=None` drops it.
+    """
 
     saved: Saved | None
     then: list[Call]
-    context: Mapping[str, object]  # for those calls
+    context: Mapping[str, object]  # the context for the calls in `then`
     refused: str
     skipped: str
 
@@ -137,13 +148,14 @@ class Ending(TypedDict):
 
 
 class Line:
-    """What the records of a line say.
+    """Reads the records of a key's workflow.
 
     Attributes:
-        turn_count: How many turns this iteration has had.
+        turn_count: How many turns, or decisions to run a request, it has recorded since its
+            restart.
         turn: The last of them, if any.
-        report: Its report, or `None` while its request is open.
-        handled: The key of the last message that has had its turn, or an empty text.
+        report: The report of that turn's request, or `None` while the request is open.
+        handled: The inbox key of the last message that has had its turn, or "".
     """
 
     def __init__(self, records: History, own_keys: Iterable[str] | None = None) -> None:
@@ -165,12 +177,12 @@ class Line:
         return cast("Report", self._records[key]) if key in self._records else None
 
     def memory(self) -> Memory | None:
-        """Returns what the earlier iterations have left."""
+        """Returns what the key's workflow has carried over its last restart."""
         return cast("Memory | None", self._records[keys.INPUT])
 
     def saved(self) -> Saved | None:
         """Returns the state and the timers after the last request that has ended."""
-        if self.report is not None and "saved" in self.report:  # as usual
+        if self.report is not None and "saved" in self.report:  # a shortcut for the usual case
             return self.report["saved"]
         for key in reversed(self._turns):
             turn = self._turn_at(key)
@@ -182,7 +194,7 @@ class Line:
         return None if memory is None else memory["saved"]
 
     def reports(self) -> list[Report | None]:
-        """Returns the report of each turn of this iteration."""
+        """Returns the report of each request since the last restart."""
         return [self._report_of(self._turn_at(key)) for key in self._turns]
 
     def calls_made(self) -> int:
@@ -195,12 +207,11 @@ class Line:
 
 
 def open_letter(sent: object) -> tuple[str | None, Message]:
-    """Returns the `once` and the message of what a line has got.
+    """Returns the `once` and the message of a value in a key's inbox.
 
-    `durable send` and `durable_flow.runtime.send` know nothing of entities, and send a bare
-    message.
+    A bare message, as from `durable_flow.runtime.send`, has no `once`.
     """
-    members = cast("Mapping[str, object]", sent)  # if the next line agrees
+    members = cast("Mapping[str, object]", sent)  # used only after the `isinstance` below
     if not isinstance(sent, dict) or ONCE not in members:
         return None, {"value": sent}
     return str(members[ONCE]), cast("Message", members["message"])  # from `Letter.post`
@@ -212,7 +223,7 @@ def erases(report: Report) -> bool:
 
 
 def turn_key(turn: Turn) -> str:
-    """Returns the key under which a line records a turn."""
+    """Returns the record key of a turn."""
     return TURN + turn.get("entry", turn["ticket"])
 
 
@@ -257,32 +268,32 @@ def has_failed_before_work(request: History) -> bool:
 
 
 def failures_before_work(request: History) -> list[str]:
-    """Returns the key of the last record of each pass that has failed before any step."""
+    """Returns the keys of the markers of those passes that have failed before any step."""
     return [key for key in request if key.startswith(BEFORE_WORK) and request[key] is True]
 
 
 def line_id(name: str, key: str) -> str:
-    """Returns the id of a line, in which no slash follows that of the name."""
+    """Returns the id of a key's workflow. It has one slash: any in the key are escaped."""
     return f"{name}/{key.replace('%', '%25').replace('/', '%2F')}"
 
 
 def line_of(request: str) -> str:
-    """Returns the id of a request's line."""
+    """Returns the id of a request's key workflow: `account/7` for `account/7/evt_1`."""
     return "/".join(request.split("/")[:2])
 
 
 def prefix_of_cleanups(line: str) -> str:
-    """Returns how the ids begin of the workflows that erase a request of a line later."""
+    """Returns the id prefix of the workflows that delete a key's erased requests later."""
     return f"{line}/durable:cleanup@"
 
 
 def is_cleanup(workflow: str) -> bool:
-    """Returns whether an id is that of such a workflow."""
+    """Returns whether an id is that of a cleanup workflow, which deletes an erased request."""
     return workflow.startswith(prefix_of_cleanups(line_of(workflow)))
 
 
 def key_in(workflow: str) -> str:
-    """Returns the key in the id of a line or a request."""
+    """Returns the entity's key in a workflow id: "7" for `account/7` and `account/7/evt_1`."""
     return unquote(workflow.split("/")[1])
 
 

@@ -13,7 +13,7 @@ from durable_flow.entities._records.forms import IDLE, key_in, line_id, line_of
 from durable_flow.entities._records.roles import role_of
 from durable_flow.runtime import client
 
-_IDS_PER_LINE = 8  # so many are read for each line of the last page
+_IDS_PER_LINE = 8  # a page reads this many ids for each key that the previous page has found
 _LARGEST_PAGE = 500
 _LAST_CHARACTER = "\U0010ffff"
 
@@ -23,8 +23,8 @@ async def list_keys(
 ) -> list[str]:
     """Returns the keys of the entity `name` that follow the key `after`, as they were sent.
 
-    The requests of a key follow its line in the catalog. So pages grow only while they find lines,
-    and one that ends among the requests of a key skips the rest of them.
+    In the catalog, the workflow of a key is followed by its requests. So pages grow only while they
+    find keys, and a page that ends among the requests of a key skips the rest of them.
     """
     found: list[str] = []
     last = None if after is None else line_id(name, after)
@@ -41,16 +41,24 @@ async def list_keys(
 
 
 async def _is_open_line(store: Catalog, listed: Listed) -> bool:
-    """An ordinary workflow may have had the entity's name. The status shows only an idle line."""
+    """Returns whether a listed workflow is the unfinished workflow of an entity's key.
+
+    An ordinary workflow may have had the entity's name. The status identifies only an idle key, so
+    any other needs a read of its start note.
+    """
     if listed.state == "finished":
         return False
     if any(wait.key == IDLE for wait in listed.waiting):
         return True
-    checkpointer = cast("Durable[Never]", store).checkpointer  # it holds entities
+    # a store with entities is a `Durable`
+    checkpointer = cast("Durable[Never]", store).checkpointer
     return role_of(await load_at_least(checkpointer, listed.workflow, [keys.STARTED])) == "line"
 
 
 def _end_of_requests(workflow: str) -> str:
-    """Returns the id after which to go on. Between a line and its requests are other lines."""
+    """Returns the id after which the next page begins: past all requests of a request's key.
+
+    After the id of a key itself, nothing is skipped: other keys can sort before its requests.
+    """
     line = line_of(workflow)
     return workflow if workflow == line else max(workflow, f"{line}/{_LAST_CHARACTER}")

@@ -5,7 +5,8 @@ from typing import cast
 from durable_core.engines.values import SCALARS
 from durable_core.errors import Misconfigured
 
-_MOST_LEVELS = 180  # of a value's 200; the rest is for a request to keep it or pass it on
+# A stored value may have 200 levels. The rest is left for a request to wrap the message.
+_MOST_LEVELS = 180
 
 
 def check_nesting(line: str, message: object) -> None:

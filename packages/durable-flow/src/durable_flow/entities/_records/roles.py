@@ -1,7 +1,8 @@
-"""Tells lines and requests from other workflows, and how a request ends.
+"""Recognizes the workflows of an entity, and defines how a request ends.
 
-The *line* of a key holds the state and the waiting messages. It starts a *request* for each message
-and timer. The note of the start says which of the two a workflow is, and where a request reports.
+The workflow of a key, called its *line*, holds the state and the waiting messages. It starts a
+*request* for each message and timer. The note of the start says which of the two a workflow is,
+and where a request reports.
 
 A request has one *ending*: the first value that anybody writes under `ENDING`. It holds the outcome
 of the request, and the *report* for the line. The line acts only on reports.
@@ -21,48 +22,49 @@ from durable_flow.runtime.history import cancelled_outcome
 type Role = Literal["line", "request"]
 
 REPORT = f"{keys.ENDED}durable:entity/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
-"""In a line, followed by the ticket of a request: the request's report."""
+"""Prefix of the record of a request's report in its key's workflow, followed by the ticket."""
 ENDING = f"{REPORT}ending"
-"""In a request: `{"outcome": ..., "report": ...}`."""
+"""The key of the record of how a request has ended: `{"outcome": ..., "report": ...}`."""
 WHOLE_REQUEST = "durable:request"
-"""The name that an operator gives up to skip a request, whatever it has done."""
+"""The name to pass to `cancel --give-up` to skip a request, whatever it has done."""
 CALLED = "life:entity:called:"
-"""In a request, followed by a name: a failed pass has made this call, which left no record."""
+"""Prefix of a request's marker that a failed pass made the named call, which left no record."""
 DELETES = "life:entity:deletes"
-"""In a line or a request: a pass that still had its claim was about to delete a request."""
+"""A marker that a pass writes before it deletes a request, so that the store checks its claim."""
 LAST_FAILURE = "life:entity:last-failure"
-"""In a skipped request: the failure that it had until then, which a store forgets at the end."""
+"""The record of a skipped request's last failure, which the store drops when a workflow ends."""
 LINE_NOTE: Mapping[str, object] = {"entity": "line"}
 
 
 def request_note(line: str, turn: str, ticket: str) -> dict[str, object]:
-    """Returns the note of a request's start. `turn` is the key of the ticket in the line."""
+    """Returns the note of a request's start. `turn` is the record key of its `Turn` in `line`."""
     return {"entity": "request", "line": line, "turn": turn, "ticket": ticket}
 
 
 def role_of(records: History) -> Role | None:
-    """Returns which part of an entity a workflow is, if any."""
+    """Returns "line" for the workflow of a key, "request" for a request, and otherwise `None`."""
     if keys.STARTED not in records or not is_dict(note := records[keys.STARTED]):
         return None
-    return cast("Role | None", note.get("entity"))  # as in the notes above
+    return cast("Role | None", note.get("entity"))  # from `LINE_NOTE` or `request_note`
 
 
 def report_address(records: History) -> tuple[str, str]:
-    """Returns the line of a request, and the key under which the line gets the report."""
+    """Returns the id of a request's key workflow, and the record key for the request's report."""
     note = cast("Mapping[str, str]", records[keys.STARTED])  # from `request_note`
     return note["line"], REPORT + note["ticket"]
 
 
 def skipped_ending(reason: str) -> dict[str, object]:
-    """Returns the ending of a request that changes nothing."""
+    """Returns the `ENDING` of a skipped request, which leaves the state as it is."""
     return {"outcome": cancelled_outcome(reason), "report": {"skipped": reason}}
 
 
 def is_skipped(records: History) -> bool:
-    """Returns whether a request has such an ending."""
+    """Returns whether a request has ended by being skipped."""
     if ENDING not in records:
         return False
-    ending = cast("Mapping[str, Mapping[str, object]]", records[ENDING])  # as under `ENDING`
+    # Every `ENDING` record has this form.
+    ending = cast("Mapping[str, Mapping[str, object]]", records[ENDING])
     return "skipped" in ending["report"]
 
 
@@ -72,7 +74,7 @@ def failure_record(failure: Failure) -> dict[str, str]:
 
 
 def failure_before_skip(records: History) -> Failure | None:
-    """Returns the last failure of a skipped request. A stored one may lack it."""
+    """Returns the last failure of a skipped request, if it was recorded."""
     if LAST_FAILURE not in records or not is_skipped(records):
         return None
     noted = cast("Mapping[str, str]", records[LAST_FAILURE])  # from `failure_record`
@@ -80,7 +82,7 @@ def failure_before_skip(records: History) -> Failure | None:
 
 
 def ignores_cancel(records: History) -> bool:
-    """Returns whether `cancel` does not apply. [RUN-ENTITY-CANCEL]"""
+    """Returns whether a key's workflow or a request ignores `cancel`. [RUN-ENTITY-CANCEL]"""
     role = role_of(records)
     if role != "request":
         return role == "line"

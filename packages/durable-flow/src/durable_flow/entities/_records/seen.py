@@ -1,4 +1,4 @@
-"""What the records of an entity's line and of its requests show to an operator."""
+"""What the records of an entity's key and of its requests show to an operator."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -31,7 +31,7 @@ from durable_flow.runtime._interface.histories import Inspection
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history.messages import message_in
 
-_FIRST_FEW = 5  # waiting messages
+_FIRST_FEW = 5  # how many waiting messages are shown
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class TimedMessage:
 
 @dataclass(frozen=True, slots=True)
 class ThenCall:
-    """One call of `then`. `target` is the id of the job, the workflow or the line."""
+    """One call of `then`. `target` is the id of the job, the workflow or the entity's key."""
 
     kind: str
     target: str
@@ -62,9 +62,9 @@ class LineSeen:
 
     Attributes:
         has_state: Whether a request has changed the new state, and none has ended the entity.
-        backlog: How many messages wait for their turn. `next_messages` are the first of them.
-        request: The request that has had the last turn, unless the line is done with it.
-        owed_calls: Those of its calls of `then` that are not known to have been made.
+        backlog: How many messages are waiting. `next_messages` are the first of them.
+        request: The id of the latest request if it is open or has unmade calls, and otherwise "".
+        owed_calls: That request's calls of `then` that are not known to have been made.
     """
 
     has_state: bool
@@ -95,18 +95,18 @@ class RequestSeen:
 
 
 def is_idle_line(one: Listed) -> bool:
-    """Returns whether a status is that of a line with nothing to do, now or until a timer."""
+    """Returns whether a status is that of a key which only waits for a message or a timer."""
     return any((wait.kind, wait.key) == ("message", IDLE) for wait in one.waiting)
 
 
 def is_busy_line(one: Listed) -> bool:
-    """Returns whether a status looks like that of a line which waits for a request."""
+    """Returns whether a status looks like that of a key which waits for its request."""
     waits = (wait for wait in one.waiting if wait.kind == "child" and wait.due is not None)
     return any(wait.key.startswith(f"{one.workflow}/") for wait in waits)
 
 
 def is_cancel_ignored(records: History) -> bool:
-    """Returns whether a line or a request has a `cancel` that does not end it."""
+    """Returns whether a key's workflow or a request has a `cancel` that does not end it."""
     if keys.CANCEL not in records or not ignores_cancel(records):
         return False
     is_cancelled = Inspection(records).cancellation.has_ended_workflow
@@ -114,7 +114,7 @@ def is_cancel_ignored(records: History) -> bool:
 
 
 def without_ignored_cancel(history: Mapping[str, Written]) -> Mapping[str, Written]:
-    """Returns a history as the engine sees it."""
+    """Returns a history as the engine sees it: without a `cancel` that the entity ignores."""
     if keys.CANCEL in history and is_cancel_ignored(_values_of(history)):
         return {key: written for key, written in history.items() if key != keys.CANCEL}
     return history
@@ -125,7 +125,7 @@ def _values_of(history: Mapping[str, Written]) -> History:
 
 
 def read_line(history: Mapping[str, Written]) -> LineSeen | None:
-    """Returns `None` for a workflow that is no line."""
+    """Reads the history of a key's workflow. Returns `None` for any other workflow."""
     records = _values_of(history)
     if role_of(records) != "line":
         return None
@@ -150,10 +150,11 @@ def read_line(history: Mapping[str, Written]) -> LineSeen | None:
 
 
 def read_request(records: History) -> RequestSeen | None:
-    """Returns `None` for a workflow that is no request."""
+    """Reads the records of a request. Returns `None` for any other workflow."""
     if role_of(records) != "request":
         return None
-    given = cast("RequestInput", records[keys.INPUT])  # from the line
+    # The key's workflow has written this input.
+    given = cast("RequestInput", records[keys.INPUT])
     report = cast("Ending", records[ENDING])["report"] if ENDING in records else Report()
     return RequestSeen(
         line=report_address(records)[0],
@@ -168,7 +169,7 @@ def read_request(records: History) -> RequestSeen | None:
 
 
 def input_of(records: History) -> object:
-    """Returns a workflow's input. That of a request is its message, and a line has none."""
+    """Returns a workflow's input. That of a request is its message, and a key's is `None`."""
     if (request := read_request(records)) is not None:
         return request.message.value
     return records[keys.INPUT] if keys.INPUT in records and not role_of(records) else None
@@ -195,5 +196,5 @@ def _then_call(call: Call) -> ThenCall:
     if call["kind"] == "send":
         value = open_letter(value)[1]["value"]
     elif call["kind"] == "answer":
-        _, value = cast("tuple[str, object]", value)  # behind the key that it is recorded under
+        _, value = cast("tuple[str, object]", value)  # the pair is a record key and the answer
     return ThenCall(call["kind"], call["id"], value)

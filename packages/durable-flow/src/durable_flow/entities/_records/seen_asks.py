@@ -19,7 +19,7 @@ def asked_requests(records: History) -> dict[str, str]:
 
 
 def open_asks(one: Listed, records: History) -> dict[str, str]:
-    """Is `asked_requests` for the calls that the workflow waits for now."""
+    """Returns the id of the request of each `run.ask` that the workflow waits for now."""
     if one.state in ("finished", "failed"):
         return {}
     awaited = {wait.key for wait in one.waiting if wait.key not in records}
@@ -65,7 +65,7 @@ def with_asks(timeline: Timeline, history: Mapping[str, Written]) -> Timeline:
 
 
 def _as_ask(row: Row, request: str, sent: datetime | None, unanswered: Unanswered | None) -> Row:
-    if row.kind == "sleep":  # until it next looks by itself
+    if row.kind == "sleep":  # the call is snoozing until it next polls for the reply
         return Row(row.name, "child", sent, awaited=request)
     row = replace(row, began=sent or row.began, awaited=request)
     if unanswered is None or row.written is None:
@@ -74,5 +74,5 @@ def _as_ask(row: Row, request: str, sent: datetime | None, unanswered: Unanswere
 
 
 def _ends_in(seen: PassSeen, sent: datetime, answered: datetime | None) -> bool:
-    """A pass that pauses for a reply was not interrupted."""
+    """Returns whether a pass ended while a `run.ask` waited, and so was not interrupted."""
     return sent <= seen.ended and (answered is None or seen.ended <= answered)

@@ -30,7 +30,7 @@ class Unhandled:
 
 
 async def has_had_its_turn(store: Durable[Never], line: str, entry: str) -> bool:
-    """Returns whether a line is done with a message of its inbox, or has lost it."""
+    """Returns whether a key has handled the message `entry`, or no longer has it in its inbox."""
     records = await load_at_least(store.checkpointer, line, [entry, TURN + entry, keys.OUTCOME])
     if entry not in records or keys.OUTCOME in records:
         return True
@@ -42,7 +42,10 @@ async def has_had_its_turn(store: Durable[Never], line: str, entry: str) -> bool
 
 
 def may_have_unhandled(records: History, moment: datetime) -> bool:
-    """Returns whether `unhandled_at` is worth a read of the history, which has the times."""
+    """Returns whether a key may have unhandled messages or due timers.
+
+    Only then is it worth reading the history with its times, which `unhandled_at` needs.
+    """
     if not _is_open_line(records):
         return False
     line = Line(records)
@@ -86,7 +89,10 @@ def _waiting(records: History, line: Line) -> list[str]:
 
 
 def _due_timers(line: Line, moment: datetime) -> list[datetime]:
-    """A timer that a later request has set into the past was not due at the moment."""
+    """Returns the times of the timers that were due at `moment`, and have not fired.
+
+    There are none once a later request has run: it may have set a timer into the past.
+    """
     last = line.turn or line.memory()
     if last is None or datetime.fromisoformat(last["at"]) > moment:
         return []

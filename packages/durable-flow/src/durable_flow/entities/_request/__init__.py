@@ -1,1 +1,1 @@
-"""A request: calls the entity's function once, and reports to the line. Begin at `request`."""
+"""A request calls the entity's function once, and reports to its key. Begin at `request`."""

@@ -1,4 +1,4 @@
-"""The calls of `then`: how a request describes them, and how its line makes them.
+"""The calls of `then`: how a request describes them, and how the key's workflow makes them.
 
 [RUN-ENTITY-THEN] The line makes the calls of a request that has returned: once each, in order,
     before the next request, and before `ask` returns. A request that is refused, has failed or is
@@ -36,7 +36,7 @@ from durable_flow.runtime._interface.clients import blaming
 from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.workflows import Key, Workflow
 
-_TIMES = ("delay", "deadline", "ahead")  # the options of a start that JSON does not have
+_TIMES = ("delay", "deadline", "ahead")  # start options whose values JSON cannot hold
 
 
 def describe_call(
@@ -46,7 +46,10 @@ def describe_call(
     args: Sequence[object],
     kwargs: Mapping[str, object],
 ) -> Call:
-    """Checks a call of `then`. `key` is unique for the call, and `queue` is the default."""
+    """Checks a call of `then`, and returns its stored form.
+
+    `key` is unique for the call, and `queue` is the default queue for its target.
+    """
     if isinstance(target, Job):
         return _describe_job(key, cast("Job[..., object, object]", target), args, kwargs)
     if issubclass(type(target), Workflow) and len(args) <= 1 and not kwargs:
@@ -54,7 +57,8 @@ def describe_call(
         started = workflow.id(key)
         value = workflow._checked(started, args[0] if args else None)  # pyright: ignore[reportPrivateUsage]
         return Call(kind="start", id=started, value=value, options={"queue": queue})
-    address = getattr(target, "_address", None)  # of an `Entity`, whose module imports this one
+    # `Entity` cannot be imported here, because its module imports this one.
+    address = getattr(target, "_address", None)
     if isinstance(address, Address) and len(args) == 2 and not kwargs:
         return _describe_message(key, queue, address, cast("Key", args[0]), args[1])
     raise Misconfigured(
@@ -91,7 +95,7 @@ def _describe_job(
     keyed = job.options(key=key) if given.key is None else job
     _, request = keyed._prepare(args, kwargs)  # pyright: ignore[reportPrivateUsage]
     options: dict[str, object] = {**request.options}
-    options["queue"] = options.get("queue") or declared.queue  # and not the queue of the line
+    options["queue"] = options.get("queue") or declared.queue  # never the entity's queue
     for name in _TIMES:
         time = options.get(name)
         if isinstance(time, timedelta):
@@ -112,7 +116,7 @@ def stored_call(records: RequestNotes, call: Call) -> Call:
 
 
 def with_answer(report: Report, request: str, given: RequestInput, outcome: object) -> Report:
-    """Adds the last call of a request whose message is from `run.ask`."""
+    """Adds a last call to a report, which delivers the answer if `run.ask` sent the message."""
     if "message" not in given or "asker" not in given["message"]:
         return report
     asker, notice = given["message"]["asker"]
@@ -162,4 +166,4 @@ def _start_options(stored: Mapping[str, object]) -> StartOptions:
             options[name] = timedelta(seconds=time)
         elif isinstance(time, str):
             options[name] = datetime.fromisoformat(time)
-    return cast("StartOptions", options)  # as `_describe_job` got them
+    return cast("StartOptions", options)  # `_describe_job` has stored `StartOptions`

@@ -1,4 +1,4 @@
-"""What the handling of a message needs of its request's records, and such records in memory."""
+"""`RequestNotes`, a request's records as its handler uses them, and `Draft`, a copy in memory."""
 
 from collections.abc import Iterator, Mapping
 from typing import Never, Protocol
@@ -37,13 +37,13 @@ class RequestNotes(History, Protocol):
 
 
 class Draft:
-    """The records of a request, which grow only in memory, under the claim of other notes.
+    """The records of a request, in memory only. The claim and the store are those of `under`.
 
     Attributes:
         history: All records, in order.
     """
 
-    report: Report  # once it has run
+    report: Report  # set once the request has run
 
     def __init__(self, under: Notes, request: str, history: dict[str, object]) -> None:
         self.workflow: str = request
@@ -74,5 +74,5 @@ class Draft:
         return as_stored(self.checkpointer, self.workflow, key, value)
 
     async def note(self, key: str, value: object, /) -> None:
-        """Adds a marker, as for a default that varies."""
+        """Adds a record in memory, such as `FIRST_STATE`."""
         self.history[key] = value

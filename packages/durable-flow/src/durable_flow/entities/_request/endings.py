@@ -1,4 +1,4 @@
-"""Ends a request, and gives its report to the line. `_records.roles` has the terms."""
+"""Ends a request, and sends its report to the key's workflow. `_records.roles` has the terms."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -17,17 +17,20 @@ from durable_flow.runtime.history import History
 async def report_ending(
     durable: Durable[Never], request: History, ending: object, ahead: timedelta = timedelta(0)
 ) -> bool:
-    """Sends the report of an ending to the request's line, and returns whether the line exists."""
+    """Sends a request's report to the key's workflow, and returns whether that still exists."""
     line, key = report_address(request)
-    report = cast("Mapping[str, object]", ending)["report"]  # as under `ENDING`
+    # Every `ENDING` record has this form.
+    report = cast("Mapping[str, object]", ending)["report"]
     return await send_to_engine(durable, line, key, report, ahead)
 
 
 async def has_turn(durable: Durable[Never], request: History) -> bool:
-    """Returns false for a request whose start has landed late, as from a stalled worker.
+    """Returns whether a request may run: false if it was started late, as by a stalled worker.
 
-    Its key was deleted since, or its line has gone on. If the request was started before its
-    report arrived, a failover has lost its ending. It then runs again, to become a receipt.
+    In that case its key was deleted since, or has gone on to other messages. But if the request was
+    started before its report arrived, a failover has lost its ending. It then runs again, so that a
+    finished request shows that the message was handled.
+
     Test: `test_a_request_whose_ending_a_failover_has_lost_still_becomes_a_receipt`.
     """
     note = cast("Mapping[str, str]", request[keys.STARTED])  # from `request_note`
@@ -46,6 +49,6 @@ async def has_turn(durable: Durable[Never], request: History) -> bool:
 async def end_request(durable: Durable[Never], workflow: str, request: History) -> None:
     """Skips a request that is about to be deleted, unless it has its ending. [RUN-ENTITY-COMMIT]"""
     skipped = skipped_ending(f"somebody deleted {workflow!r}")
-    with suppress(NotAsked):  # it has finished, and reported before that
+    with suppress(NotAsked):  # the request has finished, and so has sent its report already
         ending = await durable.arrive(workflow, ENDING, skipped, asked=True)
         await report_ending(durable, request, ending.value)

@@ -40,8 +40,8 @@ class Handled(NamedTuple):
     """How a request has ended."""
 
     outcome: object
-    report: Report  # for its line
-    targets: list[object]  # of the calls of `then` in that report
+    report: Report  # for the key's workflow
+    targets: list[object]  # the job, workflow or entity of each `then` call in `report`
 
 
 class Handling:
@@ -53,12 +53,13 @@ class Handling:
         self._declaration = declaration
         self._may_log_messages = may_log_messages
         self._records = records
-        self._given = cast("RequestInput", records[keys.INPUT])  # from the line
+        # The key's workflow has written this input.
+        self._given = cast("RequestInput", records[keys.INPUT])
         self._timer = timer_in(self._given)
-        self._put_off: Timer | None = None  # that timer, if only other code lists it
+        self._put_off: Timer | None = None  # `_timer` postponed, if this code does not list it
 
     async def handle(self) -> Handled:
-        """Runs the request, unless it raises."""
+        """Calls the entity's function, and returns the outcome and the report."""
         outcome, report, targets = await self._handle()
         report = with_answer(report, self._records.workflow, self._given, outcome)
         return Handled(outcome, report, targets)
@@ -68,7 +69,7 @@ class Handling:
 
     async def _handle(self) -> Handled:
         declaration = self._declaration
-        # A copy of its own, since the function may change parts that no class has parsed.
+        # Read a fresh copy, since the function may change parts that parsing does not copy.
         saved = cast("RequestInput", self._records[keys.INPUT])["saved"]
         stored = None if saved is None else saved["state"]
         state = None
@@ -121,7 +122,10 @@ class Handling:
         return note_loss(self._records.checkpointer, declared, reply, as_declared(declared, reply))
 
     def _message(self) -> Message | None:
-        """Returns `None` for a timer that a deploy has dropped. [RUN-ENTITY-DEPLOY]"""
+        """Returns the message, or `None` for a timer that a deploy has dropped.
+
+        Clauses: [RUN-ENTITY-DEPLOY]
+        """
         timer = self._timer
         saved = self._given["saved"]
         if timer is None or saved is None:
@@ -149,11 +153,11 @@ class Handling:
         return str(cause) if isinstance(cause, BadKey) and not self._has_begun_work() else None
 
     def _log_refusal(self, reason: str) -> None:
-        """A reason may quote a value, as the message of any exception does."""
+        """Logs a refusal. The reason may quote user data, so `may_log_messages` must allow it."""
         workflow = self._records.workflow
         if not self._may_log_messages:
             reason = f"see `{command_line('show', workflow)}`"
-        is_heard = "asker" in self._given.get("message", {})  # by a `run.ask`
+        is_heard = "asker" in self._given.get("message", {})  # a `run.ask` gets the refusal
         log.log(
             logging.INFO if is_heard else logging.WARNING,
             "%s: is refused, and leaves the state as it was: %s",
@@ -173,7 +177,7 @@ class Handling:
             report["saved"] = None
         elif state is not None:
             report["saved"] = self._saved(state)
-        elif self._given["saved"] is not None:  # a deploy has removed the parameter
+        elif self._given["saved"] is not None:  # a deploy has removed the state parameter
             report["saved"] = Saved(state=self._given["saved"]["state"], timers=self._kept())
         return report
 
@@ -181,7 +185,10 @@ class Handling:
         return [] if self._put_off is None else [self._put_off]
 
     def _saved(self, state: OpenState) -> Saved | None:
-        """Returns `None` for a new state that nobody has changed, so that a look stores nothing."""
+        """Returns the state and the timers to store.
+
+        Returns `None` for an unchanged new state, so that a read-only message stores none.
+        """
         declaration = self._declaration
         assert declaration.states is not None
         stored = declaration.states.close(self._records, state)

@@ -23,11 +23,11 @@ from durable_flow.runtime._interface.passes import list_names
 from durable_flow.runtime.history import History
 from durable_flow.runtime.hooks.note import Notes
 
-_OF_LIBRARY = "durable:"  # begins the names of a saga's own calls
+_OF_LIBRARY = "durable:"  # the prefix of the names of the calls that a saga makes itself
 
 
 class MovedSteps:
-    """What the earlier passes of a request may have done, under whichever code."""
+    """Finds the steps that earlier passes of a request began, and that this code does not call."""
 
     def __init__(self, records: Notes, earlier: History, *, lapses: int, has_steps: bool) -> None:
         self._records = records
@@ -36,7 +36,7 @@ class MovedSteps:
         self._has_steps = has_steps
 
     async def note_form(self) -> None:
-        """Notes that this code has the other form than the code that had the request before."""
+        """Records the entity's `steps=` if it has changed since the request last started or ran."""
         records = self._records
         if has_code_with_steps(records) != self._has_steps:
             notes = count_numbered(records, HAS_STEPS)
@@ -68,7 +68,8 @@ class MovedSteps:
         begun = _begun_except(records, called)
         if not any(name in records for name in begun):
             return begun
-        # Only `history` tells the result of a step from an answer that nobody has asked for.
+        # Only `history` tells a step's result from a signal that no call has waited for: a signal
+        # has no fencing token.
         read = partial(records.checkpointer.history, records.workflow)
         history = await records.claim.insist(None, read)
         answers = {name for name in begun if name in history and history[name].token is None}
@@ -78,10 +79,14 @@ class MovedSteps:
         return self._records.get(step) is not None
 
     def _was_lost_with_steps(self) -> bool:
-        """A pass notes the loss of the pass before it, and only then its own form."""
+        """Returns whether a worker was lost while it ran this request with code that has steps.
+
+        A pass records the loss of the pass before it, and only then its own `steps=`.
+        """
         earlier = self._earlier
         losses = Inspection(earlier).noted_losses
-        has_steps = has_code_with_steps({keys.INPUT: earlier[keys.INPUT]})  # at the start
+        # as the request was started
+        has_steps = has_code_with_steps({keys.INPUT: earlier[keys.INPUT]})
         for key in earlier:
             if key.startswith(HAS_STEPS):
                 has_steps = bool(earlier[key])
@@ -102,7 +107,8 @@ def _begun_except(request: History, called: Collection[str]) -> list[str]:
     Test: `test_the_handler_of_a_failure_does_not_count_after_a_retry`.
     """
     begun: list[str] = []
-    begun_before: dict[str, int] = {}  # how many of them precede the caught exception of a call
+    # For each call whose exception was caught: the length of `begun` at that point.
+    begun_before: dict[str, int] = {}
     reader = Inspection(request)
     for key in request:
         names = [key.removeprefix(CALLED)] if key.startswith(CALLED) else reader.work_shown_by(key)
@@ -119,5 +125,6 @@ def _begun_except(request: History, called: Collection[str]) -> list[str]:
 
 
 def _is_entity_without_steps(target: object) -> bool:
-    declaration = getattr(target, "_declaration", None)  # `Entity`'s module imports this one
+    # `Entity` cannot be imported here, because its module imports this one.
+    declaration = getattr(target, "_declaration", None)
     return isinstance(declaration, Declaration) and declaration.caller is None

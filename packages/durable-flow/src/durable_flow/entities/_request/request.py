@@ -53,18 +53,20 @@ class Request(Handling):
         self._notes = trusted_hooks(run).notes
         self._turn = trusted_hooks(run).turns
         given = self._turn.handover
-        self._handover = given if isinstance(given, Handover) else Handover()  # as in `replay`
+        # `replay` has no worker, and so gives no handover.
+        self._handover = given if isinstance(given, Handover) else Handover()
         super().__init__(self._notes, declaration, may_log_messages=self._handover.may_log_messages)
 
     async def run(self) -> object:
         """Returns the outcome, and leaves the report for the worker to send."""
-        # Only a new pass finds out that `cancel` applies after all.
+        # Do not cache this pass: only a new one finds out that an ignored `cancel` now applies.
         self._turn.never_cache()
         records = self._records
         has_steps = self._declaration.caller is not None
         if not has_steps:
             if ENDING in records:
-                # Only `replay` gets here, and such a function need not give the same reply.
+                # Only `replay` gets here. It does not call a function with `steps=False`, which
+                # need not give the same reply twice.
                 return cast("Ending", records[ENDING])["outcome"]
             self._skip_if_given_up()
         if has_failed_before_work(records):
@@ -96,7 +98,10 @@ class Request(Handling):
         return handled.outcome
 
     def _may_hang(self) -> bool:
-        """Clauses: [RUN-ENTITY-HANG]"""
+        """Returns whether a request with `steps=False` may have blocked a worker before.
+
+        Clauses: [RUN-ENTITY-HANG]
+        """
         if self._declaration.caller is not None:
             return False
         has_lost_worker = self._handover.lapses > 0 or bool(Inspection(self._records).noted_losses)
@@ -113,15 +118,18 @@ class Request(Handling):
         return await thread.handle()
 
     def _skip_if_given_up(self) -> None:
-        """Is for a function without steps, which makes no call that could raise `Cancelled`."""
+        """Raises `Cancelled` if an operator has skipped this request.
+
+        A function with `steps=False` needs this, since it makes no call that could raise it.
+        """
         records = self._records
         if keys.CANCEL in records:
             raise Cancelled(self._run.workflow, WHOLE_REQUEST, str(records[keys.CANCEL]))
-        if WHOLE_REQUEST in given_up(records):  # since this pass began
+        if WHOLE_REQUEST in given_up(records):  # an operator has skipped it during this pass
             self._skip_if_cancelled()
 
     async def _prepare_giving_up(self) -> None:
-        """Lets an operator name a step that has raised, also if it has no record of that."""
+        """Records the calls that left no record, so that `cancel --give-up` accepts their names."""
         records = self._records
         for name in [name for name in self._turn.calls if name not in records]:
             if not can_give_up(records, name):
@@ -143,7 +151,10 @@ class Request(Handling):
         await self._records.note(f"{BEFORE_WORK}{notes + 1}", has_failed)
 
     def _has_begun_work(self) -> bool:
-        """A step without a policy may leave no record if it raises, so the calls count too."""
+        """Returns whether the records or the calls of this pass show a step or a child.
+
+        The calls count too, because a step without a retry policy may leave no record if it raises.
+        """
         return super()._has_begun_work() or any(map(self._is_work, self._turn.calls))
 
     def _is_work(self, call: str) -> bool:

@@ -26,9 +26,9 @@ from durable_flow.runtime._interface.passes import frames_of_thread, share_with_
 from durable_flow.runtime.events import log
 from durable_flow.runtime.hooks.note import Notes
 
-_TICK = 0.05  # seconds between two looks at the worker's clock
+_TICK = 0.05  # seconds between two reads of the worker's clock
 _READS_IN_LEASE = 20
-_MOST_FRAMES = 3  # in the log
+_MOST_FRAMES = 3  # stack frames that the log shows of a slow request
 
 
 class RequestThread:
@@ -60,9 +60,10 @@ class RequestThread:
     # In the request's task
 
     async def handle(self) -> Handled:
-        """Is `Handling.handle`. If the pass ends first, the thread is left behind."""
+        """Runs `Handling.handle` in the thread, which is abandoned if the pass ends first."""
         call_in_background(self._thread.start, self._post)
-        watch = asyncio.Task(self._watch(), context=Context())  # no branch of the workflow
+        # With an empty context, the engine does not take this task for a branch of the workflow.
+        watch = asyncio.Task(self._watch(), context=Context())
         try:
             ending = await self._ended
         finally:
@@ -70,7 +71,8 @@ class RequestThread:
         if not isinstance(ending, BaseException):
             return ending
         for key, value in self._draft.history.copy().items():
-            if key not in self._records:  # a marker, which a retry needs [RUN-ENTITY-NEW]
+            # a retry needs the recorded initial state [RUN-ENTITY-NEW]
+            if key not in self._records:
                 await self._records.note(key, value)
         raise ending
 
@@ -90,7 +92,7 @@ class RequestThread:
         while claim.since(self._read_at) <= claim.alive / _READS_IN_LEASE:
             await sleep(_TICK)
         self._read_at = claim.monotonic()
-        with suppress(Exception, Fenced):  # the heartbeat meets it too
+        with suppress(Exception, Fenced):  # the worker's heartbeat meets the same error, and acts
             await self._records.refresh()
 
     def _warn(self) -> None:
@@ -103,7 +105,7 @@ class RequestThread:
         )
 
     def _describe_position(self) -> str:
-        """Names the code that the library has called last, and the first calls of that code."""
+        """Returns where the thread is: the outermost frames of the application's code."""
         frames = dropwhile(_is_of_library, frames_of_thread(self._thread))
         innermost_first = list(takewhile(lambda frame: not _is_of_library(frame), frames))
         lines = [
@@ -119,11 +121,14 @@ class RequestThread:
     # In the thread
 
     def _run(self, context: Context) -> None:
-        """The thread has an event loop, so that what refuses to block the worker's does here."""
+        """Runs the request on an event loop of the thread's own.
+
+        So a blocking call that is refused on the worker's event loop is refused here too.
+        """
         try:
             with asyncio.Runner() as runner:
                 ending = runner.run(self._handle_draft(), context=context)
-        except Exception as error:  # the process has no descriptors for a loop
+        except Exception as error:  # no file descriptors are left for an event loop
             ending = error
         self._post(ending)
 
@@ -131,7 +136,7 @@ class RequestThread:
         inline_request.set(self._draft.workflow)
         try:
             return await self._handling.handle()
-        except BaseException as error:  # nothing was awaited, so it is the application's
+        except BaseException as error:  # nothing was awaited, so the application has raised it
             return error
 
     def _post(self, ending: Handled | BaseException) -> None:

@@ -26,7 +26,8 @@ from durable_flow.runtime.history.starts import StartOptions
 from durable_flow.workflows import Key
 from durable_flow.workflows._keys import id_of
 
-_MOST_FOR_LINE = keys.MAX_BYTES - 100  # bytes; the rest is for the end of a timer's id
+# The most bytes in the id of a key. The other 100 are for the suffix of a timer's request.
+_MOST_FOR_LINE = keys.MAX_BYTES - 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +38,8 @@ class Letter:
     once: str
     message: Message
     queue: str | None
-    is_to_itself: bool = False  # then no limit applies, since only the sender can make room
+    # A key's message to itself is exempt from the backlog limit: only that key can make room.
+    is_to_itself: bool = False
 
     @property
     def request(self) -> str:
@@ -51,10 +53,11 @@ class Letter:
         is_new: bool = False,
         check: Callable[[Entry[object]], Awaitable[None]] | None = None,
     ) -> str:
-        """Adds the message to the line, which it starts if need be. Returns the entry's key.
+        """Adds the message to the key's inbox, and returns the record key of the entry.
 
-        The inbox drops a repeat, which retention could otherwise overtake while it waits.
-        `is_new` sends a repeat all the same. `check` gets the entry that the store has returned.
+        This starts the key's workflow if need be. The inbox drops a repeat, since retention could
+        otherwise delete the first message's request while the repeat waits. `is_new` sends a repeat
+        all the same. `check` gets the entry that the store has returned.
         """
         inbox_id = None if is_new else self._inbox_id(client)
         envelope = Envelope({ONCE: self.once, "message": self.message}, start=None)
@@ -83,8 +86,12 @@ class Letter:
         return entry.key
 
     def _inbox_id(self, client: Client) -> str:
-        """Lets another message with the same `once` get in, for the line to warn of it."""
-        if Sealer.of(client).hides_values:  # the id is stored in the clear [RUN-ENTITY-HIDDEN]
+        """Returns the id by which the inbox drops repeats.
+
+        It covers the content, so a different message with the same `once` gets in, and is logged.
+        """
+        # The id is stored unencrypted, so it must not depend on the message. [RUN-ENTITY-HIDDEN]
+        if Sealer.of(client).hides_values:
             return digest(self.once)
         return digest(self.once) + digest(as_text(self.message))
 
@@ -98,7 +105,7 @@ class Address:
         self.messages: Messages = messages
 
     def line(self, key: Key) -> str:
-        """Returns the id of a key's line. Raises: `TypeError`, `ValueError`."""
+        """Returns the id of a key's workflow. Raises: `TypeError`, `ValueError`."""
         line = line_id(self.name, id_of(self.name, key).partition("/")[2])
         if (size := len(line.encode())) > _MOST_FOR_LINE:
             raise ValueError(
@@ -123,7 +130,8 @@ class Address:
     def letter(self, key: Key, message: object, once: Key, *, is_passed_on: bool = False) -> Letter:
         """Checks a message, its key and its `once`.
 
-        A message of `then` `is_passed_on`. It may be deeper, because it may wrap an accepted one.
+        `is_passed_on` is for a message of `then`. That may be nested deeper than the usual limit,
+        because it may wrap a message that was accepted.
         """
         name, text, once = self.request(key, once).split("/", 2)
         line = f"{name}/{text}"

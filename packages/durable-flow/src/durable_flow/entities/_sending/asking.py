@@ -32,16 +32,17 @@ from durable_flow.entities._sending.messages import Messages
 from durable_flow.runtime._interface.steps import attempting
 
 _RECHECK = 2.0  # seconds between two checks for a delete, which no store announces
-_POLL = 0.25  # seconds between two looks at what no store announces either
+_POLL = 0.25  # seconds between two polls for other changes that no store announces
 _FIRST_POLL = 0.002
-_SLOWEST = 30.0  # seconds between two looks, which grow with the time that a call has waited
-_LEAST_FOR_POST = 5.0  # seconds, so that a short timeout still delivers the message
+_SLOWEST = 30.0  # the most seconds between two polls; the interval grows as a call waits
+_LEAST_FOR_POST = 5.0  # seconds that the send may always take, even with a shorter timeout
 _IN_A_STEP = (
     ". A step or a job that asks keeps its slot of the worker, and the entity needs one too: in a "
     "workflow write `await run.ask(name, entity, key, message)`, and give a job a limit= below "
     "the worker's concurrency"
 )
-NOBODY = f"{keys.REPLY}nobody"  # to watch this id is to sleep by the store's clock
+# No workflow has this id, so watching it is a sleep by the store's clock.
+NOBODY = f"{keys.REPLY}nobody"
 
 
 class Asking:
@@ -56,8 +57,9 @@ class Asking:
         self._timeout = timeout
         self._monotonic = clock_for_waits(store)
         self._until = self._monotonic() + timeout.total_seconds()
-        self._given: RequestInput | None = None  # once it is compared with the message
-        self._is_mistyped = False  # whether the id was last seen with a request that will go
+        self._given: RequestInput | None = None  # the request's input, once it is checked
+        # Whether the last read found a skipped message of `durable send`, which ours will replace.
+        self._is_mistyped = False
 
     async def reply(self) -> object:
         """Returns the stored form of the reply."""
@@ -89,7 +91,10 @@ class Asking:
         return ending["outcome"]
 
     async def _await_receipt(self, watcher: Watcher) -> Mapping[str, object]:
-        """A watcher that is older than the message needs no read of its own for the first wait."""
+        """Sends the message if need be, and returns the request's records once it has finished.
+
+        `watcher` was set up before the send, so its first wait needs no extra read.
+        """
         receipt = await self._read_receipt()
         entry = None if receipt else await self._post_in_time()
         while keys.OUTCOME not in receipt:
@@ -113,7 +118,8 @@ class Asking:
             given = cast("RequestInput", receipt[keys.INPUT])
             first = given.get("message")
             if first is not None and first.get("by_hand") and is_skipped(receipt):
-                self._is_mistyped = True  # the line replaces it [RUN-ENTITY-MISTYPED]
+                # the key's workflow replaces that request [RUN-ENTITY-MISTYPED]
+                self._is_mistyped = True
                 return {}
             self._messages.check_repeat(
                 self._store.checkpointer, request, first, self._letter.message
@@ -122,7 +128,10 @@ class Asking:
         return receipt
 
     async def _post_in_time(self) -> str:
-        """On Postgres the write waits for any open transaction that has sent to this key."""
+        """Sends the message, or raises `TimeoutError` if the store takes too long.
+
+        On Postgres the write waits for any open transaction that has sent to this key.
+        """
         patience = max(self._until - self._monotonic(), _LEAST_FOR_POST)
         posting = asyncio.create_task(self._post())
         try:
@@ -138,7 +147,10 @@ class Asking:
         return posting.result()
 
     async def _post(self) -> str:
-        """The inbox may still know a message whose request is gone, and would drop it unseen."""
+        """Sends the message, and returns its inbox key.
+
+        The inbox may drop it as a repeat although its request is gone. It is then sent as new.
+        """
         entry = await self._letter.post(self._store)
         if not await self._has_had_its_turn(entry) or await self._read_receipt():
             return entry
@@ -150,7 +162,7 @@ class Asking:
         """Returns whether the message may have been handled and deleted during this very call.
 
         An erasure spares only the request of the first `ask`, and only for as long as its timeout.
-        It leaves no trace either, so any write of the line since the call began may have been one.
+        It leaves no trace, so any write of the key's workflow since the call began may be one.
         """
         line = self._letter.line
         history = await self._store.checkpointer.history(line)
@@ -167,7 +179,7 @@ class Asking:
         return await has_had_its_turn(self._store, self._letter.line, entry)
 
     async def _unless_deleted(self, entry: str | None) -> Mapping[str, object]:
-        """Is `_read_receipt` after that has found nothing. Raises if no request will come."""
+        """Reads a request again that was not found. Raises `NoReply` if none will come."""
         if entry is not None and not await self._has_had_its_turn(entry):
             return {}
         if receipt := await self._read_receipt():
@@ -177,7 +189,7 @@ class Asking:
     async def _wait(self, watcher: Watcher, *, has_started: bool) -> None:
         """Waits a while for the request's end. A watch of a failed workflow returns immediately."""
         request = self._letter.request
-        if self._is_mistyped:  # a watch of that would return immediately too
+        if self._is_mistyped:  # watching the skipped request would return immediately
             await sleep(self._at_most(_FIRST_POLL, "has not had its turn").total_seconds())
         elif has_started and isinstance(await self._store.result(request), Failed):
             advice = f"has failed: retry it, or see `{command_line('show', request)}`"
@@ -188,7 +200,7 @@ class Asking:
             await watcher.watch(request, self._at_most(_RECHECK, advice))
 
     async def _wait_for_calls(self, report: str, count: int) -> None:
-        """Waits until the line has made the calls of `then`, which is usually a moment later."""
+        """Waits until the key has made the request's calls of `then`, usually a moment later."""
         made = calls_key(report.removeprefix(REPORT), count)
         pause = _FIRST_POLL
         while True:
@@ -196,7 +208,9 @@ class Asking:
             if made in line or report not in line:
                 return
             wait = self._at_most(pause, "has yet to make its calls of then()")
-            if pause < _POLL:  # on a store with a manual clock, nobody would advance it so little
+            # Short waits use real time, since nobody would advance a store's manual clock by so
+            # little.
+            if pause < _POLL:
                 await sleep(pause)
                 pause *= 2
             elif await self._is_last_turn(report):
@@ -205,7 +219,10 @@ class Asking:
                 return
 
     async def _is_last_turn(self, report: str) -> bool:
-        """After a crash, a request may report again to a line that has long made its calls."""
+        """Returns whether `report` is the record key for the report of the key's latest request.
+
+        After a crash, a request may report again although its calls were made long ago.
+        """
         turn = Line(await self._store.checkpointer.load(self._letter.line)).turn
         return turn is not None and REPORT + turn["ticket"] == report
 

@@ -29,11 +29,11 @@ def find_typo(names: Iterable[str], classes: Collection[type]) -> tuple[str, str
 def annotations_in(declared: object) -> list[object]:
     """Returns an annotation and all that lie inside it, also those of fields."""
     found = [declared]
-    for annotation in found:  # which grows
+    for annotation in found:  # the loop appends to this list
         inner = [*get_args(annotation), getattr(annotation, "__value__", None)]
-        inner.append(getattr(annotation, "__supertype__", None))  # of a `NewType`
+        inner.append(getattr(annotation, "__supertype__", None))  # the base type of a `NewType`
         if isinstance(annotation, type):
-            with suppress(Exception):  # a name that cannot be evaluated is the parser's to report
+            with suppress(Exception):  # the parser reports an annotation that cannot be evaluated
                 inner += get_type_hints(annotation).values()
         found += [one for one in inner if one not in found]
     return found

@@ -39,11 +39,16 @@ async def warn_if_dropped(
 
 
 async def _first_message(client: Client, letter: Letter, entry: Entry[object]) -> Message | None:
-    """Once the line has removed an entry, the store returns the sender's own value for it."""
+    """Returns the first message that had this `once`, or `None` if it is no longer stored.
+
+    Once the inbox entry is removed, the store returns the sender's own value for it. The first
+    message is then read from its request.
+    """
     if can_read(client) and not await _has_record(client.checkpointer, letter.line, entry.key):
         request = await load_at_least(client.checkpointer, letter.request, [keys.INPUT])
         return cast("RequestInput", request.get(keys.INPUT, {})).get("message")
-    return cast("dict[str, Message]", open_envelope(entry.value).message)["message"]  # as posted
+    # The value has the form that `Letter.post` gives it.
+    return cast("dict[str, Message]", open_envelope(entry.value).message)["message"]
 
 
 async def _has_record(checkpointer: Checkpointer[Never], workflow: str, key: str) -> bool:

@@ -46,8 +46,9 @@ from durable_flow.runtime._interface.values import Unknown, unknown_fields
 from durable_flow.runtime.events import log
 
 _FIELD_LISTS = ("model_fields", "__struct_fields__", "_fields")
-_MOST_LOGGED = 1_000  # fields of one entity: a webhook's sender chooses their names
-_MOST_IN_A_LINE = 5  # fields
+# The most unknown fields to log for one entity, since a webhook's sender chooses their names.
+_MOST_LOGGED = 1_000
+_MOST_IN_A_LINE = 5  # field names in one log line
 
 
 class Messages:
@@ -56,7 +57,7 @@ class Messages:
     def __init__(self, name: str, annotation: Callable[[], object]) -> None:
         self._name = name
         self._logged: set[tuple[type, str]] = set()
-        self._annotation = annotation  # read at first use: it may name a class further down
+        self._annotation = annotation  # read at first use, as it may name a class defined later
 
     def wrap(self, workflow: str, message: object, *, limits_nesting: bool = False) -> Message:
         """Returns the stored form of a message. Raises: `Misconfigured`, `NotEncodable`."""
@@ -69,7 +70,7 @@ class Messages:
         wrapped: Message = {"value": value, "kind": kind} if is_named else {"value": value}
         try:
             form = plain(value)
-        except Exception:  # the store says so, unless its codec can encode more
+        except Exception:  # leave the error to the store, whose codec may be able to encode it
             return wrapped
         try:
             if limits_nesting:
@@ -86,7 +87,7 @@ class Messages:
         return wrapped
 
     def _explain(self, message: object, reason: str) -> str:
-        """A parser speaks of the stored form, in which every class is a dict."""
+        """Rewords a parser's error in terms of the declared classes, which it sees as dicts."""
         declared = self._annotation()
         if not _classes_of(declared):
             return reason
@@ -111,7 +112,8 @@ class Messages:
         if shared.count(max(shared)) > 1:
             return None
         closest = classes[shared.index(max(shared))]
-        with suppress(GiveUp, Misconfigured, NotEncodable):  # then the union's reason has to do
+        # after these errors, the caller uses the union's own reason
+        with suppress(GiveUp, Misconfigured, NotEncodable):
             try:
                 parsed(self._name, "message", closest, plain(message))
             except NotParsed as refused:
@@ -119,11 +121,15 @@ class Messages:
         return None
 
     def _check_class(self, workflow: str, kind: type) -> None:
-        """A parser goes by the fields, and would read `Withdraw(5)` as `Deposit(5)`."""
+        """Refuses a message whose class is not in the annotation.
+
+        A parser looks only at the fields, and would read `Withdraw(5)` as `Deposit(5)`.
+        """
         members = _members_of(self._annotation(), bare=True)
         classes = _classes_of(self._annotation())
-        # A module that was imported twice has two classes of one name.
-        names = {one.__name__.partition("[")[0] for one in classes}  # as in pydantic's `Box[int]`
+        # Compare names, since a module that was imported twice has two classes of one name.
+        # pydantic names a generic class like `Box[int]`, so the brackets are cut off.
+        names = {one.__name__.partition("[")[0] for one in classes}
         takes_all = object in members or typing.Any in members  # noqa: TID251
         if classes and kind.__name__.partition("[")[0] not in names and not takes_all:
             raise Misconfigured(
@@ -138,7 +144,7 @@ class Messages:
         return parsed(workflow, "message", self._parser_of(message), message["value"])
 
     def _unwrap_typed(self, workflow: str, message: Message) -> object:
-        """No sender has checked a message from `durable send`."""
+        """Parses a message from `durable send`, with extra checks, as no sender has checked it."""
         try:
             argument = parsed(workflow, "message", self._parser_of(message), message["value"])
         except NotParsed as refused:
@@ -162,9 +168,10 @@ class Messages:
         return argument
 
     def _refuse_class_in_field(self, value: object, read: object = None) -> None:
-        """People name the class as in `{"kind": "Withdraw"}`, which only a tagged class reads.
+        """Refuses a message that names its class in a field which the class does not read.
 
-        `read` is what the annotation has made of the value, if anything.
+        People write `{"kind": "Withdraw"}`, which works only for a class with a tag field. `read`
+        is what the annotation has made of the value, if anything.
         """
         if not isinstance(value, dict):
             return
@@ -188,13 +195,16 @@ class Messages:
         """Returns the classes that take a value, and know each of its fields."""
         fitting: list[str] = []
         for name, kind in self._kinds.items():
-            with suppress(NotParsed, GiveUp):  # of a class that the message may not be meant for
+            with suppress(NotParsed, GiveUp):  # the message may not be meant for this class
                 if not any(unknown_fields(value, parsed(self._name, "message", kind, value))):
                     fitting.append(name)
         return fitting
 
     def _check_choice(self, value: object, chosen: type) -> None:
-        """Of several classes that fit, a union takes the first if the fields do not decide."""
+        """Refuses a message that fits several classes, since a union would just take the first.
+
+        It is accepted if `chosen` is the only class whose fields are all given.
+        """
         fitting = self._kinds_that_fit(value)
         if chosen.__name__ in fitting and len(fitting) > 1:
             complete = [kind for kind in fitting if self._has_all_fields(value, kind)]
@@ -224,7 +234,7 @@ class Messages:
         return self._unnamed if kind is None else self._kinds[kind]
 
     def _refuse_mistyped(self, unknown: Unknown) -> None:
-        """The field that was meant would get its default."""
+        """Refuses a field that looks like a typo, since the intended one would get its default."""
         for name in unknown.dropped():
             if (meant := unknown.meant_by(name)) is not None:
                 raise Misconfigured(
@@ -234,9 +244,12 @@ class Messages:
                 )
 
     def _refuse_other_class(self, message: Message, unknown: Unknown) -> None:
-        """A union goes by the fields, so a typo in one can make a `Pause` a `Cancel`."""
+        """Refuses a message if an unknown field may have decided its class.
+
+        A union chooses by the fields, so a typo in one can turn a `Pause` into a `Cancel`.
+        """
         rivals = self._rivals_of(unknown.kind)
-        is_named = "kind" in message and not unknown.path  # by `--kind`
+        is_named = "kind" in message and not unknown.path  # `--kind` has chosen the class
         if not rivals or is_named:
             return
         dropped = unknown.dropped()
@@ -266,14 +279,16 @@ class Messages:
         renamed = with_field(rest, unknown.path, meant, unknown.stored[name])
         try:
             understood = self._understood(message, renamed)
-        except GiveUp:  # which judges the correction, and so must not refuse what was sent
+        # A validator has refused the corrected message, so a class reads the field. That error must
+        # not escape, or it would refuse the message that was sent.
+        except GiveUp:
             return True
         lost = lost_fields(renamed, understood)
         return understood is not None and (*unknown.path, meant) not in lost
 
     def warn_of_lost_fields(self, message: Message, argument: object, request: str) -> None:
         """Warns, once for each class and field, of what a message has and its class lacks."""
-        if argument is message["value"]:  # such as a number or a text
+        if argument is message["value"]:  # parsing has changed nothing, as for a number or a string
             return
         new: dict[type, list[str]] = {}
         for unknown in unknown_fields(message["value"], argument):
@@ -290,19 +305,19 @@ class Messages:
             )
 
     def _understood(self, message: Message, value: object) -> object:
-        """Returns what this code makes of another value for a message, or `None` if nothing."""
+        """Parses `value` in place of a message's own, and returns its stored form, or `None`."""
         parser = self._parser_of(message)
         with suppress(NotParsed, NotEncodable):
             return plain(as_declared(parser, parsed(self._name, "message", parser, value)))
         return None
 
     def are_equal(self, first: Message, second: Message) -> bool:
-        """Compares two stored messages as this code reads them. So `compare=False` counts."""
+        """Compares two stored messages as parsed objects, which honours `compare=False`."""
         if as_text(first) == as_text(second):
             return True
         try:
             return bool(self.unwrap(self._name, first) == self.unwrap(self._name, second))
-        except Exception:  # the application's code must not fail the line
+        except Exception:  # an error in the application's code must not fail the key
             return False
 
     def check_repeat(
@@ -323,13 +338,17 @@ class Messages:
 
     @cached_property
     def _unnamed(self) -> Callable[[object], object]:
-        """The parser of the other messages. It leaves out the classes if they look the same."""
+        """The parser for messages that are stored without a class name.
+
+        If the annotation's classes cannot be told apart by their fields, it leaves them out.
+        """
         declared = self._annotation()
         try:
             return _as_parser(declared)
         except Misconfigured:
             others = tuple(one for one in _members_of(declared) if one not in self._kinds.values())
-            union = cast("Mapping[object, object]", Union)  # which is subscripted at run time
+            # type checkers reject `Union[a_variable]`
+            union = cast("Mapping[object, object]", Union)
             return _as_parser(union[others]) if others else _refuse
 
 
@@ -342,7 +361,7 @@ def stored_message(
 
 
 def as_text(message: Message) -> str:
-    """Returns a text that is the same for equal stored messages, however long an `ask` waits."""
+    """Returns a text that is the same for equal stored messages, ignoring `ask`'s timeout."""
     message = message.copy()
     message.pop("awaited", None)
     return text_of(message)
@@ -366,7 +385,7 @@ def _classes_of(declared: object) -> list[type]:
 
 def _members_of(declared: object, *, bare: bool = False) -> list[object]:
     """Returns the members of a union. `bare` also looks inside `Annotated` and `NewType`."""
-    declared = getattr(declared, "__value__", declared)  # of `type Message = A | B`
+    declared = getattr(declared, "__value__", declared)  # unwraps `type Message = A | B`
     if bare and isinstance(declared, typing.NewType):
         return _members_of(declared.__supertype__, bare=True)
     if bare and get_origin(declared) is Annotated:
@@ -398,7 +417,8 @@ def _list_fields(names: list[str]) -> str:
 
 
 def _as_parser(annotation: object) -> Callable[[object], object]:
-    return cast("Callable[[object], object]", check_parser(annotation))  # which takes only those
+    # `check_parser` refuses anything else.
+    return cast("Callable[[object], object]", check_parser(annotation))
 
 
 def _refuse(_message: object) -> Never:

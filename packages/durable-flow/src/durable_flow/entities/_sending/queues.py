@@ -22,7 +22,7 @@ from durable_core.engines.stores import load_at_least, monotonic_of
 from durable_flow.runtime._interface.histories import split_mark
 
 _DEFAULT = "default"
-_TRUSTED_FOR = 60.0  # seconds
+_TRUSTED_FOR = 60.0  # seconds for which the queues of an entity's workers are cached
 
 
 class _Served(NamedTuple):
@@ -32,7 +32,8 @@ class _Served(NamedTuple):
     until: float  # by the store's monotonic clock
 
 
-_served: WeakKeyDictionary[object, dict[str, _Served]] = WeakKeyDictionary()  # by store and entity
+# The cache of those queues, by store and entity name.
+_served: WeakKeyDictionary[object, dict[str, _Served]] = WeakKeyDictionary()
 
 
 async def queue_for_new_key(client: Client, line: str, wanted: str | None = None) -> str | None:
@@ -42,10 +43,10 @@ async def queue_for_new_key(client: Client, line: str, wanted: str | None = None
 
     Raises: `LookupError`, which unlike an error of this library is retried.
     """
-    # Not `offers`, which overlooks the worker's store as another event loop gets it.
+    # Not `offers`, which misses the roster of the worker's store when another event loop uses it.
     if not hasattr(client, "roster"):
         return wanted
-    store = cast("Durable", client)  # a joined client has no roster
+    store = cast("Durable", client)  # only a whole store has a roster
     own = wanted or queue_of(client)
     name = line.partition("/")[0]
     queues = _recall(store, name)
@@ -64,19 +65,26 @@ async def queue_for_new_key(client: Client, line: str, wanted: str | None = None
 
 def queue_of(client: Client) -> str:
     """Returns the queue of a store, for a message that names none."""
-    scheduler = cast("object", cast("Durable", client).scheduler)  # it has joined no transaction
+    # Only a whole store gets here, and never a client that has joined a transaction.
+    scheduler = cast("object", cast("Durable", client).scheduler)
     return scheduler.queue if offers(scheduler, NamedQueue) else _DEFAULT
 
 
 def _queues_with(name: str, workers: Sequence[WorkerProfile]) -> frozenset[str]:
-    """Workers that have stopped count only if there is no other: a deploy may be under way."""
+    """Returns the queues of the workers that have an entity.
+
+    Stopped workers count only if none is active, since a deploy may be in progress.
+    """
     able = [worker for worker in workers if name in (worker.names or ())]
     active = [worker for worker in able if worker.is_active]
     return frozenset(worker.queue for worker in active or able)
 
 
 def _names_all_functions(queue: str, workers: Sequence[WorkerProfile]) -> bool:
-    """A worker of one bare function announces no name, and that function may wrap an entity."""
+    """Returns whether a queue has workers, and all of them announce their functions' names.
+
+    A worker of one bare function announces no name, and that function may wrap an entity.
+    """
     profiles = [split_mark(worker)[1] for worker in workers if worker.queue == queue]
     return bool(profiles) and all(profile.names is not None for profile in profiles)
 

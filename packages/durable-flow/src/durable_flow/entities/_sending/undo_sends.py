@@ -37,10 +37,11 @@ async def write_for_undo[T](
         return await write(client)
     if blocks_event_loop.get() or not _have_same_codec(claim.store, other):
         return await write(client)
-    store, workflow = cast("Catalog", claim.store), step.notes.workflow  # every server has one
+    # Every store that can lose writes has a catalog.
+    store, workflow = cast("Catalog", claim.store), step.notes.workflow
     theirs = await status(other, workflow)
     own = await _in_loop(step.loop, status(store, workflow))
-    if own is None:  # it was deleted, or a failover has lost it
+    if own is None:  # the workflow was deleted, or a failover has lost it
         raise Fenced(workflow, claim.holder.token)
     if theirs is None or theirs.first != own.first:
         return await write(client)
@@ -56,7 +57,10 @@ def _guarded_undo() -> CallingStep | None:
 
 
 def _have_same_codec(store: object, other: object) -> bool:
-    """Two codecs of one class may still have different encryption keys."""
+    """Returns whether `other` can decode what `store` encodes.
+
+    Two codecs of one class may still have different encryption keys.
+    """
     own, theirs = coding_of(store), coding_of(other)
     if own is None or theirs is None or type(own.codec) is not type(theirs.codec):
         return False

@@ -17,10 +17,11 @@ type Counterparts = Mapping[int, object]
 
 
 def is_alike(one: object, other: object, counterparts: Counterparts) -> bool:
-    """Returns false if two values are seen to differ. A part is like its counterpart."""
+    """Returns false if two values are seen to differ. Paired `counterparts` count as equal."""
     pairs = [(one, other)]
     compared: set[tuple[int, int]] = set()
-    for first, second in pairs:  # which grows, and so keeps each id in use
+    # The loop appends to `pairs`, which keeps each object alive, so that its id is not reused.
+    for first, second in pairs:
         ids = id(first), id(second)
         if first is second or ids in compared:
             continue
@@ -36,13 +37,14 @@ def is_alike(one: object, other: object, counterparts: Counterparts) -> bool:
 def differs_only_by_chance(
     value: object, first: object, second: object, counterparts: Counterparts
 ) -> bool:
-    """Returns whether `value` is like `first`, but for the parts in which `second` differs too.
+    """Returns whether `value` equals `first`, except where `first` and `second` differ too.
 
     `first` and `second` were made in the same way, so such a part is new each time, as a lock is.
     """
     triples = [(value, first, second)]
     compared: set[int] = set()
-    for own, one, other in triples:  # which grows, and so keeps each id in use
+    # The loop appends to `triples`, which keeps each object alive, so that its id is not reused.
+    for own, one, other in triples:
         if id(own) in compared or is_alike(own, one, counterparts):
             continue
         if is_alike(one, other, {}):
@@ -57,7 +59,7 @@ def differs_only_by_chance(
 
 
 def _inside_of(value: object) -> Mapping[object, object]:
-    """The attributes of a `Random` or an executor are its own bookkeeping."""
+    """Returns the parts of a value to compare. The internals of a `Random` or executor are not."""
     if (members := _members_of(value)) is not None:
         return members
     if isinstance(value, Random | Executor):
@@ -66,7 +68,7 @@ def _inside_of(value: object) -> Mapping[object, object]:
 
 
 def _pairs_to_compare(one: object, other: object) -> list[tuple[object, object]] | None:
-    """Returns the parts on which the answer depends, or `None` if the values differ."""
+    """Returns the pairs of parts that remain to be compared, or `None` if the values differ."""
     own, theirs = _members_of(one), _members_of(other)
     if own is not None and theirs is not None:
         is_other_class = is_instance(one) and type(one) is not type(other)
@@ -74,7 +76,7 @@ def _pairs_to_compare(one: object, other: object) -> list[tuple[object, object]]
             return None
         return [(part, theirs[place]) for place, part in own.items()]
     if not is_instance(one):
-        with suppress(Exception):  # as for an array, which has no single answer
+        with suppress(Exception):  # `==` on arrays gives no single truth value
             return [] if one == other or (one != one and other != other) else None
     if type(one) is not type(other):
         return None
@@ -82,7 +84,7 @@ def _pairs_to_compare(one: object, other: object) -> list[tuple[object, object]]
 
 
 def _members_of(value: object) -> Mapping[object, object] | None:
-    if isinstance(value, MethodType):  # whose `==` asks for the very same instance
+    if isinstance(value, MethodType):  # `==` on bound methods requires the very same instance
         return {"function": value.__func__, "instance": value.__self__}
     if fields_of(type(value)) is not None:
         return dict[object, object]([*parts_of(value).items(), *unstored_of(value).items()])
@@ -99,6 +101,6 @@ def _contents_of(value: object) -> object:
 
 
 def _closure_of(function: FunctionType) -> list[object]:
-    with suppress(ValueError):  # a variable has no value yet
+    with suppress(ValueError):  # a variable of the closure has no value yet
         return [cell.cell_contents for cell in function.__closure__ or ()]
     return []

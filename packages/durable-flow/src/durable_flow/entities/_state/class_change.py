@@ -50,25 +50,26 @@ class ClassChange:
         self._reread = reread
         self._undeclared = _undeclared_keys(declared, stored)
         lost = dict.fromkeys([*self._undeclared, *lost_fields(stored, understood)])
-        computed = computed_keys(type(state))  # whose parts may differ from one read to the next
+        # computed fields may differ from one read to the next
+        computed = computed_keys(type(state))
         self._lost = [
             path for path in lost if path[0] not in computed and not former.is_removed(path)
         ]
 
     def describe_rename(self) -> str | None:
-        """Returns what to declare if a default may stand in for a stored field."""
+        """Returns advice if a field seems renamed, so that a default would replace its value."""
         if not self._lost or not (absent := self._absent_fields()):
             return None
-        # Each path costs a read of the whole state, so one item stands for its list.
+        # Checking a path parses the whole state again, so check only one item of each list.
         samples = {self._as_pattern(path): path for path in self._lost}
         return self._describe(list(samples.values()), absent)
 
     def describe_nested_loss(self) -> str | None:
-        """Returns what to declare for a field of a nested class, which no request can keep."""
+        """Returns advice if a nested class lacks a stored field, which a request cannot keep."""
         return self._describe([path for path in self._lost if len(path) > 1], [])
 
     def describe_loss(self) -> str | None:
-        """Returns what to declare for any stored field that the class does not read."""
+        """Returns advice if there is any stored field that the class does not read."""
         return self._describe(self._lost, self._absent_fields())
 
     def _describe(self, lost: list[Path], absent: list[Path]) -> str | None:
@@ -89,14 +90,20 @@ class ClassChange:
         )
 
     def _absent_fields(self) -> list[Path]:
-        """The stored form does not show each field: a class may leave out its defaults."""
+        """Returns the fields that the class has and the stored state lacks.
+
+        The class is asked too, since it may leave its defaults out of the stored form.
+        """
         absent = list(lost_fields(self._understood, self._stored))
         if is_mapping(stored := self._stored):
             absent += [(key,) for key in keys_of(self._declared) if key not in stored]
         return list(dict.fromkeys(absent))
 
     def _is_unread(self, path: Path) -> bool:
-        """An alias or a validator may read a field under another name."""
+        """Returns whether the class ignores a stored field.
+
+        An alias or a validator may read it under another name, so this parses the state without it.
+        """
         if path in self._undeclared:
             return True
         *outer, name = path
@@ -108,12 +115,15 @@ class ClassChange:
         return changed.issubset(differing_parts(self._understood, self._reread(self._stored)))
 
     def _is_named_by_class(self, name: str | int) -> bool:
-        """To leave a field out shows nothing if its value equals the default."""
+        """Returns whether an alias or a validator of the state's class names a stored field.
+
+        Parsing without the field would not show that if its value equals the default.
+        """
         kind = type(self._state)
         if fields_of(kind) is None or is_root_model(kind):
             return False
-        stored = cast("Mapping[str, object]", self._stored)  # which has that field
-        # With all fields given, a validator counts only for the names in its code.
+        stored = cast("Mapping[str, object]", self._stored)  # a state with a field is a mapping
+        # Supply all fields, so that a validator counts as reading only the names in its code.
         whole = dict.fromkeys(map(str, stored_keys(kind).values())) | dict(stored)
         return name not in dropped_keys(self._state, whole, ())
 
@@ -136,7 +146,7 @@ def lists_its_keys(declared: object) -> bool:
 
 
 def _takes_any_key(kind: type[object]) -> bool:
-    """A `TypedDict` does not show what it has inherited."""
+    """Returns whether a `TypedDict` allows extra keys. Only its bases show an inherited option."""
     has_extra_items = getattr(kind, "__extra_items__", NoExtraItems) is not NoExtraItems
     if has_extra_items or config_of(kind).get("extra") == "allow":
         return True
@@ -151,11 +161,15 @@ def _class_of(annotation: object) -> object:
 
 
 def _undeclared_keys(declared: object, stored: object) -> list[Path]:
-    """Only for the state itself: a nested `TypedDict` often describes a part of a payload."""
+    """Returns the stored keys that a `TypedDict` state does not declare.
+
+    A nested `TypedDict` is not checked, since it often describes only a part of a payload.
+    """
     if not lists_its_keys(declared):
         return []
     keys = set(keys_of(declared))
-    return [(key,) for key in cast("Mapping[str, object]", stored) if key not in keys]  # as read
+    # A `TypedDict` is stored as a dict.
+    return [(key,) for key in cast("Mapping[str, object]", stored) if key not in keys]
 
 
 def keys_of(annotation: object) -> Iterator[str | int]:

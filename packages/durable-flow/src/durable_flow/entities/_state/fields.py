@@ -34,7 +34,8 @@ def differing_parts(first: object, second: object) -> Iterator[Path]:
     if first == second:
         return
     pairs = list(_pairs_in(first, second))
-    sizes = (len(cast("Sized", one)) for one in (first, second))  # if there are pairs
+    # evaluated only if both are containers
+    sizes = (len(cast("Sized", one)) for one in (first, second))
     if not pairs or any(size != len(pairs) for size in sizes):
         yield ()
     for name, part, other in pairs:
@@ -42,8 +43,8 @@ def differing_parts(first: object, second: object) -> Iterator[Path]:
 
 
 def empty_dicts_in(stored: object) -> list[Path]:
-    """Returns the path of each `{}` that is noted as a dict, and so is no class without fields."""
-    if not hasattr(stored, "note"):  # then no part has metadata
+    """Returns the path of each `{}` whose metadata says it is a dict, and not an empty class."""
+    if not hasattr(stored, "note"):  # without metadata here, no inner part has any
         return []
     if getattr(stored, "note", {}).get("is_dict"):
         return [()]
@@ -78,5 +79,5 @@ def with_field(stored: object, outer: Path, name: str, value: object) -> object:
 
 
 def _part_at(value: object, path: Sequence[str | int]) -> dict[str | int, object]:
-    part = cast("dict[str | int, object]", value)  # or a list, as the path says
+    part = cast("dict[str | int, object]", value)  # or a list, where the path has an index
     return _part_at(part[path[0]], path[1:]) if path else part

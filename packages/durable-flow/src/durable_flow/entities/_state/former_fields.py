@@ -29,7 +29,7 @@ class FormerFields:
         _check_removed(name, removed)
         self._name = name
         entries = [(old.split("."), new) for old, new in renamed.items()]
-        # The innermost come first, while the fields around them have their stored names.
+        # Rename the innermost fields first, while the fields around them have their stored names.
         self._renamed = sorted(entries, key=lambda entry: len(entry[0]), reverse=True)
         self._removed = [old.split(".") for old in removed]
 
@@ -38,7 +38,7 @@ class FormerFields:
         return any(_matches(pattern, path) for pattern in self._removed)
 
     def check_unused(self, present: object) -> None:
-        """Refuses an old name in what the class stores, since each read would move its value."""
+        """Raises if the class still has an old name of `renamed=`: each read would rename it."""
         for pattern, _ in self._renamed:
             if any(_owners_of(pattern, present)):
                 raise Misconfigured(
@@ -49,7 +49,7 @@ class FormerFields:
 
     def rename(self, stored: object) -> object:
         """Returns a stored state with the present names. Raises: `Misconfigured`."""
-        for _ in self._renamed:  # as often as a field can have been renamed
+        for _ in self._renamed:  # a field may have been renamed several times
             before, stored = stored, self._rename_once(stored)
             if stored is before:
                 break
@@ -82,7 +82,7 @@ def _owners_of(pattern: _Pattern, stored: object) -> Iterator[dict[str, object]]
     first, *rest = pattern
     parts: Collection[object] = ()
     if isinstance(stored, dict):
-        fields = cast("dict[str, object]", stored)  # as in any stored value
+        fields = cast("dict[str, object]", stored)  # stored dicts have string keys
         if first == EACH:
             parts = fields.values()
         elif first in fields and rest:
@@ -90,7 +90,8 @@ def _owners_of(pattern: _Pattern, stored: object) -> Iterator[dict[str, object]]
         elif first in fields:
             yield fields
     elif isinstance(stored, list) and first == EACH:
-        parts = cast("list[object]", stored)  # likewise
+        # A stored list may hold any values.
+        parts = cast("list[object]", stored)
     for part in parts:
         yield from _owners_of(rest, part)
 
@@ -115,7 +116,8 @@ def _check_renamed(name: str, renamed: object) -> None:
 
 def _check_removed(name: str, removed: object) -> None:
     is_list = issubclass(type(removed), list | tuple | set | frozenset)
-    if not is_list or not all(map(_is_path, cast("Collection[object]", removed))):  # by that check
+    # `is_list` is tested before the cast is used.
+    if not is_list or not all(map(_is_path, cast("Collection[object]", removed))):
         raise Misconfigured(
             f"removed= of entity {name!r} takes a list of fields, such as "
             f'["note", "lines.*.note"], and not {shortened(removed)}'

@@ -39,14 +39,14 @@ _MISSING = object()
 
 
 class Loss(NamedTuple):
-    """What would not come back, in the words of the error."""
+    """A part of the state that storing would lose, and the remedy, as text for the error."""
 
     what: str
     remedy: str
 
 
 class _Opened(NamedTuple):
-    """An instance as the function has got it. Holding the instance keeps its id in use."""
+    """An instance in the state before the function ran. Holding it keeps its id from reuse."""
 
     instance: object
     path: Path
@@ -68,7 +68,7 @@ class _Pair(NamedTuple):
 
 
 class Losses:
-    """Is made before the function gets a state, to tell afterwards what it has changed.
+    """Finds what storing a state would lose. Create it before the function changes the state.
 
     Args:
         classes: All classes that the state's annotation names, at any depth.
@@ -112,7 +112,7 @@ class Losses:
     def _pairs(self, read_back: object) -> Iterator[_Pair]:
         """Yields each container and instance of the state, with what is read back for it."""
         pairs = [(ROOT, self._state, read_back)]
-        for path, part, other in pairs:  # which grows
+        for path, part, other in pairs:  # the loop appends to this list
             is_untyped = is_instance(part) and not is_instance(other)
             if is_untyped:
                 other = _read_alone(part)
@@ -122,8 +122,12 @@ class Losses:
                 pairs += [(place, one, theirs.get(place.name)) for place, one in inner]
 
     def _loss_of_class(self, path: Path, part: object, other: object) -> Loss | None:
-        """A class that the state does not declare may stand for its fields, as a dict does."""
-        own, theirs = (type(one).__name__.partition("[")[0] for one in (part, other))  # `Box[int]`
+        """Returns the loss, if any, when a part would be read back as another class.
+
+        A class that the state does not declare may just carry its fields, as a dict does.
+        """
+        # pydantic names a generic class like `Box[int]`, so the brackets are cut off.
+        own, theirs = (type(one).__name__.partition("[")[0] for one in (part, other))
         what = f"the class of {path}, which would come back as {theirs}"
         if own != theirs and isinstance(part, type(other)):
             return Loss(what, f"declare the subclass {own} there, in a union with a tag field")
@@ -136,13 +140,14 @@ class Losses:
     ) -> Loss | None:
         for name, value in unstored_of(part).items():
             comes_back = is_alike(value, getattr(other, name, _MISSING), counterparts)
-            is_compiled = name.startswith("_") and isinstance(value, re.Pattern)  # only a cache
+            # A private compiled pattern is only a cache.
+            is_compiled = name.startswith("_") and isinstance(value, re.Pattern)
             if not (comes_back or is_compiled or self._is_from_reading(part, name)):
                 return Loss(str(Path(path, name, type(part))), _remedy_for(type(part), name))
         return None
 
     def _is_from_reading(self, part: object, name: str) -> bool:
-        """Returns whether an attribute is as a read of its instance has made it.
+        """Returns whether an unstored attribute still has the value that parsing gives it.
 
         Then the function has left it alone, and the next read makes it anew: a total that follows
         from the fields, or a source of random numbers.
@@ -156,7 +161,7 @@ class Losses:
         if is_alike(value, getattr(first, name, _MISSING), copies):
             return True
         if _is_data(value):
-            return False  # such as a generated id, which has to stay
+            return False  # data such as a generated id would be different after the next read
         second = self._second_copies.get(id(part)) if opened else _read_alone(part)
         made = getattr(first, name, None), getattr(second, name, None)
         return differs_only_by_chance(value, *made, copies)
@@ -176,14 +181,14 @@ class Losses:
 
 @cached_by_class
 def _may_derive(kind: type[object]) -> bool:
-    """Returns whether a read can give an instance more than its stored fields."""
+    """Returns whether parsing can give an instance attributes beyond its stored fields."""
     return runs_own_code(kind) or not all(field.is_kept for field in fields_of(kind) or ())
 
 
 def _read_alone(instance: object) -> object:
-    """Returns what its own class makes of an instance's stored form, or `None`."""
+    """Returns an instance as its class would read it back on its own, or `None` if it cannot."""
     if fields_of(type(instance)) is not None:
-        with suppress(Exception):  # it may need a custom codec, or the class around it
+        with suppress(Exception):  # the instance may need a custom codec, or its enclosing class
             return read_instance(type(instance), plain(instance))
     return None
 
@@ -199,7 +204,10 @@ def _loss_of_container(path: Path, part: object, other: object) -> Loss | None:
 
 
 def _has_other_default(part: object, other: object) -> bool:
-    """Where a plain dict is declared, a missing key raises, and so gives no wrong value."""
+    """Returns whether two defaultdicts give different values for a missing key.
+
+    A plain dict does not count, since it raises for a missing key, and so gives no wrong value.
+    """
     own: Callable[[], object] | None = getattr(part, "default_factory", None)
     theirs: Callable[[], object] | None = getattr(other, "default_factory", None)
     if own is None or theirs is None or own is theirs:
@@ -213,7 +221,8 @@ def _loss_of_key(path: Path, part: object, other: object) -> Loss | None:
     stored = plain(part) if _can_store(part) else None
     if not isinstance(stored, dict) or fields_of(type(other)) is None:
         return None
-    for key in dropped_keys(other, cast("dict[str, object]", stored), ()):  # a plain form
+    # The keys of a stored dict are strings.
+    for key in dropped_keys(other, cast("dict[str, object]", stored), ()):
         return Loss(str(Path(path, key)), f"add that field to {type(other).__name__}")
     return None
 

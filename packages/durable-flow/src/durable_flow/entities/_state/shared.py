@@ -19,28 +19,31 @@ _CONTAINERS = (list, dict, set)
 
 
 class Shared:
-    """The containers without an annotation in the classes of one entity's state."""
+    """Watches the lists, dicts and sets that a state's classes define without an annotation."""
 
     def __init__(self, classes: Iterable[type]) -> None:
         self._places = [
             (base, name)
             for kind in classes
-            if not hasattr(kind, "model_fields")  # pydantic refuses such a class
+            if not hasattr(kind, "model_fields")  # pydantic refuses unannotated attributes itself
             for base in kind.__mro__
             for name in _containers_in(base)
             if name not in written_annotations(base)
         ]
-        # The change stays in the class, so another attempt may find nothing left to change.
+        # The refusals by request id. A change stays in the class, so a retry may change nothing
+        # more, and must still fail.
         self._refused: dict[str, Loss] = {}
 
     def copy(self) -> Copies:
         """Returns the containers as they are now."""
         copies: dict[tuple[type, str], object] = {}
         for kind, name in self._places:
-            with suppress(Exception):  # it holds something like a lock
+            with suppress(Exception):  # the container holds something uncopyable, like a lock
                 container = getattr(kind, name)
                 copied = deepcopy(container)
-                if is_alike(container, copied, {}):  # or its keys are equal only to themselves
+                # Skip a container that differs from its own copy, as when its keys compare by
+                # identity.
+                if is_alike(container, copied, {}):
                     copies[kind, name] = copied
         return copies
 

@@ -54,8 +54,8 @@ class OpenState:
         value: The argument of the entity's function.
         default: The stored form of a state that need not be saved, if the key has none yet.
         foreign: The stored fields that the class lacks.
-        losses: What it held before the function got it.
-        shared: The same for the containers of its classes.
+        losses: Knows what the state held before the function got it.
+        shared: Copies of the containers that its classes define, from the same moment.
     """
 
     value: object
@@ -65,12 +65,16 @@ class OpenState:
     shared: Copies
 
     def is_unchanged_default(self, stored: object) -> bool:
-        """Compares texts, since `==` of a custom codec's object may leave fields out."""
+        """Returns whether the key had no state, and `stored` is still the default.
+
+        This compares texts, since `==` of a custom codec's object may leave fields out.
+        """
         if self.default is None:
             return False
         if as_text({"value": stored}) != as_text({"value": self.default}):
             return False
-        return empty_dicts_in(stored) == empty_dicts_in(self.default)  # which a text does not show
+        # The text is the same for an empty dict and for an instance without fields.
+        return empty_dicts_in(stored) == empty_dicts_in(self.default)
 
 
 class States:
@@ -85,7 +89,7 @@ class States:
     @cached_property
     def declared(self) -> Callable[..., object]:
         """The class of the state. Raises: `Misconfigured` if it cannot be a state."""
-        declared = cast("Callable[..., object]", self._annotation())  # as the next lines find out
+        declared = cast("Callable[..., object]", self._annotation())  # checked below
         state = None
         with suppress(TypeError, ValueError):
             state = _new(declared)
@@ -107,16 +111,19 @@ class States:
     def read_checked(
         self, checkpointer: Checkpointer[Never], workflow: str, stored: object
     ) -> object:
-        """Is `read` for a caller of `state`. Raises: `Misconfigured`."""
+        """Parses a state for `Entity.state`. Raises `Misconfigured` if a field seems renamed."""
         state = self.read(workflow, stored)
-        with suppress(NotEncodable):  # which fails a request, and need not fail a reader
+        with suppress(NotEncodable):  # a state that cannot be stored again may still be read
             change = self._compare(checkpointer, workflow, stored, state)
             if (found := change.describe_rename()) is not None:
                 raise Misconfigured(self._explain(found))
         return state
 
     def check_fields(self, records: RequestNotes, stored: object) -> None:
-        """Is for `replay`, whose code is the newer one: so a lost field is no rollback."""
+        """Raises if the class does not read some stored field.
+
+        `replay` calls this. It runs the newer code, so a rollback cannot explain the missing field.
+        """
         state = self.read(records.workflow, stored)
         change = self._compare(records.checkpointer, records.workflow, stored, state)
         if (found := change.describe_loss()) is not None:
@@ -130,19 +137,20 @@ class States:
         state = self.read(records.workflow, stored)
         understood = self._as_stored(records, state)
         foreign: dict[str, object] = {}
-        differs = understood != stored  # either it is new, or its class has changed
+        differs = understood != stored  # either the state is new, or its class has changed
         if differs or self._lists_its_keys:
             self._refuse_change(records, stored, state, understood)
         if differs:
             if FIRST_STATE not in records and self._reread(records, stored) != understood:
                 first = records.as_stored("state", with_defaults(stored, understood))
-                # The function gets these defaults only as they are read back.
+                # The function gets the defaults as they are read back, so they must survive being
+                # stored.
                 self._check_whole(records, self._losses_of(records, state, first), first)
                 await records.note(FIRST_STATE, first)
                 return await self.open(records, None)
             foreign = self._foreign_fields(stored, understood)
         default = understood if stored is None else None
-        # Not `stored`, which shares with the state the parts that no class has parsed.
+        # Do not pass `stored`: it shares unparsed parts with `state`, which the function changes.
         losses = self._losses_of(records, state, _with_fields(records, understood, foreign))
         return OpenState(state, default, foreign, losses, self._shared.copy())
 
@@ -173,16 +181,16 @@ class States:
         return Losses(state, self._classes, read_again)
 
     def _check_whole(self, records: RequestNotes, losses: Losses, stored: object) -> None:
-        """If a state cannot be read again, this request has to fail too, and not the next one."""
+        """Raises if the state cannot be read back whole, to fail this request and not the next."""
         _refuse(records.workflow, losses.find(self.read(records.workflow, stored)))
 
     def _fields_to_keep(
         self, records: RequestNotes, stored: object, foreign: Mapping[str, object]
     ) -> dict[str, object]:
-        """Returns the foreign fields that the class does not read under another name."""
+        """Returns the stored fields that the class lacks, and does not read under another name."""
         if not foreign:
             return {}
-        own = cast("Mapping[str, object]", stored)  # like the state that had those fields
+        own = cast("Mapping[str, object]", stored)  # a state with such fields is a mapping
         expected = self._reread(records, own)
         kept = {
             name: value
@@ -199,25 +207,29 @@ class States:
         return records.as_stored("state", as_declared(self.declared, state))
 
     def _reread(self, records: RequestNotes, stored: object) -> object:
-        """Returns what this code makes of a stored state, or `None` if it refuses the state."""
+        """Parses a stored state and returns its new stored form, or `None` if parsing fails."""
         try:
             return self._as_stored(records, self.read(records.workflow, stored))
         except NotParsed:
             return None
 
     def _foreign_fields(self, stored: object, understood: object) -> dict[str, object]:
-        """Returns the state's own fields that its class lacks."""
-        fields = cast("Mapping[str | int, object]", stored)  # if it has lost any
+        """Returns the top-level fields of a stored state that its class lacks."""
+        # used only if a top-level field is lost
+        fields = cast("Mapping[str | int, object]", stored)
         lost = lost_fields(stored, understood)
         return {str(name): fields[name] for *outer, name in lost if not outer}
 
     def _refuse_change(
         self, records: RequestNotes, stored: object, state: object, understood: object
     ) -> None:
-        """Precedes the note of the first state, whose defaults would hide a rename."""
+        """Raises if a field seems renamed, or a nested class lacks a stored field.
+
+        Call this before `FIRST_STATE` is recorded, whose defaults would hide a rename.
+        """
         if stored is None:
             return
-        self._former.check_unused(understood)  # for the nested classes
+        self._former.check_unused(understood)  # `declared` has checked only the top level
         reread = partial(self._reread, records)
         change = ClassChange(self.declared, self._former, stored, state, understood, reread)
         if (found := change.describe_rename() or change.describe_nested_loss()) is not None:
@@ -226,7 +238,7 @@ class States:
     def _compare(
         self, checkpointer: Checkpointer[Never], workflow: str, stored: object, state: object
     ) -> ClassChange:
-        """Compares outside a request."""
+        """Compares a stored state with its class, for a caller that has no request's records."""
 
         def reread(other: object) -> object:
             try:
@@ -246,18 +258,19 @@ class States:
 def _with_fields(records: RequestNotes, stored: object, fields: Mapping[str, object]) -> object:
     if not fields:
         return stored
-    own = cast("Mapping[str, object]", stored)  # like the state that had those fields
-    return records.as_stored("state", {**own, **fields})  # which a reader needs to see its metadata
+    own = cast("Mapping[str, object]", stored)  # a state with such fields is a mapping
+    # A parser sees the value's metadata only after this round trip through the codec.
+    return records.as_stored("state", {**own, **fields})
 
 
 def _refuse(request: str, loss: Loss | None) -> None:
-    """Clauses: [RUN-ENTITY-WHOLE]"""
+    """Fails the request if storing its state would lose something. [RUN-ENTITY-WHOLE]"""
     if loss is not None:
         raise Misconfigured(f"entity {line_of(request)!r} would lose {loss.what}: {loss.remedy}")
 
 
 def _warn_of_size(workflow: str, stored: object) -> None:
-    """Clauses: [RUN-ENTITY-WARN]"""
+    """Warns once for each entity of a large state. [RUN-ENTITY-WARN]"""
     if (size := least_size(stored)) >= _LARGE_STATE:
         warn_once(
             workflow,
@@ -268,7 +281,7 @@ def _warn_of_size(workflow: str, stored: object) -> None:
 
 
 def _new(declared: Callable[..., object]) -> object:
-    """`typing.Dict[str, int]` cannot be called, but its origin can."""
+    """Returns a default state. `typing.Dict[str, int]` cannot be called, but its origin can."""
     origin = cast("Callable[[], object]", get_origin(declared))
     return origin() if origin in _CONTAINERS else declared()
 

@@ -23,8 +23,9 @@ class TimerIndex[T]:
     ) -> None:
         self._read = read
         self._items: dict[tuple[str, str], T] = {}
-        self._unread: dict[str, list[tuple[str, Message]]] = {}  # by their time
-        self._alike: dict[tuple[str, int], list[tuple[str, object]]] = {}  # and by their outline
+        self._unread: dict[str, list[tuple[str, Message]]] = {}  # unparsed messages, by time
+        # The parsed messages, by time and `_outline`.
+        self._alike: dict[tuple[str, int], list[tuple[str, object]]] = {}
         for at, message, item in items:
             text = as_text(message)
             self._items[at, text] = item
@@ -65,14 +66,14 @@ class TimerIndex[T]:
     def _value_of(self, message: Message) -> object:
         try:
             return self._read(message)
-        except Exception:  # it is of other code
+        except Exception:  # another version of the code has stored the message
             return _UNREADABLE
 
 
 def _are_equal(first: object, second: object) -> bool:
     try:
         return bool(first == second)
-    except Exception:  # as for arrays
+    except Exception:  # `==` on arrays gives no single truth value
         return False
 
 
@@ -92,7 +93,8 @@ def _compared_parts(value: object) -> Iterable[object]:
     if kind is list or kind is tuple:
         return cast("Iterable[object]", value)
     code = getattr(kind.__eq__, "__code__", None)
-    if is_dataclass(kind) and code is not None and code.co_filename == "<string>":  # generated
+    # The `__eq__` that `dataclass` generates has the file name "<string>".
+    if is_dataclass(kind) and code is not None and code.co_filename == "<string>":
         return [getattr(value, field.name, None) for field in fields(kind) if field.compare]
     if getattr(kind.__eq__, "__module__", None) == "pydantic.main":
         return [getattr(value, name, None) for name in getattr(kind, "model_fields", ())]

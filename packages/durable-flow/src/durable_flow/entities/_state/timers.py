@@ -31,7 +31,7 @@ from durable_flow.runtime._interface.values import deferring_refusals
 type TimersOf = Callable[..., Iterable[tuple[datetime | None, object]] | None]
 
 _MOST_IN_A_ROW = 100
-_ROLLOUT = timedelta(minutes=15)  # for so long, old and new workers may run side by side
+_ROLLOUT = timedelta(minutes=15)  # how long old and new workers may run side by side in a deploy
 _FIRST_OFFER, _LAST_OFFER = timedelta(seconds=1), timedelta(seconds=30)
 _EARLIEST, _LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC)
 
@@ -53,14 +53,14 @@ class Timers:
         return self._index_of(records, state).has(timer["at"], timer["message"])
 
     def _index_of(self, records: RequestNotes, state: object) -> TimerIndex[None]:
-        with deferring_refusals():  # nothing is written
+        with deferring_refusals():  # these messages are only compared, and never stored
             pairs = list(self._pairs(records, state))
         return TimerIndex(self._read, ((at, message, None) for at, message in pairs))
 
     def after_request(
         self, records: RequestNotes, state: object, given: RequestInput, fired: Timer | None
     ) -> list[Timer]:
-        """Returns the timers of a stored state. One that stays listed keeps its id and its past."""
+        """Returns the timers of a state. One that was listed before keeps its id and its flags."""
         before = given["saved"]
         earlier = [] if before is None else before["timers"]
         unmatched = TimerIndex(self._read, ((one["at"], one["message"], one) for one in earlier))
@@ -83,19 +83,20 @@ class Timers:
     def _take_equal(self, unmatched: TimerIndex[Timer], at: str, message: Message) -> Timer | None:
         """Finds a timer whose message has another stored form, as after a deploy."""
         timer = unmatched.take_equal(at, message)
-        # The uncompared fields of the message may be newer.
+        # Keep the new message, whose fields with `compare=False` may have changed.
         return None if timer is None else {**timer, "message": message}
 
     def _of_other_code(
         self, records: RequestNotes, before: object, left: list[Timer]
     ) -> list[Timer]:
-        """Returns the timers that this code has not listed before the request either.
+        """Returns the timers in `left` that this code does not list for the state `before` either.
 
-        They stay, or one request on an old worker would lose them, or let them fire again.
+        Another version of the code has listed them. They stay, or one request on an old worker
+        would lose them, or let them fire again.
         """
         try:
             listed = self._index_of(records, before)
-        except Exception:  # this request has repaired the state
+        except Exception:  # `timers=` fails on the old state, which this request has repaired
             return []
         return [timer for timer in left if not listed.has(timer["at"], timer["message"])]
 
@@ -115,7 +116,7 @@ class Timers:
     def _stable_pairs(
         self, records: RequestNotes, state: object
     ) -> dict[tuple[str, str], tuple[str, Message]]:
-        """Returns each pair once, by its time and the text of its message."""
+        """Returns the listed timers, and raises if two calls of `timers=` list different ones."""
         first, again = (
             {(at, as_text(message)): (at, message) for at, message in self._pairs(records, state)}
             for _ in range(2)
@@ -130,14 +131,17 @@ class Timers:
     def _are_equal(
         self, first: Collection[tuple[str, Message]], second: Collection[tuple[str, Message]]
     ) -> bool:
-        """Two lists may differ in fields with `compare=False`."""
+        """Compares two lists of timers, ignoring fields with `compare=False`."""
         return len(first) == len(second) and all(
             at == other_at and self._messages.are_equal(message, other)
             for (at, message), (other_at, other) in zip(first, second, strict=True)
         )
 
     def _pairs(self, records: RequestNotes, state: object) -> Iterator[tuple[str, Message]]:
-        """The function gets its own copy of the state, as the next request would read it."""
+        """Yields the time and the stored message of each timer that `timers=` lists for a state.
+
+        The function gets its own copy of the state, as the next request would read it.
+        """
         if self._function is None or self._states is None:
             return
         workflow = records.workflow
@@ -158,9 +162,10 @@ class Timers:
 
 
 def left_to_other_code(timer: Timer, ticket: str, now: datetime) -> Timer | None:
-    """Puts off a due timer that this code does not list, while the code that did may still come.
+    """Postpones a due timer that this code does not list, in case a worker with other code does.
 
-    `ticket` is that of the present request, which the next one replaces.
+    Returns `None` once a deploy should be over. `ticket` is that of the present request, which the
+    timer's next request replaces.
     """
     if "listed_at" not in timer or now >= datetime.fromisoformat(timer["listed_at"]) + _ROLLOUT:
         return None
@@ -169,7 +174,7 @@ def left_to_other_code(timer: Timer, ticket: str, now: datetime) -> Timer | None
 
 
 def _in_utc(moment: datetime) -> datetime:
-    """West of Greenwich, the `datetime.max` that stands for "never" is in the year 10000."""
+    """Converts to UTC, and clamps: west of Greenwich, `datetime.max` ("never") would overflow."""
     return min(max(moment, _EARLIEST), _LATEST).astimezone(UTC)
 
 
