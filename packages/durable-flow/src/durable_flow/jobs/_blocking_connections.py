@@ -12,7 +12,8 @@ _warned: set[type] = set()
 
 def warn_of_blocking_connection(job: str, connection: object) -> None:
     """Logs the warning, once for each class of connection."""
-    # Django makes all queries of a request in one thread, so its rollback waits for the call.
+    # Django needs no warning: it makes all queries of a request in one thread, so its rollback
+    # waits for the call.
     if type(connection) in _warned or package_of(connection) == "django":
         return
     _warned.add(type(connection))

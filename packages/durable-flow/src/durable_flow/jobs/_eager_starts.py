@@ -1,4 +1,4 @@
-"""The starts of a job as a workflow in eager mode, which has no store and so no counter."""
+"""`start`, `start_many` and `start_next` for a job in eager mode, which has no store."""
 
 from collections.abc import Iterable, Mapping
 from typing import Self, Unpack, cast
@@ -18,7 +18,7 @@ from durable_flow.workflows._numbered_ids import with_number
 
 
 class EagerStarts:
-    """The starts of one job."""
+    """Starts one job in eager mode, with the same methods as `Workflow`."""
 
     def __init__(self, job: JobWorkflow[object], runs: EagerRuns) -> None:
         self._job = job
@@ -29,7 +29,8 @@ class EagerStarts:
         """Returns `None` unless the workflow is that of a job in eager mode."""
         if not isinstance(workflow, JobWorkflow):
             return None
-        job = cast("JobWorkflow[object]", workflow)  # with any result
+        # The job's result type does not matter here.
+        job = cast("JobWorkflow[object]", workflow)
         runs = job.host.eager_runs()
         return None if runs is None else cls(job, runs)
 
@@ -48,7 +49,7 @@ class EagerStarts:
         /,
         **options: Unpack[StartOptions],
     ) -> Recorded:
-        """Is `Workflow.start`, and enqueues the job as `delay` does."""
+        """Stands in for `Workflow.start`, and enqueues the job as `delay` does."""
         return self.start_many([(key, arguments)], **options)[0]
 
     def start_many(
@@ -58,7 +59,7 @@ class EagerStarts:
         /,
         **options: Unpack[StartOptions],
     ) -> list[Recorded]:
-        """Is `Workflow.start_many`, which checks all inputs before it starts a job."""
+        """Stands in for `Workflow.start_many`, and checks all inputs before it starts a job."""
         job = self._job
         checked = [
             (key, eager_run(job, self._request(job.id(key), arguments, options), None))
@@ -77,7 +78,7 @@ class EagerStarts:
         job.host.after_commit(None, Submission(runs, run, handle))
 
     def current(self, key: Key) -> str:
-        """Is `Workflow.current`."""
+        """Stands in for `Workflow.current`: returns the key of the last run of `start_next`."""
         return key_of_run(self._job.id(key), self._last_number(key))
 
     def start_next(
@@ -89,7 +90,7 @@ class EagerStarts:
         replace: bool = False,
         **options: Unpack[StartOptions],
     ) -> Started:
-        """Is `Workflow.start_next`, and runs the job as `delay` does."""
+        """Stands in for `Workflow.start_next`, and runs the job as `delay` does."""
         check_switch("replace", replace)
         job, runs = self._job, self._runs
         number = self._last_number(key)
@@ -111,7 +112,7 @@ class EagerStarts:
         job = self._job
         describe_start(workflow, arguments, options)
         checked = job.check_input(workflow, arguments)
-        stored = cast("Mapping[str, object]", checked or {})  # a dict stays one
+        stored = cast("Mapping[str, object]", checked or {})  # a dict remains a dict
         positional = [] if job.settings.keywords else list(job.signature.parameters)
         return Request(workflow, stored, positional, False, KeyKind.GIVEN, options)
 

@@ -37,7 +37,7 @@ async def rerun(store: Store, job: str) -> bool:
     if why := why_not_rerun(job, records):
         raise refusal(job, why)
     start = await _start_like(store, job, records)
-    message = rerun_message(records)  # only a message restarts a finished workflow
+    message = rerun_message(records)  # only a message can restart a finished workflow
     once = f"durable:rerun/{history[keys.OUTCOME].token}"
     with copying():
         await starter_of(store, "running a cancelled job again").deliver_or_start(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, cast
 if TYPE_CHECKING:
     from sqlalchemy.orm import Session, SessionTransaction
 
-_UNCOMMITTED = "durable: uncommitted calls"  # in `Session.info`
+_UNCOMMITTED = "durable: uncommitted calls"  # the key in `Session.info`
 
 
 def session_of(connection: object) -> Session | None:
@@ -36,7 +36,7 @@ def after_session_commit(
     from sqlalchemy import event
 
     if not session.in_transaction():
-        session.begin()  # as a real write would
+        session.begin()  # enqueuing for real would begin a transaction too
     around: list[SessionTransaction] = []
     transaction = session.get_nested_transaction() or session.get_transaction()
     while transaction is not None:
@@ -53,7 +53,7 @@ def after_session_commit(
             return
         is_last = ended is around[-1]
         if is_last or ended not in committed:
-            around.clear()  # a listener cannot remove itself
+            around.clear()  # this disables both listeners, which cannot remove themselves
             uncommitted_in(session).remove(call)
         if is_last and ended in committed:
             make(call)

@@ -28,11 +28,12 @@ from durable_flow.runtime._interface.later_runs import calls_in, has_waiting_key
 from durable_flow.runtime._interface.records import POSTPONED
 lazy from durable_flow.entities._records.roles import role_of
 
-# A worker also takes a job for a moment, only to find that it must wait for a limit or a delay.
+# How long to wait for a worker to put the job back. A worker may take a job for a moment, only to
+# find that it must wait for a limit or a delay.
 _PATIENCE = timedelta(seconds=2)
 _POLL = 0.05  # seconds
 _CLAIMANT = "a call of withdraw"
-_CLAIM = timedelta(seconds=5)  # for so long a caller that dies holds up the job
+_CLAIM = timedelta(seconds=5)  # how long a caller that dies here blocks the job
 _LONGEST_CALL = timedelta(minutes=1)
 
 
@@ -64,9 +65,11 @@ async def withdraw(store: Store, job: str, call: str | None = None) -> Withdrawa
         found = _read_verdict(listed, await store.checkpointer.load(job), call)
         if found is None and listed.state != "running":
             found = await _try_to_withdraw(store, listed, call)
-        if found is Withdrawal.WITHDRAWN:  # also in a repeat, as the first call may have died here
-            with suppress(NotAsked):  # it has ended
-                await store.arrive(job, keys.INPUT, None, asked=True)  # which only wakes it
+        # Wake the job so that it ends. Do so in a repeated call too: the first may have died here.
+        if found is Withdrawal.WITHDRAWN:
+            with suppress(NotAsked):  # the job has ended already
+                # The input exists already, so writing it again only wakes the job.
+                await store.arrive(job, keys.INPUT, None, asked=True)
         if found is not None:
             return found
         waited = timedelta(seconds=monotonic() - began)
@@ -86,7 +89,7 @@ async def _is_kept_by_worker(store: Store, listed: Listed, waited: timedelta) ->
 
 
 async def _try_to_withdraw(store: Store, seen: Listed, call: str | None) -> Withdrawal | None:
-    """Returns `None` if somebody else has the job, or may have had it since it was `seen`."""
+    """Claims and withdraws a job. Returns `None` if a worker has it, or may have since `seen`."""
     holder = await store.checkpointer.claim(seen.workflow, _CLAIM, _CLAIM, worker=_CLAIMANT)
     if holder is None:
         return None
@@ -108,10 +111,13 @@ async def _withdraw_claimed(
         return Withdrawal.UNKNOWN
     if (found := _read_verdict(listed, records, call)) is not None:
         return found
-    if listed.due != seen.due:  # the claim of a dead worker may end before its delivery expires
+    # A worker has taken the job since `seen`. If it died, its claim can end before the store counts
+    # the loss.
+    if listed.due != seen.due:
         return None
     await store.checkpointer.record(holder, keys.CANCEL, WITHDRAWN)
-    if keys.CANCEL in records and has_waiting_key(job):  # that does not cover the later calls
+    # An earlier cancellation does not cover the later calls of a `waiting_key`, so cancel again.
+    if keys.CANCEL in records and has_waiting_key(job):
         await cancel(store, job, WITHDRAWN)
     return Withdrawal.WITHDRAWN
 
@@ -119,22 +125,25 @@ async def _withdraw_claimed(
 def _read_verdict(
     listed: Listed, records: Mapping[str, object], call: str | None
 ) -> Withdrawal | None:
-    """Returns `None` if nothing shows that the job has begun, ended or been withdrawn."""
+    """Returns what `withdraw` should answer, or `None` if the job is still waiting to begin."""
     job = listed.workflow
     if role_of(records) or job.startswith(keys.OWN_WORKFLOWS):
         raise Misconfigured(f"{job!r} is not a job, so it cannot be withdrawn")
     last_call = max(calls_in(records), default="") if has_waiting_key(job) else ""
     if keys.INPUT not in records or (call is not None and call > last_call):
         return Withdrawal.UNKNOWN
-    if call is not None and call not in records:  # the key is at a later run
+    # the call's run is over, and a later one has begun
+    if call is not None and call not in records:
         return Withdrawal.ENDED
     if is_withdrawn(records) and (call or last_call) <= (last_cancelled(records) or ""):
         return Withdrawal.WITHDRAWN
     if keys.OUTCOME in records or listed.state in ("finished", "failed"):
         return Withdrawal.ENDED
-    # The catalog also has a failure for a job that waits for its function, or for a limit of 0.
+    # The catalog also lists a failure for a job that has only waited: for a worker that has its
+    # function, or at a limit of 0.
     has_only_waited = (listed.reason or "").startswith(POSTPONED) or AT_CLOSED_LIMIT in records
     has_failed = listed.failed_at is not None and not has_only_waited
     has_been_tried = has_failed or listed.lapses > 0 or (listed.attempt or 1) > 1
-    has_asked = any(wait.kind != "time" for wait in listed.waiting)  # as no job does
+    # A job waits only for times, so any other wait means that a workflow has begun.
+    has_asked = any(wait.kind != "time" for wait in listed.waiting)
     return Withdrawal.BEGUN if has_been_tried or has_asked or may_have_begun(records) else None

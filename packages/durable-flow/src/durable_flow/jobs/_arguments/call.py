@@ -25,7 +25,7 @@ class JobCall:
 
 
 def late_call(bind: Callable[[], JobCall]) -> JobCall:
-    """Returns a call whose arguments are built by the thread that first looks at the arguments."""
+    """Returns a call whose arguments are built on first use, in the thread that uses them."""
     bound = cache(bind)
     return JobCall(_LateArgs(bound), _LateKwargs(bound))
 
@@ -62,7 +62,7 @@ class _LateKwargs(Mapping[str, object]):
 
 
 class UnnotedCalls:
-    """Decides how a job is called whose start has no note of the call."""
+    """Decides how to pass the arguments of a job that was not enqueued with `delay`."""
 
     def __init__(
         self, name: str, function: Callable[..., object], *, keywords: bool | None, may_omit: bool
@@ -72,7 +72,10 @@ class UnnotedCalls:
         self._must_warn = keywords is None and may_omit and _has_foreign_decorator(function)
 
     def positional(self, workflow: str) -> list[str] | None:
-        """Returns a substitute for the note, and warns once if a decorator may miss an argument."""
+        """Returns the names to pass by position, or `None` for all that can be.
+
+        It warns once if a decorator may miss an argument.
+        """
         if self._must_warn:
             self._must_warn = False
             log.warning(
@@ -86,9 +89,10 @@ class UnnotedCalls:
 
 
 def _has_foreign_decorator(layer: object) -> bool:
-    """Returns whether there is one besides `@atomic` or `@transactional`."""
+    """Returns whether a function has a decorator other than `@atomic` or `@transactional`."""
     if isinstance(layer, partial):
-        return _has_foreign_decorator(cast("partial[object]", layer).func)  # whatever it returns
+        # The function's return type does not matter here.
+        return _has_foreign_decorator(cast("partial[object]", layer).func)
     inner = getattr(layer, "__wrapped__", None)
     if inner is None:
         return False

@@ -31,7 +31,8 @@ _PLACE = "**"
 _MARK = "free form"
 _TYPE = "$"
 _VALUE = "value"
-_DEEPEST = 60  # a dict with other keys than text takes three levels of the codec's 200
+# The most levels in an argument. A dict with non-string keys takes three of the codec's 200.
+_DEEPEST = 60
 _MICROSECOND = timedelta(microseconds=1)
 
 
@@ -40,7 +41,7 @@ class FreeArguments(dict[str, object]):
 
 
 def is_free_form(stored: object) -> TypeGuard[Mapping[str, Sequence[object]]]:
-    """Returns whether an input has this form."""
+    """Returns whether a stored input is that of a job with `free_form=True`."""
     match stored:
         case {"**": [str(mark), dict()]}:
             return mark == _MARK and len(cast("Sized", stored)) == 1
@@ -59,7 +60,7 @@ def to_free_form(workflow: str, arguments: Mapping[str, object]) -> dict[str, ob
 
 def from_free_form(workflow: str, stored: Mapping[str, Sequence[object]]) -> FreeArguments:
     """Returns new arguments for an input. Raises: `NotParsed`."""
-    named = cast("Mapping[str, object]", stored[_PLACE][1])  # as `is_free_form` has seen
+    named = cast("Mapping[str, object]", stored[_PLACE][1])  # `is_free_form` has checked this
     arguments = FreeArguments()
     for name, value in named.items():
         try:
@@ -106,7 +107,8 @@ def _write(value: object, place: str, depth: int) -> object:
 
 def _write_key(key: object, place: str) -> object:
     place = f"a key of {place}"
-    is_tuple = issubclass(type(key), tuple)  # or the error would call it a list
+    # `prepared` would turn a tuple into a list, and the error would then name the wrong type.
+    is_tuple = issubclass(type(key), tuple)
     return _write_single(key if is_tuple else prepared(key, place), place)
 
 
@@ -133,13 +135,14 @@ def _write_single(value: object, place: str) -> object:
         case timedelta():
             return {_TYPE: "timedelta", _VALUE: value // _MICROSECOND}
         case _:
-            return {_TYPE: "bytes", _VALUE: b64encode(cast("bytes", value)).decode()}  # as checked
+            # bytes is the only type left
+            return {_TYPE: "bytes", _VALUE: b64encode(cast("bytes", value)).decode()}
 
 
 def _write_clock(value: datetime | time, place: str) -> dict[str, object]:
     members: dict[str, object] = {_VALUE: value.isoformat()}
     zone = value.tzinfo
-    if isinstance(zone, ZoneInfo) and zone.key:  # one from a file has none
+    if isinstance(zone, ZoneInfo) and zone.key:  # a `ZoneInfo` that was read from a file has no key
         members["zone"] = zone.key
     elif zone is not None and value.utcoffset() is None:
         raise NotEncodable(f"{place} has a time zone without an offset: use a ZoneInfo")
@@ -153,7 +156,7 @@ def _read(stored: object) -> object:
         return [_read(part) for part in cast("Sequence[object]", stored)]
     if not isinstance(stored, dict):
         return stored
-    members = dict(cast("Mapping[str, object]", stored))  # as in JSON
+    members = dict(cast("Mapping[str, object]", stored))  # JSON keys are strings
     if _TYPE not in members:
         return {key: _read(part) for key, part in members.items()}
     json_type, read = _READERS[str(members.pop(_TYPE))]
@@ -172,7 +175,8 @@ def _read_datetime(text: str, *, zone: str | None = None, fold: int = 0) -> date
     if zone is None:
         return moment
     local = moment.replace(tzinfo=ZoneInfo(zone))
-    # `astimezone` is only for a zone with new rules: it would move a time that the clocks skip.
+    # Use `astimezone` only if the zone's rules have changed since the value was stored: it would
+    # shift a time that daylight saving skips.
     is_same = moment.utcoffset() in (local.utcoffset(), None)
     return local if is_same else moment.astimezone(local.tzinfo)
 

@@ -55,7 +55,7 @@ _ONLY_FREE_FORM = f". To pass the arguments as they are, {_FREE_FORM}"
 
 
 class _Refused(NamedTuple):
-    """A parameter, the values that it refuses, and their annotation as read and as written."""
+    """A parameter whose annotation refuses some values. `declared` is `written`, evaluated."""
 
     name: str
     values: Sequence[object]
@@ -69,8 +69,9 @@ def or_none(*types: object) -> object:
 
 
 def parser_of_fields(fields: Mapping[str, object]) -> FieldsParser:
-    """Returns the parser of a dict. Unlike a function, a type restores time zones."""
-    make = cast("Callable[..., FieldsParser]", TypedDict)  # which is called at run time
+    """Returns a `TypedDict` that parses these fields. A plain function would lose time zones."""
+    # Type checkers do not allow `TypedDict` with fields that are known only at run time.
+    make = cast("Callable[..., FieldsParser]", TypedDict)
     return make("Arguments", dict(fields), total=False)
 
 
@@ -117,7 +118,10 @@ class Signature:
         return has_default or bool(self.optional)
 
     def names_taken_by(self, parameters: Iterable[Parameter], owner: str) -> list[str]:
-        """Returns the arguments that another function gets by name. Raises: `Misconfigured`."""
+        """Returns which arguments of the job a `limit` or `on_failure` function takes.
+
+        Raises: `Misconfigured`.
+        """
         names = list(self.parameters)
         taken: list[str] = []
         for one in parameters:
@@ -170,7 +174,8 @@ class Signature:
             arguments = {
                 name: prepared(value, f"the argument {name!r}") for name, value in arguments.items()
             }
-            to_store = cast("Arguments", as_declared(self.parser, arguments))  # a dict stays one
+            # a dict remains a dict
+            to_store = cast("Arguments", as_declared(self.parser, arguments))
             if arguments and all(
                 is_sure_input(workflow, self._types[name], arguments[name]) for name in arguments
             ):
@@ -182,7 +187,9 @@ class Signature:
         try:
             with comparing_with(arguments):
                 read = self.check(workflow, stored)
-        except Misconfigured as refused:  # which describes the JSON, where a `Decimal` is text
+        # That error describes the JSON, where a `Decimal` is a string, so add the types of the
+        # call.
+        except Misconfigured as refused:
             given = ", ".join(f"{name}: {type(one).__name__}" for name, one in arguments.items())
             raise Misconfigured(
                 f"{refused}. The call was {self._name}({given}): change it or the annotation"
@@ -232,7 +239,7 @@ class Signature:
                 continue
             parameter = self._parameters[name]
             written = parameter.annotation
-            if name == _KEYWORDS:  # each gets a parameter of its own
+            if name == _KEYWORDS:  # suggest a separate parameter for each refused keyword
                 each = get_args(declared)[1] if get_origin(declared) is dict else object
                 for keyword, part in cast("Arguments", value).items():
                     if not is_accepted(declared, {keyword: part}):
@@ -300,9 +307,10 @@ class Signature:
         if declared is None or keys.INPUT not in records:
             return None
         stored = records[keys.INPUT]
-        if type(stored) is not dict:  # a subclass has notes, which the parser acts on
+        # A dict subclass carries metadata, which only the parser applies.
+        if type(stored) is not dict:
             return None
-        arguments = cast("Arguments", stored)  # as in JSON
+        arguments = cast("Arguments", stored)  # JSON keys are strings
         found = {name: type(value) for name, value in arguments.items()}
         return arguments if found == declared else None
 
@@ -319,7 +327,8 @@ class Signature:
     ) -> JobCall:
         """Returns the call as made by the caller, as far as today's signature allows.
 
-        Without `positional` the call is spelled out. Raises: `NotParsed`, as `bind` does.
+        Without `positional`, defaults are filled in, and arguments go by position where possible.
+        Raises: `NotParsed`, as `bind` does.
         """
         if positional is None and self.is_complete(arguments):
             by_name = {name: arguments[name] for name in self._parameters}
@@ -334,14 +343,14 @@ class Signature:
             for name, one in self._parameters.items()
             if one.name in bound.arguments
         }
-        rest = cast("Sequence[object]", given.pop(_REST, ()))  # as `parser` has read them
+        rest = cast("Sequence[object]", given.pop(_REST, ()))  # `parser` has checked these types
         keywords = cast("Arguments", given.pop(_KEYWORDS, {}))
         leading = self._by_position if rest else self._leading(given, positional)
         args = [given.pop(one.name, one.default) for one in leading]
         return JobCall([*args, *rest], given | keywords)
 
     def _leading(self, given: Arguments, positional: list[str]) -> list[Parameter]:
-        """Returns the parameters that are passed by position. The others have a name for it."""
+        """Returns the leading parameters to pass by position. The others are passed by keyword."""
         count = 0
         for number, one in enumerate(self._by_position, 1):
             must_be = one.kind is one.POSITIONAL_ONLY
@@ -355,14 +364,15 @@ class Signature:
 
         Raises: `NotParsed`.
         """
-        fields = cast("Arguments", stored) if isinstance(stored, dict) else {}  # or a due time
+        # The input of a scheduled job may be its due time instead of a dict.
+        fields = cast("Arguments", stored) if isinstance(stored, dict) else {}
         wanted = {name: one for name, one in self._parameters.items() if one.name in names}
         if is_free := self.free_form and is_free_form(fields):
             fields = self.read(workflow, fields)
         moved = self._moved(workflow, fields)
         fields = {name: value for name, value in moved.items() if name in wanted}
         if not is_free:
-            # through the codec, so that the new dict shows the time zones of its parts
+            # Encode and decode the new dict, so that the parser gets the time zones of its values.
             fields = self.read(workflow, as_stored(fields))
         bound = self._signature.bind_partial()
         for name, value in fields.items():
@@ -390,9 +400,9 @@ class Signature:
         return bound
 
     def unusable_annotations(self) -> list[str]:
-        """Says which arguments would be refused, apart from those that a decorator may supply.
+        """Describes each unusable annotation, except for arguments that a decorator may supply.
 
-        This keeps nothing: a worker may start before a module has defined all its classes.
+        This caches nothing: a worker may start before a module has defined all its classes.
         """
         if self.free_form:
             return []
@@ -412,7 +422,7 @@ class Signature:
         return NotParsed(workflow, keys.INPUT, "its arguments", f"the function {problem}")
 
     def _moved(self, workflow: str, arguments: Mapping[str, object]) -> Arguments:
-        """Moves arguments into `**kwargs` or out of it, where the signature has changed so."""
+        """Moves arguments into or out of `**kwargs`, after a parameter was removed or added."""
         moved = dict(arguments)
         try:
             keywords = {**cast("Arguments", moved.pop(_KEYWORDS, {}))}
@@ -428,7 +438,8 @@ class Signature:
     def _by_name(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Arguments:
         if not kwargs and not self._keyword_only and len(args) == len(self._positional_names):
             return dict(zip(self._positional_names, args, strict=True))
-        # Some versions of `Signature.bind` refuse the namesake of a positional-only parameter.
+        # Take out the keywords for `**kwargs` first: some versions of `Signature.bind` refuse one
+        # that has the name of a positional-only parameter.
         keywords: Arguments = {}
         if _KEYWORDS in self._parameters:
             keywords = {name: kwargs[name] for name in kwargs if name not in self._by_keyword}
@@ -499,13 +510,14 @@ class Signature:
             return GenericAlias(tuple, (declared, ...))
         if parameter.kind is Parameter.VAR_KEYWORD:
             return GenericAlias(dict, (str, declared))
-        if parameter.default is None and declared is not object:  # as in `user: int = None`
+        # `user: int = None` counts as `int | None`.
+        if parameter.default is None and declared is not object:
             return or_none(declared)
         return declared
 
 
 def _gets_session(function: object) -> bool:
     """Returns whether `@transactional` supplies the first argument."""
-    # An application that has not imported that module need not have SQLAlchemy.
+    # Do not import the module: the application may not have SQLAlchemy.
     module = sys.modules.get("durable_flow.sqlalchemy._transactional")
     return module is not None and isinstance(function, module.Transactional)

@@ -24,7 +24,7 @@ _QUALIFIER = re.compile(r"""(?P<quoted>'[^']*'|"[^"]*")|\b(?:[A-Za-z_][\w-]*\.(?
 _JSON_CLASSES = frozenset({bool, int, float, str, NoneType, list, dict})
 _MOST_KEYS = 8  # of a larger dict, only the keys that need a type are shown
 _MOST_POSITIONS = 8
-_LONGEST = 1_000  # characters
+_LONGEST = 1_000  # characters; longer advice is left out
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ def is_accepted(declared: object, value: object) -> bool:
         parser = check_parser(cast("type[object]", declared))
         read = parsed("", keys.INPUT, parser, as_stored(as_declared(parser, value)))
         return not any(lost_types(value, read, ""))
-    except Exception:  # also of the application's constructors
+    except Exception:  # the application's constructors may raise anything
         return False
 
 
@@ -81,14 +81,14 @@ def _widened(name: str, values: Sequence[object], old: _Annotation) -> str | Non
         return None
     try:
         union = cast("Mapping[object, object]", Union)[old.type, added.type]
-    except TypeError:  # a parser function, which no union takes
+    except TypeError:  # the old annotation is a parser function, which cannot be in a union
         return None
     is_right = all(is_accepted(union, value) for value in values)
     return f"`{name}: {old.text} | {added.text}`" if is_right else None
 
 
 def _may_displace(added: object, old: object) -> bool:
-    """Returns whether text in a union may take the place of a `Decimal` or another stored text."""
+    """Returns whether `str` in a union could capture a type stored as text, like `Decimal`."""
     return str in _classes_in(added) and not _JSON_CLASSES.issuperset(_classes_in(old))
 
 
@@ -136,7 +136,7 @@ class _Inference:
     """
 
     def __init__(self, *, by_position: bool) -> None:
-        self.definitions: list[str] = []  # of typed dicts, the innermost first
+        self.definitions: list[str] = []  # source of `TypedDict`s, the innermost first
         self._by_position = by_position
         self._titles: set[str] = set()
 
@@ -196,14 +196,15 @@ class _Inference:
         listed = ", ".join(f"{key!r}: {one.text}" for key, one in fields.items())
         option = "" if is_total else ", total=False"
         self.definitions.append(f"{title} = TypedDict({title!r}, {{{listed}}}{option})")
-        make = cast("Callable[..., object]", TypedDict)  # which is called at run time
+        # Type checkers do not allow `TypedDict` with fields that are known only at run time.
+        make = cast("Callable[..., object]", TypedDict)
         types = {key: one.type for key, one in fields.items()}
         return _Annotation(make(title, types, total=is_total), title)
 
 
 def _class_to_declare(value: object) -> type:
     kind = real_class(type(value))
-    if issubclass(kind, Enum) or hasattr(kind, "_fields"):  # or a named tuple
+    if issubclass(kind, Enum) or hasattr(kind, "_fields"):  # `_fields` marks a named tuple
         return kind
     return next((base for base in _BASES if issubclass(kind, base)), kind)
 

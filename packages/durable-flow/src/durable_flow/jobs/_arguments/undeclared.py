@@ -16,7 +16,7 @@ from durable_core.engines.values import (
 from durable_flow.runtime._interface.values import stored_keys
 
 _CONTAINERS = (dict, list, tuple, set, frozenset)
-_MOST_TYPES = 200  # a generic alias can expand without end
+_MOST_TYPES = 200  # stop after this many, since a generic alias can expand without end
 
 
 def is_open(annotation: object, seen: list[object]) -> bool:
@@ -27,7 +27,7 @@ def is_open(annotation: object, seen: list[object]) -> bool:
     try:
         members = members_of(annotation)
         return len(seen) > _MOST_TYPES or any(_is_open_member(one, seen) for one in members)
-    except Exception:  # an annotation that cannot be evaluated, which its reader reports
+    except Exception:  # an annotation cannot be evaluated, which the parser will report
         return True
 
 
@@ -52,12 +52,12 @@ def _keeps_other_keys(kind: type) -> bool:
 
 def describe_undeclared(declared: object, given: object, read: object) -> str | None:
     """Describes the first part that the job would get as plain JSON, if there is one."""
-    with suppress(Exception):  # of a class's own `__eq__`, or of a back reference
+    with suppress(Exception):  # a custom `__eq__` may raise, and a cyclic value may recurse
         if given == read:
             return None
     comparison = Comparison(declared)
     for path, part, read_part in _converted(given, read, Path(None, "the value")):
-        # a `UUID` for a declared `str` arrives as the job wants it
+        # A conversion to a declared type, as of a `UUID` to `str`, is what the job asks for.
         if type(read_part) is dict or _is_free_form(comparison.annotations_at(path)):
             return (
                 f"{path} is of type {type(part).__name__}, and the job would get it as plain JSON: "

@@ -13,7 +13,7 @@ from durable_flow.runtime._interface.values import stored_keys
 
 _JSON = JsonCodec()
 _JSON_TYPES = (str, int, float, bool, list, dict, type(None))
-_DEEPEST = 200  # the codec refuses what is deeper, or contains itself
+_DEEPEST = 200  # levels; the codec refuses a value that is deeper, or contains itself
 
 
 def as_stored(value: object) -> object:
@@ -22,11 +22,11 @@ def as_stored(value: object) -> object:
 
 
 def own_copy(arguments: dict[str, object]) -> dict[str, object]:
-    """Returns arguments that a function may change."""
+    """Returns a copy of the arguments that a function may change."""
     if SCALARS.issuperset(map(type, arguments.values())):
         return dict(arguments)
     if is_plain(arguments):
-        return cast("dict[str, object]", copy_of(arguments))  # a dict stays one
+        return cast("dict[str, object]", copy_of(arguments))  # a dict remains a dict
     return copy.deepcopy(arguments)
 
 
@@ -83,7 +83,8 @@ def lost_keys(given: object, read: object, place: str) -> Iterator[str]:
     kind = type(read)
     is_plain_dataclass = dataclasses.is_dataclass(kind) and not hasattr(kind, "__pydantic_fields__")
     if is_plain_dataclass and issubclass(type(given), dict):
-        names: Iterable[str] = getattr(kind, "__dataclass_fields__", ())  # with each `InitVar`
+        # Unlike `dataclasses.fields`, this includes each `InitVar`.
+        names: Iterable[str] = getattr(kind, "__dataclass_fields__", ())
         fields = {name: getattr(read, name, None) for name in names}
         keys = cast("Iterable[object]", given)
         yield from (f"{place}[{key!r}]" for key in keys if key not in fields)
@@ -109,9 +110,12 @@ def _parts_of(given: object, read: object) -> Iterator[tuple[str, object, object
 
 
 def _is_changed(given: object, read: object) -> bool:
-    """Text that an annotation turns into a date is not changed, but parsed."""
+    """Returns whether a value comes back as an unequal one of another type.
+
+    JSON values do not count: text that an annotation turns into a date is only parsed.
+    """
     kind = type(given)
-    if kind in (set, frozenset):  # its items may have changed
+    if kind in (set, frozenset):  # a set's items may have changed their type
         return given != read
     is_json = kind is tuple or issubclass(kind, _JSON_TYPES)
     return not is_json and kind is not type(read) and given != read

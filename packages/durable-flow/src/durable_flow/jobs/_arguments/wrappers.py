@@ -47,14 +47,15 @@ class Outside:
         leading = wrapper.count_leading() if self.passes_positional else 0
         if wrapper.may_take_positional():
             self.passes_positional = False
-        # Before `*args`, the caller's arguments only shift, and are stored so.
+        # Drop the parameters that the wrapper fills by position. With `*args` none is dropped: the
+        # caller's arguments only shift, and are stored as the caller has passed them.
         positional = sum(kind in _BY_POSITION for kind in kinds)
         if Parameter.VAR_POSITIONAL not in kinds and leading <= positional:
             del self.parameters[:leading]
         self.optional.update(wrapper.supplied())
         if Parameter.VAR_KEYWORD not in kinds:
             for name in sorted(set(wrapper.taken()) - {one.name for one in self.parameters}):
-                with suppress(ValueError):  # it is no name of a parameter
+                with suppress(ValueError):  # the keyword is not a valid parameter name
                     self.parameters.append(Parameter(name, Parameter.KEYWORD_ONLY))
                     self.optional.add(name)
 
@@ -72,7 +73,8 @@ def _wrappers_of(layer: object) -> Iterator[_Wrapper]:
     while hasattr(layer, "__wrapped__") and not isinstance(layer, MethodType):
         if hasattr(layer, "__signature__"):
             return
-        # Not `isinstance`: a proxy, as `wrapt` makes, passes that with the code of what it wraps.
+        # Not `isinstance`: a proxy, such as `wrapt` makes, claims to be a function, and shows the
+        # code of the function that it wraps.
         if type(layer) is FunctionType and (definition := _definition_of(layer.__code__)):
             yield _Wrapper(layer, definition)
         layer = getattr(layer, "__wrapped__", None)
@@ -80,7 +82,7 @@ def _wrappers_of(layer: object) -> Iterator[_Wrapper]:
 
 @lru_cache(maxsize=256)
 def _definition_of(code: CodeType) -> _Definition | None:
-    """Returns `None` for a lambda, and for a function without source."""
+    """Parses the `def` of a function. Returns `None` for a lambda, or if it has no source."""
     lines = linecache.getlines(code.co_filename)[code.co_firstlineno - 1 :]
     with suppress(SyntaxError, tokenize.TokenError):
         source = "".join(inspect.getblock(lines))
@@ -101,7 +103,7 @@ class _Wrapper:
         for name, cell in zip(
             function.__code__.co_freevars, function.__closure__ or (), strict=True
         ):
-            with suppress(ValueError):  # the variable has no value yet
+            with suppress(ValueError):  # a variable of the closure has no value yet
                 self._closure[name] = cell.cell_contents
         wrapped = vars(function)["__wrapped__"]
         self._calls = [
@@ -117,19 +119,22 @@ class _Wrapper:
         )
 
     def count_leading(self) -> int:
-        """Returns how many arguments each call of the function has before the wrapper's own."""
-        if self._is_handed_on:  # so it has calls that cannot be seen here
+        """Returns how many positional arguments the wrapper always puts before the caller's."""
+        if self._is_handed_on:  # other code gets the function, and may call it differently
             return 0
         return min((self._count_before_own(call) or 0 for call in self._calls), default=0)
 
     def may_take_positional(self) -> bool:
-        """Returns whether a call of the function may lack one of the wrapper's own arguments."""
+        """Returns whether the wrapper may keep a positional argument, and not pass it on."""
         if not self._calls:
             return bool(self._own.posonlyargs or self._own.args)
         return any(self._count_before_own(call) is None for call in self._calls)
 
     def _count_before_own(self, call: ast.Call) -> int | None:
-        """Returns `None` unless the call ends with the wrapper's own positional arguments."""
+        """Counts the arguments of a call that precede the wrapper's own positional ones.
+
+        Returns `None` unless the call ends with those.
+        """
         own = [one.arg for one in (*self._own.posonlyargs, *self._own.args)]
         if (rest := self._own.vararg) is not None:
             if self._assigns(rest.arg):
@@ -196,17 +201,17 @@ class _Wrapper:
         return self._closure.get(node.id) if isinstance(node, ast.Name) else None
 
     def _names_in(self, node: ast.expr) -> Iterator[str]:
-        """Yields a text or the keys of a dict, also the names that a loop goes through."""
+        """Yields the keywords in an expression: a string, a dict's keys, or a loop's values."""
         value = self._value_of(node)
         if type(value) is str:
             yield value
         elif type(value) in (dict, list, tuple):
-            names = cast("Mapping[object, object]", value)  # each of them yields its names
+            names = cast("Mapping[object, object]", value)  # only iterated, so a list will do
             yield from (name for name in names if type(name) is str)
         elif isinstance(node, ast.Dict):
             for key, part in zip(node.keys, node.values, strict=True):
                 yield from self._names_in(part if key is None else key)
-        elif isinstance(node, ast.BinOp):  # `defaults | kwargs`
+        elif isinstance(node, ast.BinOp):  # as in `defaults | kwargs`
             yield from self._names_in(node.left)
             yield from self._names_in(node.right)
         elif isinstance(node, ast.Name):

@@ -1,7 +1,8 @@
-"""What a job stores to wait for the key that has enqueued it.
+"""What a job stores to wait until the entity key that has enqueued it has handled its messages.
 
 The id of such a job usually names the key, as in `pay/invoice/7/<digest>`. Otherwise the note of
-its start does, or with a `waiting_key` the message of the call.
+its start does, or with a `waiting_key` the message of the call. The code calls the workflow of a
+key its *line*.
 
 While the job waits, its last marker is a `Round`. Before its function runs again, it adds a marker
 with `None`, so that an attempt after a crash or a failure does not inherit the rounds.
@@ -17,31 +18,34 @@ from durable_flow.runtime._interface.later_runs import calls_in, has_waiting_key
 from durable_flow.runtime.history import History
 from durable_flow.runtime.history.messages import message_in
 
-_AWAITED = "life:awaited:"  # followed by a number
+_AWAITED = "life:awaited:"  # the prefix of a job's numbered `Round` markers
 _ID_WITH_LINE = re.compile(r"[^/]+/([^/]+/[^/]+)/[0-9a-f]{20}")
 
 
 class Round(TypedDict):
-    """A job's wait until a key has handled all that was there at one moment."""
+    """A job's wait until an entity's key has handled what had arrived or was due at `moment`."""
 
-    number: int  # from 1, in each attempt
+    number: int  # counts the rounds of one attempt, from 1
     line: str
     moment: str
-    count: int  # this and the next two are as in `Unhandled`
+    count: int  # `count`, `newest` and `entry` are those of `Unhandled`
     newest: str
     entry: str | None
-    is_before_function: NotRequired[bool]  # as with `count_lost`
+    is_before_function: NotRequired[bool]  # the function has not begun, as with `count_lost`
     is_logged: NotRequired[bool]
 
 
 def line_in_id(job: str) -> str | None:
-    """Returns the line that the id of a job names, if `then` has chosen that id."""
+    """Returns the id of the entity's key that a job's id contains, if `then` has chosen that id."""
     found = _ID_WITH_LINE.fullmatch(job)
     return None if found is None else found[1]
 
 
 def enqueuing_lines(job: str, records: History) -> set[str]:
-    """Returns the lines that have enqueued a job. Only a `waiting_key` can have several."""
+    """Returns the ids of the entity keys that have enqueued a job with `then`.
+
+    Only a job with a `waiting_key` can have several.
+    """
     notes = [records[keys.STARTED]] if keys.STARTED in records else []
     if has_waiting_key(job):
         notes += [message_in(records[call]) for call in calls_in(records)]
@@ -52,13 +56,13 @@ def enqueuing_lines(job: str, records: History) -> set[str]:
 def _line_in_note(note: object) -> str | None:
     if not isinstance(note, dict):
         return None
-    return cast("dict[str, str]", note).get(ENQUEUED_BY)  # as `Request.write` has written it
+    return cast("dict[str, str]", note).get(ENQUEUED_BY)  # written by `Request.write`
 
 
 def open_round(records: History) -> Round | None:
-    """Returns the round in which a job waits, or has waited since its function last ran."""
+    """Returns the job's latest wait for an entity's key, unless its function has run since."""
     count = count_numbered(records, _AWAITED)
-    # as `CatchUp` has written it
+    # `CatchUp` has written this record.
     return cast("Round | None", records[f"{_AWAITED}{count}"]) if count else None
 
 
@@ -69,5 +73,5 @@ def has_waited_in_function(records: History) -> bool:
 
 
 def next_round_key(records: History) -> str:
-    """Returns the key of the marker that begins or ends a round."""
+    """Returns the record key for the next marker, which begins or ends a wait for an entity."""
     return f"{_AWAITED}{count_numbered(records, _AWAITED) + 1}"

@@ -11,23 +11,23 @@ from durable_flow.runtime.history import History
 from durable_flow.runtime.history.messages import message_in
 
 POSITIONAL = "positional"
-"""In the note of a start: the arguments that came by position. A fork keeps it."""
+"""In a start note: the names of the arguments that came by position. A fork keeps them."""
 ENQUEUED_BY: Final = "enqueued_by"
-"""There, or in a `WaitingCall`: the line of the entity's key that has enqueued the job."""
+"""In a start note or a `WaitingCall`: the id of the entity's key that has enqueued the job."""
 DELAY = "delay"
-"""The sleep in which a job with a `waiting_key` waits for its delay."""
+"""The name of the sleep in which a job with a `waiting_key` waits for its delay."""
 WOKEN = "woken"
-"""The reading of the clock before that sleep."""
+"""The name of the `run.now` from which that job computes the rest of its delay."""
 HANDLER_STEP = "on_failure"
-"""The step of a handler that calls the application's function."""
+"""The name of the step that calls the application's `on_failure` function."""
 RESUME = "resume"
-"""Followed by a number: a handler's attempt to resume a job with a `waiting_key`."""
+"""The name, before a number, of a failure handler's step that resumes a `waiting_key` job."""
 POLL = "poll"
-"""Followed by a number: the sleep after such an attempt."""
+"""The name, before a number, of the sleep between two `RESUME` steps."""
 
 
 class Details(TypedDict):
-    """The details that the handler keeps from the job's records."""
+    """What the failure handler needs of the job's records: its input and its last attempt."""
 
     input: object
     attempt: int
@@ -44,9 +44,9 @@ def read_report(workflow: str, given: object) -> Report | None:
 
 
 class WaitingCall(TypedDict):
-    """What a call with a `waiting_key` tells the run that it may begin, besides the arguments."""
+    """The message of a `delay` with a `waiting_key`: what a run needs besides the arguments."""
 
-    positional: list[str] | None  # `None` from SQL
+    positional: list[str] | None  # `None` for a job that was enqueued from SQL
     begins: str | None
     enqueued_by: NotRequired[str]
 
@@ -54,11 +54,11 @@ class WaitingCall(TypedDict):
 def first_call(records: History) -> WaitingCall:
     """Returns the message of the call that has begun the run of a job with a `waiting_key`."""
     first = calls_in(records)[0]
-    return cast("WaitingCall", message_in(records[first]))  # as `enqueue_or_join` has written it
+    return cast("WaitingCall", message_in(records[first]))  # written by `enqueue_or_join`
 
 
 def resumes_job(call: str) -> bool:
-    """Returns whether a call of a handler only serves to resume its job."""
+    """Returns whether a step or a sleep of a failure handler only serves to resume its job."""
     return re.fullmatch(rf"({RESUME}|{POLL}) \d+", call) is not None
 
 
@@ -69,4 +69,4 @@ def positional_in(records: History) -> list[str] | None:
     note = records[keys.STARTED]
     if not isinstance(note, dict):
         return None
-    return cast("dict[str, list[str]]", note).get(POSITIONAL)  # as `delay` has written it
+    return cast("dict[str, list[str]]", note).get(POSITIONAL)  # written by `delay`

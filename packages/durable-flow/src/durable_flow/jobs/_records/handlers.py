@@ -1,4 +1,4 @@
-"""The id and the input of a *handler*: the workflow that runs after one of a job's `bad_ends`."""
+"""The id and the input of a *handler*: the workflow that runs when a job fails or is cancelled."""
 
 from collections.abc import Mapping
 from typing import NotRequired, TypedDict, cast
@@ -11,7 +11,7 @@ from durable_core.engines.values import is_dict
 from durable_flow.runtime.history.bad_ends import BadEnd, bad_end_key, count_bad_ends
 
 HANDLER_SUFFIX = ":on_failure"
-"""Ends the name of a handler's workflow."""
+"""The suffix that turns a job's name into that of its failure handler's workflow."""
 _DIGEST_LENGTH = 32
 
 
@@ -23,23 +23,26 @@ class HandledError(TypedDict):
 
 
 class HandlerInput[Details](TypedDict):
-    """How a job has ended."""
+    """The input of a failure handler, which says how the job has ended."""
 
     workflow: str
     reason: str
     cancelled: bool
     error: NotRequired[HandledError | None]  # a stored input may lack it
-    details: Details  # what the job's function keeps of its records
-    carried: NotRequired[object]  # the details of the exception
+    details: Details  # what `failure_details` has taken from the job's records
+    carried: NotRequired[object]  # the data that the exception carries
 
 
 def handler_id(workflow: str, token: int) -> str:
-    """Returns an id that no other end has, also after the workflow was deleted and started anew."""
+    """Returns the id of a job's failure handler.
+
+    The fencing token makes it unique, also after the job was deleted and started anew.
+    """
     name, _, key = workflow.partition("/")
     handler = f"{name}{HANDLER_SUFFIX}/{key}/{token}"
     if len(handler.encode()) <= keys.MAX_BYTES:
         return handler
-    import hashlib  # costs more than the rest of the client, and few programs need it
+    import hashlib  # slower to import than the rest of the client, and rarely needed
 
     digest = hashlib.sha256(handler.encode()).hexdigest()[:_DIGEST_LENGTH]
     return handler.encode()[: keys.MAX_BYTES - _DIGEST_LENGTH].decode(errors="ignore") + digest
@@ -53,13 +56,13 @@ def job_name(name: str) -> str:
 def handler_input[Details](
     workflow: str, records: History, end: BadEnd, details: Details
 ) -> HandlerInput[Details]:
-    """Returns the input for the handler of a job's last bad end."""
+    """Returns the input for the handler of a job's last failure or cancellation."""
     record = records[bad_end_key(count_bad_ends(records))]
     given: HandlerInput[Details] = {
         "workflow": workflow,
         "reason": end.reason,
         "cancelled": end.cancelled,
-        "error": cast("Mapping[str, HandledError]", record).get("error"),  # as the worker noted it
+        "error": cast("Mapping[str, HandledError]", record).get("error"),  # written by `JobLink`
         "details": details,
     }
     carried = details_of(as_noted(records, Failed(end.reason)))
@@ -86,7 +89,7 @@ def handled_job(workflow: str, given: object) -> str:
 
 
 def handlers_in(records: Mapping[str, object]) -> tuple[str, ...]:
-    """Returns the id of the handler of each failure or cancellation of a job, the first first."""
+    """Returns the id of the handler of each failure or cancellation of a job, oldest first."""
     found: list[str] = []
     for number in range(1, count_bad_ends(records) + 1):
         match records[bad_end_key(number)]:

@@ -25,7 +25,7 @@ def new_key() -> str:
 
 
 def generated_cursor(moment: datetime) -> str:
-    """Returns the cursor of a moment among the results of `new_key`."""
+    """Returns a text that sorts between the generated keys from before and after a moment."""
     return str(uuid.UUID(int=_time_bits(micros_at(moment) * 1_000)))
 
 

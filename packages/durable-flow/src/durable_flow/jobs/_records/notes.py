@@ -6,8 +6,8 @@ A fork copies none of these records.
 from durable_core import keys
 
 TRIED = f"{keys.LIFE}tried"
-"""The job has lost a worker or has failed, so its function may have begun without a record."""
+"""Marks a job that has failed or lost a worker, so its function may have begun without a record."""
 AT_CLOSED_LIMIT = f"{keys.LIFE}closed limit"
-"""The job has met a limit of 0, so a failure in the catalog does not show that it has begun."""
+"""Marks a job that has met a limit of 0: its listed failure does not show that it has begun."""
 CANCELLED_JOB = f"{keys.LIFE}cancelled job"
-"""The workflow is a job, and ends as cancelled. The value is its queue, or `None` if unknown."""
+"""Marks a workflow as a job that was cancelled. The value is its queue, or `None` if unknown."""

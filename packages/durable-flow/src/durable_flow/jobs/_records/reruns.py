@@ -1,6 +1,7 @@
 """What a job that runs again keeps of its cancelled runs.
 
-A restart removes all records. So the message that causes it has them, one dict for each run.
+A restart removes all records. So the message that restarts the job carries them, in one dict for
+each run.
 """
 
 from collections.abc import Iterable, Mapping
@@ -18,7 +19,7 @@ _RUNS = "cancelled runs"
 
 
 def rerun_message(records: Mapping[str, object]) -> dict[str, object]:
-    """Returns the message that restarts a cancelled job. The engine passes over it."""
+    """Returns the message that restarts a cancelled job. The engine does not deliver it."""
     signals = signals_in(records)
     left_out = {keys.INPUT, *(one.entry for one in signals if cancelled_runs([one]))}
     left_out |= {checkpoint_key(JOB_STEP, n) for n in range(1, checkpoint_count(records, JOB_STEP))}

@@ -17,7 +17,9 @@ from durable_flow.runtime.history import History
 from durable_flow.runtime.history.reasons import JOB_STEP
 lazy from durable_flow.runtime._interface.histories import Inspection
 
-_PERIOD = "life:snoozing:"  # followed by the round of attempts and a number
+# The prefix of a marker of a first snooze. The number of attempts before the last revival follows
+# it, and then a counter.
+_PERIOD = "life:snoozing:"
 
 
 def _prefix_of_round(records: History) -> str:
@@ -28,18 +30,18 @@ def _prefix_of_round(records: History) -> str:
 
 
 def first_period_key(earlier_attempts: int) -> str:
-    """Returns the key of the first marker in the round that follows so many `again:` records."""
+    """Returns the key of the first snooze marker after a revival, given the attempts before it."""
     return f"{_PERIOD}{earlier_attempts}:1"
 
 
 def next_period_key(records: History) -> str:
-    """Returns the key of the marker that begins or ends a period."""
+    """Returns the key for the next marker, which begins or ends a period of snoozing."""
     prefix = _prefix_of_round(records)
     return f"{prefix}{count_numbered(records, prefix) + 1}"
 
 
 def snoozing_since(records: History) -> datetime | None:
-    """Returns when the current period began, or `None` if the job has not snoozed."""
+    """Returns the time of the first snooze since the job began or was revived, if there is one."""
     prefix = _prefix_of_round(records)
     count = count_numbered(records, prefix)
     since = records[f"{prefix}{count}"] if count else None
@@ -63,5 +65,5 @@ def last_snooze_due(one: Listed) -> datetime | None:
 
 
 def end_request_key(due: datetime) -> str:
-    """Returns the key of the request that ends one snooze, and no later one."""
+    """Returns the record key of a request to end the snooze that is due at `due`, and no other."""
     return END_SNOOZE + due.astimezone(UTC).isoformat()

@@ -20,7 +20,8 @@ WAITING_KEY_IS_FREE = "its waiting key is free, so enqueue it again"
 
 _OF_DELAY = (keys.CLOCK + WOKEN, keys.SLEEP + DELAY)
 _OF_WAITING = (DECLARED, keys.LIFE, keys.INBOX, keys.PARENT)
-_OF_ATTEMPTS = (keys.ATTEMPT, keys.CHECKPOINT, TRIED)  # among the markers under `life:`
+# Unlike the other markers under `life:`, these show that an attempt was made.
+_OF_ATTEMPTS = (keys.ATTEMPT, keys.CHECKPOINT, TRIED)
 
 
 def is_withdrawn(records: History) -> bool:

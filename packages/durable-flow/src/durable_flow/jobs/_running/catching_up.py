@@ -38,36 +38,46 @@ lazy from durable_flow.entities._records.unhandled import (
 _ROUNDS, _MOST_ROUNDS = 2, 3
 _QUICK_ROUND = timedelta(seconds=2)
 _SHORTEST_PAUSE, _LONGEST_PAUSE = timedelta(milliseconds=50), timedelta(minutes=1)
-_PER_MESSAGE = timedelta(milliseconds=10)  # or many jobs' looks would slow their key down
-_SHORTEST_BESIDE_STEP = timedelta(seconds=1)  # another worker's heartbeats come in steps
+# The pause grows by this for each waiting message, or the polls of many jobs would slow their key
+# down.
+_PER_MESSAGE = timedelta(milliseconds=10)
+# The shortest pause while a request's step runs. Polling faster would show nothing new, since its
+# run time is known only from its worker's heartbeats.
+_SHORTEST_BESIDE_STEP = timedelta(seconds=1)
 _LONG_WAIT = timedelta(minutes=5)
 
 
 class KeyIsBehind(BaseException):
-    """Ends an attempt. With `except Exception`, a job would take a `Snooze` for a failure."""
+    """Ends an attempt whose entity has unhandled messages, so that the job begins again later.
+
+    Unlike `Snooze`, it is not an `Exception`, which the job might catch and take for a failure.
+    """
 
 
 class CatchUp:
-    """Makes a job wait for its key, in one pass. It keeps no records, which refer to its policy.
+    """Makes a job wait for the entity key that has enqueued it, in one pass.
+
+    It keeps no reference to the records, because they refer to the policy that holds this object.
 
     Attributes:
-        awaited: The round that keeps the job from going on, if any.
+        awaited: The wait that keeps the job from going on, if any.
     """
 
-    _began: datetime  # the current attempt
+    _began: datetime  # when the current attempt began
 
     def __init__(self, job: str, *, counts_lost: bool) -> None:
         self.awaited: Round | None = None
         self._job = job
         self._counts_lost = counts_lost
-        self._unchecked: set[str] = set()  # the job's lines that this attempt has yet to wait for
-        self._last: Round | None = None  # the round that has led to this attempt
-        self._suspect: Suspect | None = None  # as of the last look at the key
+        # The ids of the enqueuing keys that this attempt has yet to check.
+        self._unchecked: set[str] = set()
+        self._last: Round | None = None  # the wait that preceded this attempt
+        self._suspect: Suspect | None = None  # a request that may be waiting for this job
 
-    # Before the function
+    # Before the job's function runs
 
     async def resume(self, notes: Notes) -> None:
-        """Looks at the keys before the job takes the slot of a limit, which a wait would waste."""
+        """Checks the entity keys before the job takes a limit's slot, which a wait would waste."""
         if (store := _store_of(notes)) is None:
             return
         last = open_round(notes)
@@ -77,7 +87,7 @@ class CatchUp:
             await self._look(notes)
 
     async def begin_attempt(self, notes: Notes) -> None:
-        """Looks at the keys just before the function would begin."""
+        """Checks the entity keys just before the job's function would begin."""
         await self._look(notes)
         if self.awaited is not None:
             return
@@ -103,7 +113,10 @@ class CatchUp:
         return self.awaited is not None
 
     async def _lasts(self, store: Durable[Never], last: Round) -> bool:
-        """Reads only a few records while a message waits, however long the backlog is."""
+        """Returns whether the job has to go on with the wait `last`.
+
+        This reads only a few records while a message waits, however long the backlog is.
+        """
         line, entry = last["line"], last["entry"]
         if entry is None or await has_had_its_turn(store, line, entry):
             history = await store.checkpointer.history(line)
@@ -111,12 +124,12 @@ class CatchUp:
                 return False
         return await self._can_wait(store, line, datetime.fromisoformat(last["newest"]))
 
-    # In the function, which may run in another thread
+    # While the job's function runs, perhaps in another thread
 
     async def current_records(
         self, store: Durable[Never], line: str, loaded: Mapping[str, object]
     ) -> Mapping[str, object]:
-        """Is `records_for_state` in this job."""
+        """Returns the records for a key's `state`, or raises `KeyIsBehind` if the job must wait."""
         attempt = attempting.get()
         if attempt is None or attempt.has_ended or attempt.workflow != self._job:
             return loaded
@@ -137,7 +150,7 @@ class CatchUp:
     async def _check(
         self, store: Durable[Never], line: str, loaded: Mapping[str, object]
     ) -> Mapping[str, object]:
-        """Sets `awaited` if the job has to wait for a line. Returns its latest records."""
+        """Sets `awaited` if the job has to wait for a key. Returns the key's latest records."""
         number, moment = self._next_round()
         if may_have_unhandled(loaded, moment):
             history = await store.checkpointer.history(line)
@@ -159,7 +172,10 @@ class CatchUp:
         return loaded
 
     def _next_round(self) -> tuple[int, datetime]:
-        """Returns the number and the moment of a round. Clauses: [RUN-ENTITY-STATE-BUSY]"""
+        """Returns the number of the next wait, and the time up to which it covers messages.
+
+        Clauses: [RUN-ENTITY-STATE-BUSY]
+        """
         if self._last is None:
             return 1, self._began
         number, moment = self._last["number"], datetime.fromisoformat(self._last["moment"])
@@ -181,10 +197,10 @@ class CatchUp:
             )
             self._suspect = None
 
-    # After either
+    # Snoozing until the key has caught up
 
     async def snooze(self, notes: Notes) -> Wait | None:
-        """Records the round, if the job has to wait, and returns the wait until its next look."""
+        """If the job has to wait for a key, records that, and returns a snooze until next time."""
         if (awaited := self.awaited) is None:
             return None
         waited = notes.claim.now() - datetime.fromisoformat(awaited["moment"])
@@ -199,7 +215,8 @@ class CatchUp:
             awaited["is_logged"] = True
         if awaited != open_round(notes):
             await notes.note(next_round_key(notes), awaited)
-        await free_until_next_call(notes.claim)  # a request may need the same limit
+        # Free the job's slots, since a request of the key may need the same limit.
+        await free_until_next_call(notes.claim)
         return snooze_until(notes.claim.now() + self._pause(awaited, waited))
 
     def _pause(self, awaited: Round, waited: timedelta) -> timedelta:
@@ -211,17 +228,17 @@ class CatchUp:
 
 
 def _store_of(notes: Notes) -> Durable[Never] | None:
-    """Returns `None` for a pass that no worker runs, as in `replay`."""
-    return cast("Durable[Never] | None", notes.claim.store)  # no transaction is used
+    """Returns the worker's store, or `None` for a pass that no worker runs, as in `replay`."""
+    return cast("Durable[Never] | None", notes.claim.store)  # the transaction type is irrelevant
 
 
 current_catch_up: ContextVar[CatchUp | None] = ContextVar("durable_catch_up", default=None)
-"""That of the job whose pass this is."""
+"""The `CatchUp` of the job that is running."""
 
 
 async def records_for_state(
     store: Durable[Never], line: str, loaded: Mapping[str, object]
 ) -> Mapping[str, object]:
-    """Returns the records of a line from which `state` may answer. Raises: `KeyIsBehind`."""
+    """Returns the records of a key from which `state` may answer. Raises: `KeyIsBehind`."""
     catch_up = current_catch_up.get()
     return loaded if catch_up is None else await catch_up.current_records(store, line, loaded)

@@ -23,14 +23,14 @@ from durable_flow.runtime.history.waiters import awaited_by
 lazy from durable_flow.entities._records.forms import has_code_with_steps
 
 _SHORT_RUN, _LONG_RUN = timedelta(seconds=15), timedelta(minutes=5)
-_MOST_LOOKS = 20  # workflows: a request may have thousands of children
+_MOST_LOOKS = 20  # the most workflows to check, since a request may have thousands of children
 
 running_requests: set[str] = set()
 """The requests whose functions run in this process, and so need no heartbeat to count as alive."""
 
 
 class Suspect(NamedTuple):
-    """An open request that counts as waiting for the job, if it goes on for the time `left`."""
+    """An open request that may be waiting for the job. After `left`, it is assumed to be."""
 
     request: str
     left: timedelta
@@ -39,7 +39,7 @@ class Suspect(NamedTuple):
 async def find_suspect(
     store: Durable[Never], job: str, line: str, newest: datetime
 ) -> Suspect | None:
-    """Returns the open request of a line, if that may be waiting for the job.
+    """Returns the open request of an entity's key, if that may be waiting for the job.
 
     `newest` is the time of the last message or timer that the job waits for.
     """
@@ -48,7 +48,7 @@ async def find_suspect(
         return None
     run_times: list[timedelta] = []
     workflows = [request]
-    for workflow in workflows:  # which grows
+    for workflow in workflows:  # the loop appends to this list
         if workflow == job:
             return Suspect(request, timedelta(0))
         if (listed := await client.status(catalog, workflow)) is None:
@@ -61,7 +61,7 @@ async def find_suspect(
             awaited = [one for one in await _awaited_by(store, listed) if one not in workflows]
             workflows += awaited[: _MOST_LOOKS - len(workflows)]
     if not run_times or not has_code_with_steps(await store.checkpointer.load(request)):
-        return None  # a request without steps that runs for long only hangs
+        return None  # a request without steps cannot wait for a job, however long it runs
     patience = _SHORT_RUN if await _is_before(catalog, newest, job) else _LONG_RUN
     return Suspect(request, max(patience - max(run_times), timedelta(0)))
 
@@ -73,12 +73,17 @@ async def _open_request(catalog: Catalog, line: str) -> str | None:
 
 
 async def _known_run_time(store: Durable[Never], listed: Listed) -> timedelta:
-    """The workflow of a dead worker is `running` too, so this counts up to the last heartbeat."""
+    """Returns how long a workflow is known to have been running.
+
+    The workflow of a dead worker is `running` too, so this counts only up to the last heartbeat.
+    """
     if listed.moved is None or listed.held_until is None:
         return timedelta(0)
     until = await store.scheduler.now()
     if listed.workflow not in running_requests:
-        until = min(until, listed.held_until - store.scheduler.lease)  # its lease may be longer
+        # This estimates the last heartbeat. It can lie in the future if that worker's lease is
+        # longer.
+        until = min(until, listed.held_until - store.scheduler.lease)
     return until - listed.moved
 
 

@@ -17,12 +17,13 @@ class JoiningCalls:
     was_cancelled: bool
 
     async def end(self, notes: Notes) -> None:
-        """Records the last call so far as the last to join, unless that is done."""
+        """Records which `delay` calls this run serves: all so far. Later ones get the next run."""
         if JOINED_READ in notes:
             return
         await notes.refresh()
         is_just_cancelled = not self.was_cancelled and last_cancelled(notes) is not None
         if is_just_cancelled and notes.claim.shutdown is not None:
-            # The function must not begin, nor later calls join. The next pass raises `Cancelled`.
+            # The job was cancelled during this pass, so its function must not begin, and no later
+            # call may join it. Stop this pass: the next one raises `Cancelled`.
             await notes.claim.shutdown.stop()
         await notes.note(JOINED_READ, calls_in(notes)[-1])

@@ -27,11 +27,11 @@ def parse_within(given: object, what: str) -> timedelta:
 
 
 def raise_if_interrupted(workflow: str, error: BaseException) -> None:
-    """Raises an exception meant for the worker or the pass, and no failure of the function."""
+    """Re-raises an exception that stops the step or the pass, and is not the function's failure."""
     is_stopped = isinstance(error, asyncio.CancelledError) and _is_step_cancelled()
     ends_pass = isinstance(error, Interruption) and getattr(error, "workflow", None) == workflow
     if is_stopped or ends_pass or isinstance(error, KeyboardInterrupt):
-        raise error  # no new one: its traceback says where a function hung at its timeout
+        raise error  # The original traceback shows where a function hung at its timeout.
 
 
 def _is_step_cancelled() -> bool:

@@ -32,7 +32,7 @@ _RETRY = Retry()
 def details_in(records: History) -> Details:
     """Returns the input and the last attempt of a job that is ending."""
     details = Details(input=None, attempt=1)
-    with suppress(NotParsed):  # a record that cannot be decoded may be why it fails
+    with suppress(NotParsed):  # an undecodable record may be the reason why the job fails
         details["input"] = records[keys.INPUT]
         details["attempt"] = Inspection(records).call(STEP).attempt_number
     return details
@@ -81,8 +81,11 @@ class OnFailure:
             lambda: self.bind(workflow, failed, details["input"]),
             _ignore_result,
         )
-        if not self._job.runs_own_code:  # whose place is the step's thread
-            step.bind()  # so that other code may get the workflow, before any step context
+        # The application's constructors may block, so they run only in the step's thread.
+        if not self._job.runs_own_code:
+            # If the arguments do not fit, fail before any step context is entered, so that a worker
+            # with other code may take the workflow.
+            step.bind()
         function = step.step_function(is_async=is_async(self.function))
         ended = workflow, details["attempt"]
         jobs_step.set(JobsStep(run.workflow, HANDLER_STEP, attempts, ended))

@@ -36,7 +36,7 @@ class JobPolicy(FlowPolicy):
     """The policy of a job's only step.
 
     Attributes:
-        joining: Of a job with a `waiting_key`.
+        joining: For a job with a `waiting_key`, decides which calls share this run.
     """
 
     label = "the job"
@@ -46,8 +46,8 @@ class JobPolicy(FlowPolicy):
         self.joining: JoiningCalls | None = None
         self._retry = retry
         self._catch_up = catch_up
-        self._has_run = False  # in this pass
-        self._delay: timedelta | None = None  # that the last attempt has asked for
+        self._has_run = False  # whether this pass has made an attempt
+        self._delay: timedelta | None = None  # the snooze that the last attempt has asked for
 
     async def before_attempt(self, notes: Notes, /) -> bool:
         if self.joining is not None:
@@ -76,7 +76,8 @@ class JobPolicy(FlowPolicy):
             return await self._catch_up.snooze(notes)
         if snoozing_since(notes) is None:
             await notes.note(next_period_key(notes), notes.claim.now().isoformat())
-        # Counted from after all writes, or on a slow store the job would never leave its worker.
+        # Count the delay from after all writes, or on a slow store it would be over already, and
+        # the job would never leave its worker.
         return snooze_until(notes.claim.now() + self._delay)
 
     async def failure_for(self, notes: Notes, raised: BaseException, /) -> BaseException:

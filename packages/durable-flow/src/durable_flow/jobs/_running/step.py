@@ -35,7 +35,7 @@ from durable_flow.workflows._inspection import layers_of
 
 STEP = JOB_STEP
 VALUE = "value"
-_LARGEST_EXACT = 2**53  # in any reader of JSON
+_LARGEST_EXACT = 2**53  # every JSON reader keeps integers below this exact
 
 type Record = dict[str, object]
 
@@ -66,16 +66,16 @@ def record_of(
     try:
         with comparing_with(value):
             record = parsed(workflow, STEP, parse, _stored(parse, value))
-        if record[VALUE] is not None:  # which most jobs return, and every store takes
+        if record[VALUE] is not None:  # Most jobs return `None`, which needs no check.
             check_whole(workflow, STEP, _declared_result(parse), value, record[VALUE])
-            check(cast("Record", as_declared(parse, record)))  # a dict stays one
+            check(cast("Record", as_declared(parse, record)))  # a dict remains a dict
     except (NotEncodable, NotParsed) as refused:
         reason = refused.reason
-    except Exception as error:  # of the value's own code, such as a property or an iterator
+    except Exception as error:  # the value's own code has raised, such as a property
         reason = f"reading it raised {path_of(type(error))}"
     else:
         if free_form:
-            with suppress(Exception):  # of a class's own `__eq__`
+            with suppress(Exception):  # a custom `__eq__` may raise
                 warn_of_result(workflow, value, record[VALUE])
         return record
     log.warning("%s has finished, but its return value is not stored: %s", workflow, reason)
@@ -84,17 +84,17 @@ def record_of(
 
 @lru_cache(maxsize=1024)
 def _declared_result(parse: FieldsParser) -> object:
-    return annotation_of(cast("type", parse), VALUE)  # a `TypedDict`
+    return annotation_of(cast("type", parse), VALUE)  # the parser is a `TypedDict`
 
 
 def _stored(parse: FieldsParser, value: object) -> object:
     if value is None:
         return {VALUE: None}
-    record = cast("Record", as_declared(parse, {VALUE: value}))  # a dict stays one
+    record = cast("Record", as_declared(parse, {VALUE: value}))  # a dict remains a dict
     try:
         return as_stored(record)
     except NotEncodable:
-        as_stored(record[VALUE])  # for an error whose path begins at the value
+        as_stored(record[VALUE])  # raise again, with a path that starts at the value
         raise
 
 
@@ -147,7 +147,8 @@ class JobStep:
 
     def step_function(self, *, is_async: bool) -> Callable[[], object]:
         """Returns a step function of the job's kind: the engine runs the kinds differently."""
-        function = cast("object", self._function)  # the base class has no `__call__`
+        # `TransactionalStep` has no `__call__`, so type checkers would rule out the check below.
+        function = cast("object", self._function)
         if isinstance(function, TransactionalStep):
             return _InTransaction(function, self)
         return self._call_async if is_async else self._call
@@ -159,7 +160,7 @@ class JobStep:
         except BaseException as error:
             self._give_up_if_final(error)
             raise
-        if inspect.isawaitable(value):  # the engine awaits it
+        if inspect.isawaitable(value):  # the engine awaits what a plain step function returns
             return self.complete(lambda: value)
         return self._record(value)
 
@@ -181,12 +182,13 @@ class JobStep:
         return self._record(value)
 
     def _give_up_if_final(self, error: BaseException) -> None:
-        """Ends the job for an error that `retry=` ignores, and that the worker would retry."""
+        """Raises `GiveUp` for an error that `retry=` ignores, or the worker would retry the job."""
         if not must_give_up_for(error) or isinstance(error, GeneratorExit):
             return
         if any(isinstance(one, KeyIsBehind) for one in leaves(error)):
             return
-        if self._is_binding and isinstance(error, NotParsed):  # a deploy may repair that
+        # A deploy may make the arguments fit, so let the worker retry.
+        if self._is_binding and isinstance(error, NotParsed):
             return
         raise_if_interrupted(self._workflow, error)
         raise giving_up_for(error) from error
@@ -203,7 +205,7 @@ class _InTransaction(TransactionalStep):
         self._step = step
 
     def __call__(self) -> None:
-        self.refuse_call_in_workflow()  # the engine calls `attempt`
+        self.refuse_call_in_workflow()  # the engine calls `attempt` instead
 
     async def attempt(
         self, recorder: Recorder, args: Sequence[object], kwargs: Mapping[str, object], /

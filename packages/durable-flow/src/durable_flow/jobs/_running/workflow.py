@@ -70,11 +70,11 @@ from durable_flow.workflows._other_input import accepted_among, differences_of, 
 lazy from durable_flow.runs import Call
 lazy from durable_flow.runtime.execution import check_storable
 
-if TYPE_CHECKING:  # a dataclass would perform a lazy import, to read its annotations
+if TYPE_CHECKING:  # not a `lazy import`, which a dataclass would trigger by its annotations
     from durable_flow.schedule._plan import Plan
 
 
-# in the text of an annotation, where `datetime.date` has only the module's name
+# Finds a datetime type in the text of an annotation, but not the module name in `datetime.date`.
 _DATETIME = re.compile(r"\b(datetime|AwareDatetime)\b(?!\.)")
 
 
@@ -108,7 +108,7 @@ class _Input:
 
     Attributes:
         build: Returns the arguments for one attempt.
-        for_limit: At least the arguments that the `limit` function takes, and may change.
+        for_limit: At least the arguments that the `limit` function takes. It may modify them.
     """
 
     build: Callable[[], Arguments]
@@ -126,7 +126,8 @@ def merged(defaults: StartOptions, given: StartOptions) -> StartOptions:
     if given.get("queue") is None:
         options["queue"] = defaults.get("queue")
     tags, more_tags = defaults.get("tags"), given.get("tags")
-    if tags and isinstance(cast("object", more_tags), Mapping | None):  # or the start refuses them
+    # Tags of a wrong type are left for the start to refuse.
+    if tags and isinstance(cast("object", more_tags), Mapping | None):
         options["tags"] = {**tags, **(more_tags or {})}
     return options
 
@@ -142,7 +143,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
         super().__init__(self._run_job, name)
         warn_if_beartype_replaces(function)
         self.function = function
-        self.job: Callable[..., object] = function  # until its `Job` is made
+        self.job: Callable[..., object] = function  # `Job.__init__` replaces this with the job
         self.settings = settings
         self.host = host
         self.signature: Signature = Signature(name, function, free_form=settings.free_form)
@@ -162,7 +163,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
 
     @property
     def _declared_queue(self) -> str | None:
-        """For `run.child`. A job that names no queue runs in that of its parent."""
+        """The queue for `run.child`. A job that names no queue runs in that of its parent."""
         return as_queue(self.settings.start.get("queue"))
 
     @property
@@ -173,7 +174,8 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
     @property
     def returns(self) -> Callable[[object], T]:
         """The parser of the job's result."""
-        return cast("Callable[[object], T]", self.signature.result_type)  # as `job` is typed
+        # The overloads of `@job` tie `T` to the function's return annotation.
+        return cast("Callable[[object], T]", self.signature.result_type)
 
     @cached_property
     def is_async_job(self) -> bool:
@@ -186,14 +188,15 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
         return parser_of_fields({VALUE: self.signature.result_type, RESULT_NOT_STORED: str})
 
     def _allows_head_start(self) -> bool:
-        """A worker asks this, to run a new job without a pass. [RUN-HEAD-START]
+        """Returns whether a worker may begin a new job without a full pass. [RUN-HEAD-START]
 
         A limit, a marker of `count_lost` and a transaction need a pass. And a pass that follows
         would call the constructors of an async job's arguments a second time.
         """
         if self.settings.limit is not None or self.settings.retry.count_lost:
             return False
-        if isinstance(cast("object", self.function), TransactionalStep):  # which has no `__call__`
+        # The cast is for type checkers: `TransactionalStep` has no `__call__`.
+        if isinstance(cast("object", self.function), TransactionalStep):
             return False
         return not (self.is_async_job and self.signature.runs_own_code)
 
@@ -213,7 +216,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
             raise
         limit = await hold_for_job(run, self.limits_for(given.for_limit))
         records = history_of(run)
-        if given.is_due_time:  # a schedule calls it without arguments
+        if given.is_due_time:  # a schedule without `input` calls the job without arguments
             positional: list[str] | None = []
         else:
             positional = positional_in(records) if waiting is None else waiting.positional
@@ -249,7 +252,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
         return record_of(workflow, value, self.record_type, check, free_form=is_free)
 
     async def _read_input(self, run: Run[Never]) -> _Input:
-        """Reads the arguments, but leaves their constructors to the thread of a plain job."""
+        """Reads the job's input. For a `def` job, constructors run later, in the job's thread."""
         workflow, signature = run.workflow, self.signature
         records = history_of(run)
         if (scalars := signature.scalars_in(records)) is not None:
@@ -263,17 +266,19 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
                 self._refuse_unnamed(run)
                 raise
             arguments = given if isinstance(given, dict) else {}
-            # Before the defaults are added, which may be sentinels or impossible to copy.
+            # Copy before the defaults are added, which may be sentinels or impossible to copy.
             for_limit = own_copy(arguments) if self._limit_parameters else arguments
             if not signature.is_complete(arguments):
                 for_limit = signature.bind(workflow, for_limit).arguments
             return _Input(partial(own_copy, arguments), for_limit, isinstance(given, datetime))
         await run.input(_ignore)
         if signature.free_form and is_free_form(stored):
-            # so that other code may get the job, before its attempt
+            # If the arguments do not fit, fail before the attempt, so that a worker with other code
+            # may take the job.
             signature.bind(workflow, signature.read(workflow, stored))
         elif self._limit_parameters:
-            signature.bind(workflow, stored)  # so that the function does not miss an argument
+            # Raise now if an argument is missing that the limit function may need.
+            signature.bind(workflow, stored)
         for_limit = signature.read_some(workflow, stored, self._limit_parameters)
         is_to_judge = is_input_to_judge(records)
 
@@ -294,7 +299,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
             raise NotParsed(run.workflow, keys.INPUT, "its arguments", reason) from None
 
     def _refuse_unnamed(self, run: Run[Never]) -> None:
-        """Asks for an object, where the parser would name each member of `_stored_input`."""
+        """Raises a clearer error than the parser's if the stored input is not a JSON object."""
         records = history_of(run)
         stored = records[keys.INPUT] if keys.INPUT in records else None
         if stored is None or isinstance(stored, dict):
@@ -313,7 +318,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
             return None
         stored = records[keys.INPUT]
         is_built = (is_in_thread or is_free_form(stored)) and isinstance(stored, dict)
-        return cast("Arguments", stored) if is_built else None  # as in JSON
+        return cast("Arguments", stored) if is_built else None  # JSON keys are strings
 
     def _with_defaults(self, workflow: str, given: _Input) -> Arguments:
         return self.signature.bind(workflow, given.build()).arguments
@@ -326,19 +331,23 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
         return self.arguments_in(workflow, stored)
 
     def _compared_input(self, workflow: str, stored: object) -> Mapping[str, object]:
-        """A parameter that a deploy has added gets its default on both sides."""
+        """Returns the arguments to compare with those of a repeated call.
+
+        A parameter that a deploy has added gets its default on both sides.
+        """
         arguments = self.arguments_in(workflow, stored)
         for name, parameter in self.signature.parameters.items():
-            if parameter.kind is parameter.VAR_KEYWORD:  # arguments, and no dict of the caller's
+            # Dicts are not compared, but `**kwargs` must be, so turn it into a list.
+            if parameter.kind is parameter.VAR_KEYWORD:
                 arguments[name] = sorted(cast("Arguments", arguments[name]).items())
         return {f"the argument {name!r}": value for name, value in arguments.items()}
 
     def refuse_other_calls(
         self, calls: Sequence[tuple[str, object]], recorded: Sequence[Recorded]
     ) -> None:
-        """Raises `OtherInput` unless each call is new, or repeats the one that its key has.
+        """Raises `OtherInput` unless each call is new, or has the arguments stored for its key.
 
-        It logs the other arguments that it accepts.
+        Differences that do not count, such as in a dict, are only logged.
         """
         differences = differences_of(self._compared_input, calls, recorded, as_stored)
         for workflow in accepted_among(calls, recorded, differences):
@@ -373,13 +382,15 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
     def failure_handler(
         self, store: Durable[Never], key: str, /
     ) -> Callable[[Run[Never]], Awaitable[None]] | None:
-        """For the worker: returns the workflow function that runs after a bad end, if any."""
+        """Returns the workflow function that a worker runs after a failure or a cancellation."""
         if self.on_failure is None and not key.startswith(WAITING_PREFIX):
             return None
 
         async def handle_failure(run: Run[Never]) -> None:
-            await run.input(object)  # which drops the time zones of the job's arguments
-            report = cast("Report", history_of(run)[keys.INPUT])  # as the worker has written it
+            # This result would lack the time zones of the job's arguments, so the record is used
+            # instead.
+            await run.input(object)
+            report = cast("Report", history_of(run)[keys.INPUT])  # written by the worker
             if key.startswith(WAITING_PREFIX) and not report["cancelled"]:
                 with without_step_contexts():
                     await resume_after_failure(run, store, report["workflow"])
@@ -409,12 +420,13 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
         return self.signature.names_taken_by(signature_of(limit).parameters.values(), owner)
 
     def _check_at_startup(self, store: object) -> None:
-        """Is called when a worker starts, which is also the time to check the annotations."""
+        """Warns of unusable annotations, and of limits that the store cannot hold, at startup."""
         for problem in self.signature.unusable_annotations():
             log.warning("%s. A call with that argument will be refused", problem)
         # What a limit function returns is known only at a call.
         limits = limits_in(self.settings.limit) or []
-        if any(limit.at_once is not None for limit in limits[:-1]):  # see `hold_for_job`
+        # `hold_for_job` holds the slots of all limits but the last, which not every store can do.
+        if any(limit.at_once is not None for limit in limits[:-1]):
             warn_if_store_cannot_hold(store, f"job {self.workflow_name!r} has several limits")
 
     def limits_for(self, arguments: Mapping[str, object]) -> list[Limit]:
@@ -428,7 +440,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
         return returned_limits(f"job {self.workflow_name}", limit)
 
     def check_limits(self, arguments: Mapping[str, object]) -> None:
-        """Raises what the limit function does, except for a limit of 0, at which the job waits."""
+        """Calls the limit function to raise its errors. A limit of 0 is none: the job waits."""
         try:
             self.limits_for(arguments)
         except ValueError as error:
@@ -437,7 +449,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
 
     def check_input(self, workflow: str, value: Mapping[str, object] | None, /) -> object:
         """Refuses an input that is not a dict of the arguments, and returns the stored form."""
-        is_due_time = isinstance(cast("object", value), datetime)  # of a schedule
+        is_due_time = isinstance(cast("object", value), datetime)  # a schedule passes its due time
         if self.signature.free_form and value is not None and not is_due_time:
             if not isinstance(cast("object", value), Mapping):
                 raise Misconfigured(
@@ -456,7 +468,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
         return to_store
 
     def refuse_unfilled_due(self, given: Collection[str], /) -> None:
-        """Refuses a schedule that gives these arguments, if the job seems to expect a due time."""
+        """Refuses a schedule if the job has a `due: datetime` parameter that `given` lacks."""
         due = self.signature.parameters.get("due")
         if due is not None and "due" not in given and _DATETIME.search(str(due.annotation)):
             raise Misconfigured(
@@ -465,7 +477,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
             )
 
     def _refuse_unlisted_start(self) -> None:
-        """Keeps a start from passing a test that asserts what is enqueued."""
+        """Refuses a start inside `eager(run=...)`, whose list of calls would silently miss it."""
         runs = current_runs() and self.host.eager_runs()
         if runs is not None and runs.selected is not None:
             raise Misconfigured(
@@ -478,7 +490,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
         self, store: Client, key: Key, value: object = None, /, **options: Unpack[StartOptions]
     ) -> Recorded:
         """As `Workflow.start`, with the job's options as the defaults."""
-        arguments = cast("Arguments", value)  # which `check_input` finds out
+        arguments = cast("Arguments", value)  # `check_input` checks the type
         return await super().start(store, key, arguments, **self.start_options(options))
 
     async def start_many[K: Key](
@@ -494,12 +506,12 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
         return await super().start_many(store, inputs, **self.start_options(options))
 
     def _check_store(self, store: object, call: str) -> None:
-        """Is the first check of `start` and `start_next`, which may cancel a run."""
+        """Checks a `start` or a `start_next` early, before `start_next` may cancel a run."""
         super()._check_store(store, call)
         self._refuse_unlisted_start()
 
     async def calls(self, store: Store, key: Key, /) -> list[Call]:
-        """Is `Workflow.calls`, with the function's return value as the result of the step."""
+        """As `Workflow.calls`, with the function's return value as the result of the step."""
         return [
             replace(call, result=cast("Mapping[str, object]", call.result).get(VALUE))
             if call.name == STEP and call.status == "succeeded"

@@ -1,6 +1,6 @@
 """The worker's half of `waiting_key=`: begins the next run for a later call.
 
-`durable_flow.jobs._waiting_key` has the other half, and the clauses.
+`durable_flow.jobs._waiting_key` has the caller's half, and the clauses.
 """
 
 from itertools import takewhile
@@ -27,10 +27,10 @@ from durable_flow.runtime.history.waiters import end_record
 
 
 async def join_equal_calls(records: TurnNotes) -> None:
-    """Lets calls share a run of a `waiting_key` that has failed before the function was called.
+    """Lets equal `delay` calls share a run that has failed before its function was called.
 
-    The sharing calls have the run's arguments, and the run's last pass has seen them. Each would
-    fail the same way after all retries, and hold up a corrected call. [RUN-JOB-WAITING-KEY-FAILED]
+    These calls have the run's arguments, and the run's last pass has seen them. Each would fail the
+    same way after all retries, and hold up a corrected call. [RUN-JOB-WAITING-KEY-FAILED]
     """
     loaded = records.loaded
     if JOINED_READ in records or last_cancelled(loaded) is not None:
@@ -64,7 +64,7 @@ async def follow_run(
         if following is None:
             return Finish.cancelled(reason)
         ended = Failed(reason, cancelled=True)
-    assert following is not None  # or every later call is dropped
+    assert following is not None  # without a next run, all later calls were dropped
     return await turn.restart(following, ended, _keep_end(ended, max([joined, *dropped])))
 
 

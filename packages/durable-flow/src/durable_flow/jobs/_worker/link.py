@@ -91,25 +91,30 @@ class JobLink(Feature):
         self._records = records
         self._delivery = turn.lease.turn.delivery
         self._started: Start | None = None
-        self._is_handled = False  # whether the store has had the bad end of this turn before
+        self._is_handled = False  # whether an earlier turn has stored this failure already
         self._has_waiting_key = has_waiting_key(turn.workflow) and start_note(records).by_message
 
     @property
     def has_reported(self) -> bool:
-        """Whether the records have an end that the store may still lack."""
+        """Whether the records show a failure or a cancellation that the store may still lack."""
         return open_bad_end(self._records) is not None
 
     async def admit(self) -> Fail | None:
-        """Returns the failure again if a worker died before storing it, or a call waits."""
+        """Fails a job again, without running it, if its recorded failure still stands.
+
+        That is so if a worker died before storing the failure, or a later `delay` has revived it.
+        """
         records, delivery = self._records, self._delivery
         end = open_bad_end(records)
         if end is None or end.cancelled:
             return None
-        if keys.CANCEL in records:  # it does not run again, so its failure stays the last bad end
+        # A cancelled job does not run again, so its failure needs no second handler.
+        if keys.CANCEL in records:
             self._is_handled = not delivery.lapses
             return None
         may_be_unstored = bool(delivery.lapses) and not self._turn.is_revived
-        # A call revives a job for its own run, and not for the one that has failed.
+        # A `delay` with a `waiting_key` revives the job to get a new run, not to repeat the failed
+        # one.
         if may_be_unstored or (self._has_waiting_key and waiting_calls(records)):
             self._is_handled = not may_be_unstored
             return Fail(end.reason, None, error=GiveUp(end.reason))
@@ -123,10 +128,11 @@ class JobLink(Feature):
         return None
 
     async def prepare(self, decision: Decision) -> Decision:
-        """Prepares the revival of a job that fails, and only then reports the decision.
+        """Resets the attempts of a job that fails permanently, and only then reports the decision.
 
-        After a crash from then on, a job with `count_lost` fails without a pass, and would need two
-        revivals.
+        In the other order, a job with `count_lost` would fail without a pass after a crash in
+        between, and would need two revivals.
+
         Test: `test_one_revival_suffices_after_a_crash_at_any_write`.
         """
         turn = self._turn
@@ -141,17 +147,18 @@ class JobLink(Feature):
         return decision
 
     async def report(self, decision: Decision) -> None:
-        """Starts the handler if the decision is a bad end. Safe to repeat."""
+        """Starts the handler if the job fails permanently or is cancelled. Safe to repeat."""
         records = self._records
         is_urgent = await self._is_cancelled_next(decision)
-        may_be_inherited = self._has_waiting_key and keys.CANCEL in records  # by the key's next run
+        # Reset the priority of a cancelled run, or the `waiting_key`'s next run would inherit it.
+        may_be_inherited = self._has_waiting_key and keys.CANCEL in records
         if (is_urgent or may_be_inherited) and offers(self._store, Prioritizer):
             ahead = start_note(records).ahead
             if is_urgent:
                 is_at_deadline = isinstance(decision, Pause) and decision.due == records.deadline
                 due = records.deadline if is_at_deadline else None
                 ahead = await self._ahead(due, is_cancelled=True)
-            with suppress(SchemaMismatch):  # as in `_start_handler`
+            with suppress(SchemaMismatch):  # a store that is not migrated has no priorities
                 await self._store.prioritize(records.workflow, ahead)
         failed = _bad_end_in(decision)
         has_handler = self._is_handled or self._started is not None
@@ -168,24 +175,27 @@ class JobLink(Feature):
             self._started = await self._start_handler(end)
 
     async def _is_cancelled_next(self, decision: Decision) -> bool:
-        """Returns whether the turn ends with a cancellation or a deadline for the next turn."""
+        """Returns whether the job's next turn will only end it, for a cancellation or deadline."""
         records = self._records
         if not isinstance(decision, Pause | HandBack):
             return False
-        if isinstance(decision, HandBack) or decision.reason is None:  # no backoff
+        # The job is not waiting for a retry.
+        if isinstance(decision, HandBack) or decision.reason is None:
             return keys.CANCEL in records
         if decision.due == records.deadline:
-            return not self._has_waiting_key  # it may succeed, and leave the next run its priority
-        # the attempt may have failed before the pass has heard of the cancellation
+            # A run of a `waiting_key` may succeed, and the next run would inherit its priority.
+            return not self._has_waiting_key
+        # Read again: the attempt may have failed before the pass saw the cancellation.
         newer = await records.checkpointer.load(records.workflow, skip=len(records.loaded))
         return keys.CANCEL in newer
 
     async def _ahead(self, due: datetime | None = None, *, is_cancelled: bool) -> timedelta:
-        """Returns the priority that gives the job's place to a wakeup at `due`, or else now.
+        """Returns the priority that gives a wakeup at `due` (or now) the job's queue position.
 
-        That is the place of this turn. A cancellation takes several turns, whose deliveries do not
-        show that they were moved forward, so there it is the place of the start. A lease is added,
-        because the wakeup is written later, and the backlog may begin just after the job.
+        That is the position of this turn. A cancellation takes several turns, whose deliveries do
+        not show that they were moved forward, so it uses the position of the job's start. A lease
+        duration is added, because the wakeup is written later, and the backlog may begin just after
+        the job.
         """
         place = self._delivery.due
         if is_cancelled and offers(self._store, Catalog):
@@ -223,10 +233,10 @@ class JobLink(Feature):
         """
         if accepted is None or (start := self._started) is None:
             return
-        with suppress(Exception):  # the delay ends by itself
+        with suppress(Exception):  # after an error, the handler just starts when its delay is over
             try:
                 await self._make_due(start, asked=True)
-            except Misconfigured:  # a store that keeps no waits
+            except Misconfigured:  # the store does not support `asked=True`
                 await self._make_due(start)
 
     async def replace_end(self, end: Finish | Fail) -> Finish | Fail | None:
@@ -251,13 +261,13 @@ class JobLink(Feature):
     async def narrow_to_failed_run(
         self, parts: list[Mapping[str, object]]
     ) -> list[Mapping[str, object]]:
-        """Returns the records of a failed job, or none if a call has come meanwhile.
+        """Returns the records in which to find a failed job's waiters, or none after a new call.
 
-        `follow_run` then tells the waiters of this run from the waiters of the next.
+        After a new call, `follow_run` tells the waiters of this run from those of the next.
         """
         if not self._has_waiting_key:
             return parts
-        with suppress(Exception):  # a waiter also looks by itself
+        with suppress(Exception):  # a waiter that is not notified also polls
             latest = await self._store.checkpointer.load(self._records.workflow)
             is_same_run = latest.get(keys.LIFE) == self._records.life
             if is_same_run and not waiting_calls(latest):
@@ -265,7 +275,8 @@ class JobLink(Feature):
         return []
 
     async def _make_due(self, start: Start, *, asked: bool = False) -> None:
-        has_priority = prefers(self._store, Starter, to="arrive")  # from its start
+        # If `start_many` has started the handler, it has its priority already.
+        has_priority = prefers(self._store, Starter, to="arrive")
         ahead = timedelta(0) if has_priority else start.ahead
         with copying():
             await self._store.arrive(
@@ -286,5 +297,5 @@ def _describe_error(decision: Decision) -> dict[str, str] | None:
         return None
     if not isinstance(error, StepFailed):
         return {"type": type(error).__name__, "trace": trace_of(error)}
-    raised = error.__cause__  # it is gone if the worker has died since the last attempt
+    raised = error.__cause__  # `None` if the worker has died since the last attempt
     return {"type": error.kind, "trace": "" if raised is None else trace_of(raised)}

@@ -1,6 +1,7 @@
-"""Notes what is needed later to withdraw a job, or to run a cancelled one again.
+"""Records what is needed later to withdraw a job, or to run a cancelled one again.
 
-An undisturbed job gets no such note. `durable_flow.jobs._withdrawing` and `_rerunning` read them.
+A job that simply succeeds gets no such record. `durable_flow.jobs._withdrawing` and `_rerunning`
+read them.
 """
 
 from contextlib import suppress
@@ -22,7 +23,7 @@ from durable_flow.runtime._interface.turns import (
 
 
 class JobNotes(Feature):
-    """The part of a job whose turn does not complete it."""
+    """Writes markers at the end of a turn in which a job has not completed."""
 
     def __init__(self, turn: TurnView, records: TurnNotes) -> None:
         self._turn = turn
@@ -31,7 +32,10 @@ class JobNotes(Feature):
     def adjust_backoff(
         self, again_in: timedelta | None, failures: int, error: BaseException | None
     ) -> timedelta | None:
-        """A cancelled job has no cleanup for which to wait at a limit. [RUN-WORK-CLOSED-LIMIT]"""
+        """Stops a cancelled job from waiting at a limit of 0, since it has no cleanup to run.
+
+        Clauses: [RUN-WORK-CLOSED-LIMIT]
+        """
         return None if CANCEL in self._records and is_of_closed_limit(error) else again_in
 
     async def prepare(self, decision: Decision) -> Decision:
@@ -41,7 +45,9 @@ class JobNotes(Feature):
             if decision.ending == "cancelled" and CANCELLED_JOB not in self._records:
                 await self._records.note(CANCELLED_JOB, self._turn.queue)
         elif isinstance(decision, HandBack):
-            if decision.ending == "lost" and not lapses:  # or the store has counted a loss
+            # With `lapses`, the store has counted a lost worker, which shows that the job has
+            # begun.
+            if decision.ending == "lost" and not lapses:
                 await self._note_tried()
         elif lapses:
             await self._note_tried()
@@ -59,5 +65,6 @@ class JobNotes(Feature):
     async def _mark(self, key: str) -> None:
         records = self._records
         if key not in records:
-            with suppress(Exception, Fenced):  # a marker must not keep the decision from the store
+            # A failed marker must not keep the worker from storing how the turn has ended.
+            with suppress(Exception, Fenced):
                 await records.checkpointer.record(records.claim.holder, key, None)

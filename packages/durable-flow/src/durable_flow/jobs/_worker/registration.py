@@ -16,7 +16,7 @@ from durable_flow.runtime._interface.turns import (
 
 
 def _as_handled(function: object) -> Handled | None:
-    """Returns what has the failure handler of a workflow function, if anything."""
+    """Returns the job's workflow if `function` is a job or its workflow, and otherwise `None`."""
     function = getattr(function, "workflow", function)  # a worker may be given a job
     has_handler = hasattr(type(function), "failure_handler")
     return cast("Handled", function) if has_handler else None  # only jobs have that method
@@ -25,7 +25,7 @@ def _as_handled(function: object) -> Handled | None:
 def _handler_for[E](
     store: Durable[E], workflow: str, find: Callable[[str], object]
 ) -> WorkflowFunction[E] | None:
-    """Returns the function for the id of a handler. `find` returns the job of a name."""
+    """Returns the function for the id of a failure handler. `find` looks up a job by name."""
     name, _, key = workflow.partition("/")
     handled = _as_handled(find(job_name(name)))
     return None if handled is None else handled.failure_handler(store, key)
