@@ -1,8 +1,8 @@
 """Which times of a past period have a run already.
 
-The id of a run has the offset of the schedule's zone, so a time has another id after a change of
-zone. The runs themselves tell which offsets there were. A list in the schedule's state would not
-outlast a deletion, or a round in a worker that does not know the list.
+The id of a run has the UTC offset of the schedule's zone, so a time has another id after a change
+of zone. The existing runs show which offsets there were. A list of them in the schedule's state
+would be lost by a deletion, or by a worker whose version does not know that field.
 """
 
 from collections.abc import Collection, Sequence
@@ -51,9 +51,9 @@ class BackfillCount:
 async def count_runs[E](
     durable: Durable[E], name: str, periods: Sequence[Backlog], *, but: Sequence[Backlog] = ()
 ) -> BackfillCount:
-    """Counts the times of some periods, each once, and those that have a run.
+    """Counts the due times of some periods, each once, and how many have a run.
 
-    It leaves out the times of `but`.
+    It leaves out the times that are in `but`.
     """
     periods = [one for one in periods if one]
     counted: set[datetime] = set()
@@ -76,14 +76,14 @@ async def count_runs[E](
 
 
 async def count_queued[E](durable: Durable[E], name: str, queued: Sequence[Span]) -> BackfillCount:
-    """Counts the runs that only the backfills among some spans would start."""
+    """Counts the queued runs that only a backfill would start."""
     backfills = [one.runs for one in queued if one.is_backfill]
     others = [one.runs for one in queued if not one.is_backfill]
     return await count_runs(durable, name, backfills, but=others)
 
 
 def describe_stop(dropped: BackfillCount) -> str:
-    """Returns the notice that says what the stop of a backfill has done."""
+    """Returns the notice for operators that says which runs `stop_backfill` has dropped."""
     if dropped.first is None or dropped.last is None or not dropped.starts_runs:
         return STOPPED_NOTHING
     number = f"at least {dropped.to_start}" if dropped.is_capped else str(dropped.to_start)
@@ -104,7 +104,10 @@ async def find_offsets[E](durable: Durable[E], name: str, runs: Backlog) -> tupl
 async def has_run_elsewhere[E](
     durable: Durable[E], name: str, due: datetime, offsets: Collection[int]
 ) -> bool:
-    """Returns whether a time has a run whose id has another offset. [RUN-SCHEDULE-ZONE]"""
+    """Returns whether a due time has a run from when the schedule had another UTC offset.
+
+    Clauses: [RUN-SCHEDULE-ZONE]
+    """
     for seconds in offsets:
         workflow = run_id(name, due.astimezone(timezone(timedelta(seconds=seconds))))
         if workflow != run_id(name, due) and await exists(durable, workflow):

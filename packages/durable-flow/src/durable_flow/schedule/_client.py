@@ -11,10 +11,11 @@ from durable_flow.schedule._records import memo_id, schedule_name_of
 
 
 async def has_schedule(checkpointer: Checkpointer, workflow: str) -> bool:
-    """Returns whether a workflow is a run of a schedule, which decides when a retry begins."""
+    """Returns whether a workflow is a run of an existing schedule, which may delay its retry."""
     if (name := schedule_name_of(workflow)) is None:
         return False
-    with suppress(NotParsed):  # a client with another codec must not write to this history
+    # A client with another codec cannot read the schedule, and must not write to its history.
+    with suppress(NotParsed):
         records = await load_at_least(checkpointer, keys.SCHEDULE + name, [keys.INPUT])
         return is_dict(records.get(keys.INPUT))
     return False

@@ -21,7 +21,8 @@ _ALIASES = {
     "@hourly": "0 * * * *",
     "@minutely": "* * * * *",
 }
-# Core's, because freezegun may be the first to load this module, and its datetimes lose their fold.
+# Core builds this datetime: freezegun may be the first to load this module, and its fake datetimes
+# lose their `fold`.
 _EPOCH = microseconds.moment(0)
 _MONTHS = "january february march april may june july august september october november december"
 _WEEKDAYS = "sunday monday tuesday wednesday thursday friday saturday"
@@ -45,7 +46,8 @@ class _Field:
         for value, name in zip(self.values, self.names, strict=False):
             if name.startswith(word):
                 return str(value)
-            if self is _WEEKDAY and word in (f"{name[:3]}l", f"{name}l"):  # the last of a month
+            # A suffix "l", as in "fril", means the last such weekday of a month.
+            if self is _WEEKDAY and word in (f"{name[:3]}l", f"{name}l"):
                 return f"{value}L"
         return word
 
@@ -71,11 +73,12 @@ _FIELDS = (
     _Field(range(1, 13), _MONTHS.split()),
     _WEEKDAY,
 )
-_HOUR, DAY_OF_MONTH, DAY_OF_WEEK = -4, -3, -1  # from the end, because the seconds are optional
+# The positions of fields, counted from the end because the leading seconds are optional.
+_HOUR, DAY_OF_MONTH, DAY_OF_WEEK = -4, -3, -1
 
 
 def normalize(cron: str) -> str:
-    """Returns an expression that cronsim reads, and so does every release.
+    """Returns an expression in the syntax that cronsim reads, which is the form that is stored.
 
     An expression that cronsim reads already is unchanged.
 
@@ -108,7 +111,8 @@ def find_misread_step(expression: str) -> str | None:
                 continue
             values = _values_of(term, position)
             if term == terms[0] and _needs_star(parts, position):
-                if step > size and len(terms) > 1:  # `*/100,1-7 * mon` is the first Monday
+                # This is a known idiom, and no mistake: `*/100,1-7 * mon` is the first Monday.
+                if step > size and len(terms) > 1:
                     continue
                 values[0] = f"*/{size}"
             return f"{term} means the same as {','.join(values)}"
@@ -116,7 +120,10 @@ def find_misread_step(expression: str) -> str | None:
 
 
 def _needs_star(parts: Sequence[str], position: int) -> bool:
-    """Returns whether only this field's `*` makes a day match both day fields, and not either."""
+    """Returns whether this is the only day field that begins with `*`.
+
+    Without that `*`, a day would have to match either day field instead of both.
+    """
     starred = [day for day in (DAY_OF_MONTH, DAY_OF_WEEK) if parts[day].startswith("*")]
     return starred == [position]
 
@@ -177,8 +184,8 @@ def times_after(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
     try:
         if expression.split()[_HOUR].startswith("*"):
             return _strictly_increasing(CronSim(expression, local), after)
-        # cronsim adjusts only some expressions with a fixed hour to a change of the clocks, so it
-        # gets no zone for any of them.
+        # cronsim handles daylight saving for only some expressions with a fixed hour. So it gets a
+        # naive time for all of them, and `_first_shown` applies the zone.
         readings = CronSim(expression, local.replace(tzinfo=None))
     except CronSimError as refused:
         raise ValueError(str(refused)) from refused
@@ -216,7 +223,7 @@ def _clocks_of(zone: str) -> ZoneInfo:
 
 
 def _first_shown(reading: datetime, clocks: ZoneInfo) -> datetime:
-    """Returns when the clocks first show a time or, if the time is skipped, the end of the gap."""
+    """Returns when a zone's clocks first show a naive time, or the end of the gap that skips it."""
     time = reading.replace(tzinfo=clocks, fold=0)
     while time.astimezone(UTC).astimezone(clocks) != time:
         time = time.replace(second=0) + timedelta(minutes=1)
@@ -224,9 +231,10 @@ def _first_shown(reading: datetime, clocks: ZoneInfo) -> datetime:
 
 
 def _strictly_increasing(times: Iterator[datetime], after: datetime) -> Iterator[datetime]:
-    """Leaves out repeats.
+    """Yields each time that is later than `after` and than the one before, with a fixed offset.
 
-    All times in a gap are due at the gap's end, and in a repeated hour some have passed already.
+    Daylight saving causes the others: all skipped times are due at the end of the gap, and in a
+    repeated hour some times have passed already.
     """
     latest = after
     for time in times:

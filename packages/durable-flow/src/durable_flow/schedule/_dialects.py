@@ -14,7 +14,8 @@ from itertools import islice
 from durable_flow.schedule._cron import DAY_OF_MONTH, DAY_OF_WEEK, LONGEST, normalize, times_after
 
 _NAMES = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
-_NUMBER = re.compile(r"(?<![#/\d])\d+", re.ASCII)  # of a weekday, and not of a week or a step
+# Matches the number of a weekday, but not that of a week (`#2`) or of a step (`/2`).
+_NUMBER = re.compile(r"(?<![#/\d])\d+", re.ASCII)
 _WRAPPED = re.compile(r"cron\((.*)\)", re.DOTALL)
 _RATE = re.compile(r"rate\(\s*(\d+)\s+(minute|hour|day)s?\s*\)", re.ASCII)
 _SHOWN_DAYS = 4
@@ -41,7 +42,8 @@ def find_foreign(cron: str, now: datetime) -> str | None:
         return _advise("it is written for AWS or Quartz, where L is Saturday", parts, now)
     if not _may_count_from_one(parts):
         return None
-    # Kubernetes has the `?` too, but neither seconds, nor `L` and `#`, nor a day 7.
+    # Kubernetes also writes `?`, and counts weekdays as cron does. But it has no seconds, no `L` or
+    # `#`, and no day 7, so these show that the expression is from AWS or Quartz.
     if len(parts) == 6 or re.search(r"[l#7]", parts[DAY_OF_WEEK]):
         return _advise("it is written for AWS or Quartz, where 1 is Sunday, not Monday", parts, now)
     return None
@@ -73,7 +75,8 @@ def _fields_of(text: str) -> list[str]:
 def _may_count_from_one(parts: list[str]) -> bool:
     """Returns whether the weekdays have numbers that AWS and Quartz would accept."""
     numbers = [int(number) for number in _NUMBER.findall(parts[DAY_OF_WEEK])]
-    is_every_day = len(parts) == 5 and parts[DAY_OF_WEEK] == "1-7"  # however one counts
+    # "1-7" is every day, whichever weekday is number 1.
+    is_every_day = len(parts) == 5 and parts[DAY_OF_WEEK] == "1-7"
     are_valid = bool(numbers) and all(1 <= number <= len(_NAMES) for number in numbers)
     return parts[DAY_OF_MONTH] == "?" and are_valid and not is_every_day
 
@@ -105,7 +108,8 @@ def _with_names(term: str) -> str:
     if term == "l":  # the last day of the week
         return "sat"
     named = _NUMBER.sub(_name_of, term)
-    named = re.sub(r"^([a-z]+)/", r"\1-sat/", named)  # here the steps would reach Sunday again
+    # End a range with a step at Saturday: an open one would run on to 7, which is Sunday here.
+    named = re.sub(r"^([a-z]+)/", r"\1-sat/", named)
     return re.sub(r"l$", "L", named)
 
 
@@ -116,7 +120,8 @@ def _name_of(number: re.Match[str]) -> str:
 
 def _next_days(cron: str, zone: str, now: datetime) -> str:
     *_, hour, day, month, weekday = normalize(cron).split()
-    daily = f"0 {hour} {day} {month} {weekday}"  # an expression may be due at every second
+    # Fix the minute, so that an expression that is due every second has few times in a day.
+    daily = f"0 {hour} {day} {month} {weekday}"
     due = islice(times_after(daily, zone, now), 25 * _SHOWN_DAYS)
     days = dict.fromkeys(f"{time:%a %Y-%m-%d}" for time in due)
     return ", ".join(islice(days, _SHOWN_DAYS))

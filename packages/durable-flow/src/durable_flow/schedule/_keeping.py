@@ -30,7 +30,9 @@ from durable_flow.schedule._reading import latest_state
 from durable_flow.schedule._state import State
 
 _OVERDUE = timedelta(minutes=1)
-_TRUCE = timedelta(minutes=1)  # before a run: long enough for the other worker's next check
+# How long before a run one of two disagreeing workers stops changing the plan. That is long enough
+# for the other worker's next check.
+_TRUCE = timedelta(minutes=1)
 
 
 @dataclass(slots=True)
@@ -44,7 +46,8 @@ class Wanted:
     options: RunOptions = NO_OPTIONS
     may_move: bool = False
     _last_seen: State | None = field(default=None, init=False)
-    _replaced: Plan | None = field(default=None, init=False)  # that of the previous deploy
+    # The previous deploy's plan, which `apply` has replaced.
+    _replaced: Plan | None = field(default=None, init=False)
     _was_set_back: bool = field(default=False, init=False)
 
     @property
@@ -72,7 +75,7 @@ class Wanted:
         if not await exists(self.store, self.workflow):
             await self._create_again()
         await self._remember()
-        if self._last_seen is None:  # a move that was cut off looks like a cancellation
+        if self._last_seen is None:  # an interrupted move looks like a cancellation
             await complete_move(self.store, self.workflow)
         now = await self.store.scheduler.now()
         if self._last_seen is not None and self._last_seen.plan == self._replaced:
@@ -90,7 +93,8 @@ class Wanted:
     async def _is_neglected(self, state: State, now: datetime) -> bool:
         """Returns whether a run or a message, such as a trigger, has long waited for a worker.
 
-        A schedule that has just moved is still overdue, and the other deploy would take it back.
+        A schedule that has just moved does not count. It is still overdue, so the other deploy
+        would move it back.
         """
         listed = await _listed(self.store, self.workflow)
         limit = now - _OVERDUE
@@ -101,10 +105,11 @@ class Wanted:
         return is_run_overdue or (listed.state == "due" and (listed.due or now) < limit)
 
     async def _update_again(self, other: Plan, now: datetime) -> None:
-        """Two running workers may undo each other's plan, so one of them gives way before a run.
+        """Declares this worker's plan again, after another worker has set it back to `other`.
 
-        Otherwise each plan could be out of force at its time, or in force, and the period would get
-        no run, or two. Both workers compare the plans alike, and so agree on which gives way.
+        Two running workers may keep undoing each other's plan, so one of them stops shortly before
+        a run. Otherwise, neither plan or both could be in force at their times, and the period
+        would get no run, or two. Both workers rank the plans alike, and so agree on which stops.
         """
         gives_way = self._was_set_back and _rank(self.plan) < _rank(other)
         if gives_way and (_is_due_soon(self.plan, now) or _is_due_soon(other, now)):
@@ -114,12 +119,13 @@ class Wanted:
         await self._declare()
 
     async def _declare(self) -> None:
-        with suppress(NotAsked):  # another worker has just deleted it, which `mend` undoes
+        # another worker has just deleted the schedule; `mend` recreates it
+        with suppress(NotAsked):
             await apply_plan(self.store, self.target, self.plan, self.input, options=self.options)
         await self._remember()
 
     async def _remember(self) -> None:
-        """Notes the state to resume from. A cancelled or broken schedule would begin anew."""
+        """Remembers the state from which to recreate the schedule, unless cancelled or invalid."""
         state = await latest_state(self.store, self.workflow)
         if state is None:
             return
@@ -140,12 +146,15 @@ class Wanted:
             await self._declare()
 
     def _is_declared(self, plan: Plan) -> bool:
-        """Returns whether a plan comes from the same place in the code, of whichever deploy."""
+        """Returns whether a plan has the same source as this one: a job, or Django's settings."""
         own = self.plan
         return (plan.is_of_job, plan.is_of_settings) == (own.is_of_job, own.is_of_settings)
 
     async def _is_misplaced(self, state: State) -> bool:
-        """The job or the project has moved to this queue, and the other may have no workers."""
+        """Returns whether the schedule is in another queue than this worker's, and may move here.
+
+        The job or the project has then moved to this queue, and the other may have no workers.
+        """
         if not self.may_move or not self._is_declared(state.plan):
             return False
         listed = await _listed(self.store, self.workflow)
@@ -160,7 +169,7 @@ class Wanted:
 
 @dataclass(slots=True)
 class Unwanted:
-    """A schedule that the worker deletes: that of a job without one, or one that is switched off.
+    """A schedule that the worker deletes: its job has no `cron=`, or it is switched off.
 
     A job keeps a schedule that `schedule` or the settings have made.
     """
@@ -192,7 +201,7 @@ class Unwanted:
             )
 
     async def mend(self) -> None:
-        """Deletes the schedule again. One that was not there at first is a later deploy's."""
+        """Deletes the schedule again, unless it was absent at startup: a later deploy made it."""
         if self._was_there is False:
             return
         state = await latest_state(self.store, self.workflow)
@@ -207,7 +216,10 @@ class Unwanted:
         return await exists(self.store, self.workflow)
 
     async def _delete_unless_stopped(self, state: State | None) -> bool:
-        """A worker of the previous deploy would create a stopped schedule again, and run it."""
+        """Deletes the schedule, unless it is paused or cancelled. Returns false in that case.
+
+        A worker of the previous deploy would create a deleted schedule again, and run it.
+        """
         is_paused = state is not None and state.paused
         if is_paused or await _is_cancelled(self.store, self.workflow):
             return False
@@ -224,7 +236,10 @@ def _rank(plan: Plan) -> tuple[str, timedelta, str]:
 
 
 def _is_due_soon(plan: Plan, now: datetime) -> bool:
-    """A plan with frequent runs does not count, because it would never leave time for an update."""
+    """Returns whether a plan's next run is due within `_TRUCE`.
+
+    A plan with frequent runs does not count, because it would never leave time for an update.
+    """
     first, second = islice(times(plan, now), 2)
     return first - now <= _TRUCE and second - first >= 3 * _TRUCE
 
@@ -234,6 +249,6 @@ async def _listed(store: Durable[Never], workflow: str) -> Listed | None:
 
 
 async def _is_cancelled(store: Durable[Never], workflow: str) -> bool:
-    """A schedule finishes in no other way."""
+    """Returns whether a schedule is cancelled, which is the only way in which it finishes."""
     listed = await _listed(store, workflow)
     return listed is not None and listed.state == "finished"

@@ -17,12 +17,12 @@ from durable_flow.schedule._reading import latest_state
 from durable_flow.schedule._records import memo_id
 from durable_flow.schedule._state import State
 
-_LOCKED_FOR = timedelta(seconds=30)  # at most, if the writer dies
+_LOCKED_FOR = timedelta(seconds=30)  # how long a writer that dies blocks the memo
 _RESTORED = "was cancelled, and so is created again paused: resume it to start its runs"
 
 
 async def read_memo[E](durable: Durable[E], workflow: str) -> State | None:
-    """Returns the memo of the schedule with an id, if there is one."""
+    """Returns the state that was saved when the schedule `workflow` was cancelled, if any."""
     if offers(durable.checkpointer, Streams):
         with suppress(NotParsed):
             entry = await client.last_told(durable, memo_id(workflow), State)
@@ -38,7 +38,7 @@ async def note_cancellation[E](durable: Durable[E], workflow: str) -> None:
     if state is None or not offers(streams, Streams):
         return
     holder = await checkpointer.claim(memo_id(workflow), _LOCKED_FOR, _LOCKED_FOR)
-    if holder is None:  # another caller writes it
+    if holder is None:  # another caller is writing the memo
         return
     try:
         await streams.publish(holder, "memo", [stopped(state).to_store()], keep=1)

@@ -26,7 +26,8 @@ from durable_flow.schedule._plan import Plan, problem_with
 from durable_flow.schedule._reading import state_to_resume, state_with_all_runs
 from durable_flow.schedule._state import Change, State
 
-_MOST_MOVES = 100  # that a message meets: each process of a deploy may make one
+# How many moves one message may run into, since each process of a deploy may make one.
+_MOST_MOVES = 100
 
 
 @runtime_checkable
@@ -48,7 +49,7 @@ class Move:
 
 async def make_move[E](durable: Durable[E], workflow: str, move: Move) -> None:
     """Moves a schedule, unless it has ended as cancelled."""
-    _starter(durable, workflow)  # which refuses before any write
+    _starter(durable, workflow)  # before any write, this refuses a store that cannot move it
     if isinstance(durable, _Transaction):
         await _move_in_transaction(durable, workflow, move)
     else:
@@ -57,7 +58,8 @@ async def make_move[E](durable: Durable[E], workflow: str, move: Move) -> None:
 
 
 async def _move_in_transaction[E](durable: Durable[E], workflow: str, move: Move) -> None:
-    await durable.deliver(workflow, Change().to_store())  # other senders now wait for the commit
+    # This empty message locks the inbox, so that other senders wait for the commit.
+    await durable.deliver(workflow, Change().to_store())
     history = await durable.checkpointer.history(workflow)
     if OUTCOME not in history:
         await durable.delete(workflow)
@@ -73,7 +75,7 @@ async def complete_move[E](durable: Durable[E], workflow: str) -> bool:
         move = parsed(workflow, OUTCOME, Move, history[OUTCOME].value)
     except NotParsed:
         return False
-    if INPUT not in history:  # it was deleted just before the move
+    if INPUT not in history:  # the schedule was deleted just before the move
         await durable.delete(workflow)
     await _start_in_queue(durable, workflow, move, history)
     return True
@@ -94,7 +96,8 @@ async def _start_in_queue[E](
     state = await state_to_resume(durable, workflow, in_queue_of(move.plan, state))
     options: StartOptions = {"queue": move.queue, "ahead": move.ahead}
     start = describe_start(workflow, state.to_store(), options)
-    # The message changes nothing. Its id keeps a slow caller from undoing what has happened since.
+    # Only a message restarts a finished workflow, so send one that changes nothing. Its id keeps a
+    # slow caller of the same move from undoing what has happened since.
     message = Change(paused=state.paused).to_store()
     await _starter(durable, workflow).deliver_or_start(start, message, once=move.id)
 

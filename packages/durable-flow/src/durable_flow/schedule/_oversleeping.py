@@ -19,9 +19,9 @@ def is_oversleeping(plan: Plan, due: datetime, now: datetime) -> bool:
     return next(times(plan, now + _TOLERANCE), due) < due
 
 
-@lru_cache(maxsize=10_000)  # once is enough
+@lru_cache(maxsize=10_000)  # the cache makes it log only once
 def warn_of_oversleeping(name: str, due: datetime) -> None:
-    """Logs the cause and the remedy."""
+    """Warns that a schedule sleeps past its next time, and says how to fix that."""
     log.warning(
         "%s sleeps until %s, past the next time of its plan, because the store's clock was ahead "
         "or is behind. Check the clock. If it is right, pause and resume the schedule: "

@@ -30,13 +30,15 @@ async def place_schedule[E](
 ) -> None:
     """Makes sure that a schedule exists, in the queue that a plan asks for, and wakes it."""
     if plan.options.needs_starter:
-        starter_of(durable, _what_needs_starter(workflow))  # which refuses before any write
-    await complete_move(durable, workflow)  # whose caller has died
+        # Refuse a store without start options before anything is written.
+        starter_of(durable, _what_needs_starter(workflow))
+    await complete_move(durable, workflow)  # in case the process that began a move has died
     stored = await latest_state(durable, workflow)
     if stored is not None and await _has_other_queue(durable, workflow, stored.plan, plan):
         await move_schedule(durable, workflow, plan, ahead)
         return
-    if stored is not None:  # which counts only if another caller deletes it now
+    # The schedule exists, so the state given here is used only if another caller deletes it now.
+    if stored is not None:
         await _create(durable, workflow, in_queue_of(plan, stored), ahead)
         return
     now = await durable.scheduler.now()
@@ -83,7 +85,8 @@ async def move_schedule[E](
     """Moves a schedule to the queue that a plan asks for."""
     queue = _own_queue(plan)
     scheduler = durable.scheduler
-    if queue is None and offers(scheduler, NamedQueue):  # another store may complete the move
+    # Name this store's queue, since a store with another queue may complete the move.
+    if queue is None and offers(scheduler, NamedQueue):
         queue = scheduler.queue
     await make_move(durable, workflow, Move(str(uuid4()), plan, queue, ahead or timedelta(0)))
 
@@ -112,7 +115,8 @@ async def _create[E](
     starter: object = durable  # `prefers` would narrow `durable` itself to a `Starter`
     if prefers(starter, Starter, to="arrive"):
         await starter.start_many([describe_start(workflow, stored, {"ahead": ahead})])
-    await durable.arrive(workflow, INPUT, stored, ahead=ahead)  # it may wait behind a backlog now
+    # Wake the schedule with its priority, since it may be waiting behind a backlog.
+    await durable.arrive(workflow, INPUT, stored, ahead=ahead)
 
 
 def _what_needs_starter(workflow: str) -> str:

@@ -36,7 +36,10 @@ async def latest_state[E](store: Durable[E], workflow: str) -> State | None:
 async def read_schedule[E](
     store: Durable[E], workflow: str
 ) -> tuple[State | None, tuple[tuple[Request, datetime], ...]]:
-    """Returns the `state_with_all_runs` if that is readable, and the unread requests."""
+    """Returns a schedule's state with its unread messages applied, and their requests.
+
+    The state is `None` if it cannot be read.
+    """
     try:
         history = await store.checkpointer.history(workflow)
         stored = _stored_state(workflow, history)
@@ -99,7 +102,7 @@ async def state_to_resume[E](store: Durable[E], workflow: str, former: State) ->
         found = await find_open_run(store, name, now, since=since)
         if found is not None and (last is None or last.workflow != found.workflow):
             last = found
-            # or that run would be due again, and cancel itself
+            # Move past the open run's time, or that run would be due again, and cancel itself.
             settled = max(settled, due_time(name, found.workflow) or settled)
     return replace(former, last=last).due_after(settled)
 
@@ -113,7 +116,7 @@ def _messages(workflow: str, history: Mapping[str, Written]) -> Iterator[tuple[C
     """Yields the unread messages, each with the moment of sending."""
     for key, written in history.items():
         if key.startswith(INBOX):
-            with suppress(NotParsed):  # the schedule ignores it too
+            with suppress(NotParsed):  # the schedule itself ignores an unreadable message too
                 yield parsed(workflow, key, Change, written.value).as_meant(), written.at
 
 

@@ -15,9 +15,9 @@ from durable_flow.runtime.history.signals import signals_in
 SCHEDULED_KEY = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?[+-]\d\d:\d\d")
 """The last part of the id of a schedule's run."""
 ADMITTED = f"{keys.ENDED}durable:admitted/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
-"""Followed by the id of a retry: the schedule lets the retried run begin."""
+"""Prefix of the record by which a schedule lets a retried run begin, before the retry's id."""
 SCHEDULES_TURN = "its turn in the schedule"
-"""The key of a retried run's wait for that record."""
+"""The name of the wait in which a retried run waits for its `ADMITTED` record."""
 
 _MEMO = "durable:memo/"
 
@@ -46,7 +46,7 @@ def due_time(name: str, workflow: str) -> datetime | None:
 
 
 def scheduled_cursor(moment: datetime) -> str:
-    """Returns a text that sorts between the keys before and from a moment, in its time zone."""
+    """Returns a text that sorts after the keys of runs before a moment, and before the others."""
     return f"{moment:%Y-%m-%dT%H:%M:%S}"
 
 
@@ -59,7 +59,7 @@ def offset_in_id(due: datetime) -> str:
 
 
 def admission_key(records: History) -> str | None:
-    """Returns the key of the record that a run needs since its last retry, or `None` without one.
+    """Returns the key of the record that lets a retried run begin, or `None` if not retried.
 
     A run is retried by a request of `revive`, or restarted after it has ended as cancelled.
     """

@@ -23,16 +23,17 @@ async def ask_for_turn[E](durable: Durable[E], schedule: str, retry: Retry) -> b
     state = await latest_state(durable, schedule)
     if state is None or state.plan.overlap == "allow":
         return False
-    if problem_with(state.plan, state.due) is not None:  # then it starts nothing, and admits nobody
+    # A schedule with an invalid plan starts nothing, and would never let the run begin.
+    if problem_with(state.plan, state.due) is not None:
         return False
     if not await is_running(durable, schedule) and not await _has_moved(durable, schedule):
         return False
     if state.with_retry(retry) != state:
-        with suppress(NotAsked):  # it has just ended: the next look tells
+        with suppress(NotAsked):  # the schedule has just ended, as the run's next check will see
             await send_change(durable, schedule, Change(retry=retry))
     return True
 
 
 async def _has_moved[E](durable: Durable[E], schedule: str) -> bool:
-    """Returns whether a schedule has only seemed to be finished."""
+    """Returns whether a schedule only looked finished, because it was moving to another queue."""
     return await complete_move(durable, schedule) and await is_running(durable, schedule)

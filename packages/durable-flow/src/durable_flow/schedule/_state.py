@@ -1,7 +1,7 @@
-"""The input of a schedule's round, and the messages to a schedule.
+"""The state of a schedule, which is the input of each iteration, and the messages to it.
 
-Workers of different releases continue each other's rounds, so a new field has a default. Both are
-written as plain dicts, so that a codec that pickles stores no path of a module.
+Workers of different releases continue each other's iterations, so a new field needs a default. Both
+are written as plain dicts, so that a codec that pickles stores no path of a module.
 """
 
 from dataclasses import dataclass, replace
@@ -14,13 +14,15 @@ from durable_flow._values.pickles import reads_older_pickles
 from durable_flow.schedule._overlap import LastRun, Retry, Span
 from durable_flow.schedule._plan import Plan, problem_with, times
 
-_MOST_RETRIES = 100  # each round writes them all, and further runs ask again later
+# The most retried runs in the queue, since each iteration writes them all. Further runs ask again
+# later.
+_MOST_RETRIES = 100
 
 
 @reads_older_pickles
 @dataclass(frozen=True, slots=True)
 class State:
-    """The input of one round of a schedule.
+    """The state of a schedule, which is the input of each of its iterations.
 
     `due` is the next run, and `notice` the latest notice for operators. `queued` are the runs that
     are due and wait for their turn. `skipped` counts the runs skipped in a row, of which the first
@@ -54,7 +56,7 @@ class State:
         return changed.plan != self.plan and (is_stuck or not self.paused)
 
     def with_retry(self, retry: Retry) -> State:
-        """Returns the state with a retried run in line, unless that is there or there is no room.
+        """Returns the state with a retried run queued, unless it is already, or the queue is full.
 
         There is always room for the last run, because all others wait for that.
         """
@@ -66,9 +68,11 @@ class State:
         return replace(self, retries=(*others, retry)) if has_room else self
 
     def moment_of_change(self, name: str, sent: datetime) -> datetime:
-        """Returns up to which due time the runs precede a message. [RUN-SCHEDULE-CHANGE]
+        """Returns the due time up to which runs still follow the plan from before a message.
 
         That is the moment of sending, unless `jitter=` still holds back a run that is due.
+
+        Clauses: [RUN-SCHEDULE-CHANGE]
         """
         settled = min(sent, self.due - timedelta.resolution)
         return max(settled, sent - self.plan.offset(name))
@@ -78,19 +82,19 @@ class State:
         return replace(self, due=next(times(self.plan, moment)))
 
     def to_store(self) -> object:
-        """Returns the value to write as the input of a round."""
+        """Returns the state as plain values, to write as the schedule's input."""
         return without_metadata(plain(self))
 
 
 def unsealed(stored: object) -> object:
-    """Returns the state in the input of a round.
+    """Returns the state in a schedule's stored input, which may be wrapped.
 
-    A stored input may be *sealed*: `{"state": ..., "due": ..., "paused": ...}`, with metadata that
-    refuses the parser `object`.
+    The wrapped, or *sealed*, form is `{"state": ..., "due": ..., "paused": ...}`, with metadata
+    that refuses the parser `object`.
     """
     if not isinstance(stored, dict):
         return stored
-    fields = cast("dict[str, object]", stored)  # as every stored dict is
+    fields = cast("dict[str, object]", stored)  # stored dicts have string keys
     return fields.get("state", fields)
 
 
@@ -130,5 +134,5 @@ class Change:
         return without_metadata(plain(self))
 
     def as_meant(self) -> Change:
-        """Returns a message that was read, with its plan in `plan`."""
+        """Returns a stored message in today's form, which has a `newer_plan` in `plan`."""
         return self if self.newer_plan is None else Change(self.newer_plan)

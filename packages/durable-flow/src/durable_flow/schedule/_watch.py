@@ -1,4 +1,7 @@
-"""Mends the declared schedules, and warns of those that sleep too long. No pass would say so."""
+"""A worker's background task: restores its declared schedules, and warns of any that oversleep.
+
+A schedule that is deleted or asleep has no pass in which it could notice that itself.
+"""
 
 import asyncio
 import time
@@ -15,7 +18,9 @@ from durable_flow.schedule._listing import describe_schedule, listed_schedules
 from durable_flow.schedule._oversleeping import warn_of_oversleeping
 
 _INTERVAL = 20.0  # seconds between two checks of the declared schedules
-_CHECKS_PER_SURVEY = 180  # a survey reads all schedules, and each customer may have one
+# Survey only once in this many checks, since that reads all schedules, and each customer may have
+# one.
+_CHECKS_PER_SURVEY = 180
 
 
 class ScheduleWatch:
@@ -29,7 +34,7 @@ class ScheduleWatch:
 
     @asynccontextmanager
     async def running(self, *, is_first: bool) -> AsyncGenerator[None]:
-        """Checks in the background. A command's first process begins with a survey."""
+        """Checks in the background during a block. With `is_first`, it begins with a `survey`."""
         task = asyncio.create_task(self._repeat(needs_survey=is_first))
         try:
             yield
@@ -39,7 +44,8 @@ class ScheduleWatch:
 
     async def _repeat(self, *, needs_survey: bool) -> None:
         while True:
-            # By the machine's clock, so that processes that live briefly take their turns too.
+            # Count by the machine's clock, and not from the start, so that short-lived processes
+            # check too.
             number, elapsed = divmod(time.monotonic(), _INTERVAL)
             await sleep(_INTERVAL - elapsed)
             for declaration in self._declared:
@@ -69,5 +75,5 @@ async def survey(store: Durable[Never]) -> None:
 def _surviving_errors() -> Generator[None]:
     try:
         yield
-    except Exception as error:  # the worker reports a store that is unavailable
+    except Exception as error:  # the worker itself reports an unavailable store
         log.debug("the schedules could not be checked: %r", error)

@@ -41,7 +41,7 @@ class Turns[E]:
         self._find = find
 
     async def __call__(self, run: Run[E]) -> Again[object]:
-        """Runs one round."""
+        """Runs one iteration of a schedule."""
         name = run.workflow.removeprefix(keys.SCHEDULE)
         function = self._find(f"{name}/")
         if function is None:
@@ -55,7 +55,7 @@ class Turns[E]:
         return Again(state.to_store())
 
 
-@cache  # once is enough
+@cache  # the cache makes it log only once
 def _say_unknown(schedule: str, name: str) -> None:
     """Logs now, and not at the first run, that this worker cannot run a schedule's target."""
     log.warning(
@@ -76,14 +76,15 @@ class ScheduledRun(Feature):
     async def hold_back(self) -> Pause | None:
         """Returns a pause if the workflow is a retried run whose turn has not come."""
         records = self._records
-        if keys.CANCEL in records:  # a cleanup does not wait
+        if keys.CANCEL in records:  # a cancelled run only cleans up, and need not wait
             return None
         key = admission_key(records)
         if key is None or key in records:
             return None
         ask = partial(ask_for_turn, self._store, self._schedule, RetriedRun(records.workflow, key))
         if not await records.claim.insist(None, ask):
-            await records.note(key, None)  # or a later policy could stop the run halfway
+            # Record that the run is admitted, or a later change of `overlap` could stop it halfway.
+            await records.note(key, None)
             return None
         due = records.claim.now() + _ASK_AGAIN
         return Pause(due, (Wait("time", SCHEDULES_TURN, due),), "sleeping")
@@ -99,13 +100,17 @@ def _backoff_in_outage(
     """
     if not workflow.startswith(keys.SCHEDULE) or not _may_be_outage(error):
         return None
-    given = cast("object", settings.retry)  # an application's own policy needs only `again_in`
+    # An application's own retry policy may have only `again_in`, and no `delay`.
+    given = cast("object", settings.retry)
     policy = given if isinstance(given, Retry) else Retry()
     return min(policy.delay(failures), _LONGEST_IN_OUTAGE)
 
 
 def _may_be_outage(error: BaseException | None) -> bool:
-    """Tells errors apart as RUN-STORE does. A pass whose record was refused has no error."""
+    """Returns whether an error may come from an unavailable store, by the rule of RUN-STORE.
+
+    `None` counts too: a pass whose record was refused has no error.
+    """
     return not isinstance(error, (DurableError, ValueError, TypeError))
 
 
