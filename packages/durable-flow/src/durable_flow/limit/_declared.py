@@ -67,7 +67,10 @@ def _refuse_repeated(owner: str, limits: Sequence[Limit]) -> None:
 
 
 def warn_if_store_cannot_hold(store: object, declared: str) -> None:
-    """Logs that `hold_until_end` is going to fail. The worker's other workflows still run."""
+    """Warns at startup that a declared limit will fail, if the store cannot hold its slots.
+
+    This does not raise, so the worker's other workflows still run.
+    """
     if not offers(store, KeptSlots):
         log.warning(
             "%s, and will fail, because %s cannot hold a limit over several steps: upgrade the "
@@ -84,9 +87,12 @@ async def hold_until_end(run: Run[Never], limits: Sequence[Limit]) -> None:
 
 
 def block_keys(limits: Sequence[Limit]) -> Iterator[str]:
-    """Names each block after its limit, whose position a deploy may change. [RUN-HOLD-CHANGED]"""
+    """Yields the key under which each limit of a `limit=` is held.
+
+    A key has the limit's name, and not its position, which a deploy may change. [RUN-HOLD-CHANGED]
+    """
     names: list[str] = []
     for limit in limits:
-        repeats = names.count(limit.name)  # rates may share a name
+        repeats = names.count(limit.name)  # several rate limits may have the same name
         names.append(limit.name)
         yield f"{DECLARED}{repeats or ''} {limit.name}"

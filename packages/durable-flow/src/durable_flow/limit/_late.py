@@ -1,4 +1,6 @@
-"""Keeps the rates of a step that has its slots, and then waits for a thread, lock or connection.
+"""Keeps a step within its rate limits if it gets its slots, and then has to wait to begin.
+
+Such a step waits for a thread, a lock or a connection.
 
 [RUN-STEP-RATE-LATE] An attempt that begins late counts towards a rate from its beginning, on a
     store with `KeptSlots`. Late means a tenth of the period or a second after it got the slot,
@@ -33,17 +35,19 @@ from durable_flow.limit._slots import give_back, period_of, renumbered
 from durable_flow.runtime.hooks.gate import GatedCall
 lazy from durable_flow.runtime.execution.limits import Claim
 
-_TOLERATED_SHARE = 0.1  # of a rate's period
-_LONGEST_TOLERATED = 1.0  # seconds
-_UNLIMITED = 2**31 - 1  # what every store can count
-_CHECK_EVERY = 1.0  # seconds, whether the attempt has ended
+# An attempt may begin this share of a rate's period after it got its slot, without a new one.
+_TOLERATED_SHARE = 0.1
+_LONGEST_TOLERATED = 1.0  # seconds; the upper bound of that tolerance
+_UNLIMITED = 2**31 - 1  # the largest limit that every store can count
+_CHECK_EVERY = 1.0  # seconds between a waiting thread's checks whether the attempt has ended
 _SHORT_PAUSE = 1.0  # seconds for which a step keeps its connection while it waits for its rate
-_LONGEST_PAUSE = 5.0  # seconds
-_GIVE_UP_AFTER = 3600.0  # seconds
-_BLOCKED_AFTER = 5.0  # seconds without a turn of the event loop
-_LEAST_EXTRA_TIME = 0.1  # seconds, so that the timer of a waiting step does not spin
+_LONGEST_PAUSE = 5.0  # seconds between two requests for a slot, at most
+_GIVE_UP_AFTER = 3600.0  # seconds without a slot, after which the query raises
+_BLOCKED_AFTER = 5.0  # seconds without a response, after which the event loop counts as blocked
+# The least seconds added to a waiting step's timeout, so that its timer does not spin.
+_LEAST_EXTRA_TIME = 0.1
 
-# The grants of this process whose attempts have not begun or wait for a connection, the oldest
+# The rate slots in this process whose attempts have not begun or wait for a connection, the oldest
 # first. The key is the `id` of the checkpointer, and the name of the rate.
 _unused: dict[tuple[int, str], dict[_Grant, None]] = {}
 
@@ -52,7 +56,7 @@ attempt_rates: ContextVar[AttemptRates | None] = ContextVar("durable_attempt_rat
 
 
 class _RateUsedUp(Exception):
-    """Ends an attempt before its function has begun."""
+    """Ends an attempt before its function has begun, because a rate has no slot for it now."""
 
 
 async def attempt_within_rates(
@@ -62,16 +66,20 @@ async def attempt_within_rates(
     rates: Sequence[Slot],
     attempt: Callable[[], Awaitable[Recorded]],
 ) -> Recorded | None:
-    """Makes an attempt that has just got these slots. Returns `None` if it has to ask again."""
+    """Makes an attempt that has just got the slots `rates`.
+
+    Returns `None` if it began too late to use them, and has to wait for the limit again.
+    """
     if not rates or not offers(checkpointer, Places) or not offers(claim.store, KeptSlots):
         return await attempt()
     grants = [_Grant(claim, checkpointer, call.key, slot) for slot in rates]
-    of_pass = cast("Checkpointer", checkpointer)  # as the engine has passed it to `entrance`
+    of_pass = cast("Checkpointer", checkpointer)  # the engine passes the pass's own checkpointer
     own = AttemptRates(grants, partial(claim.ready, of_pass, call.key, None))
     try:
         with call.checking(own.use, own.take_extra_time):
             recorded = await attempt()
-        own.is_settled = True  # for a thread that the function has left behind
+        # A thread that outlives the function must not ask for slots any more.
+        own.is_settled = True
         return recorded
     except _RateUsedUp:
         return None
@@ -115,7 +123,7 @@ class AttemptRates:
         self._has_paused = False
         self._held_since: float | None = None
         self._extra_time = 0.0
-        self._renewing: asyncio.Lock | None = None  # few attempts need one
+        self._renewing: asyncio.Lock | None = None  # created on demand, as few attempts need it
 
     async def use(self) -> None:
         """Lets the function begin, in the attempt's own task. Raises: `_RateUsedUp`."""
@@ -128,7 +136,8 @@ class AttemptRates:
 
     def note_wait(self) -> None:
         """Says that the function waits for a connection, so that others may take its slots over."""
-        if not self._has_waited and os.getpid() == self._process:  # a fork has no event loop
+        # A forked child process has no running event loop to notify.
+        if not self._has_waited and os.getpid() == self._process:
             self._has_waited = True
             self._call_in_loop(self._pause)
 
@@ -149,10 +158,10 @@ class AttemptRates:
                 self._call_in_loop(self._end_hold)
 
     def _ask_until_granted(self, checkout: Checkout, error: Callable[[str], Exception]) -> None:
-        """Keeps the connection in every other short pause.
+        """Asks for the slots until they are granted, and keeps the connection in some pauses.
 
-        Otherwise the slot could always go to another worker, while this function waits for its
-        connection again.
+        It keeps the connection in every other short pause. Otherwise the slot could always go to
+        another worker, while this function waits for its connection again.
         """
         began = time.monotonic()
         keeps_connection = False
@@ -172,7 +181,7 @@ class AttemptRates:
             checkout.acquire()
 
     def _renew(self, checkout: Checkout) -> float | None:
-        """Calls `resume` from the function's thread."""
+        """Runs `resume` in the event loop, and waits for its result in the function's thread."""
         if self.is_settled or not self._has_waited:
             return None
         if self.has_ended:
@@ -185,7 +194,9 @@ class AttemptRates:
                 if reply.done():
                     return reply.result()
                 if not self._has_paused and time.monotonic() - began >= _BLOCKED_AFTER:
-                    return None  # an async function may block the loop until this thread ends
+                    # Go on without a slot: an async function may be blocking the loop until this
+                    # thread ends.
+                    return None
         finally:
             reply.cancel()
         return 0.0  # type: ignore[unreachable]  # another thread sets `has_ended`
@@ -218,9 +229,12 @@ class AttemptRates:
         """Returns `None` if the function may go on, or else the seconds until it asks again."""
         self._renewing = self._renewing or asyncio.Lock()
         async with self._renewing:
-            if self._held_since is not None:  # the step is not stuck, so it must keep its claim
+            # A step that waits for a rate is not stuck, so renew the time that it may keep its
+            # claim.
+            if self._held_since is not None:
                 await self._restart_budget()
-            # In one order, or two attempts could each keep the slot that the other one needs.
+            # Always take the slots in the same order, or two attempts could each keep the slot that
+            # the other one needs.
             for grant in sorted(self._grants, key=_Grant.rank):
                 if not await grant.resume():
                     if self._held_since is None:
@@ -232,7 +246,7 @@ class AttemptRates:
 
 
 class _Grant:
-    """The slot of one rate, from the store's reply until the attempt has all that it needs."""
+    """The slot of one rate, from when the store grants it until the attempt is really running."""
 
     def __init__(self, claim: Claim, places: Places, step: str, slot: Slot) -> None:
         self._claim = claim
@@ -243,21 +257,27 @@ class _Grant:
         self._waits_since = self._granted_at
         self._tolerated = min(_TOLERATED_SHARE * period_of(slot), _LONGEST_TOLERATED)
         self._has_slot = True
-        self.free_in = 0.0  # seconds, by the store's last refusal
+        self.free_in = 0.0  # seconds until a slot is free, as the store's last refusal has said
         self._rate = id(places), slot.name
         _unused.setdefault(self._rate, {})[self] = None
 
     def rank(self) -> tuple[float, str]:
-        """Sorts the longest period first, since a short one would end during that wait."""
+        """Returns a sort key with the longest period first.
+
+        A slot of a short period would expire during the wait for one of a long period.
+        """
         return -period_of(self._slot), self._slot.name
 
     def pause(self) -> None:
-        """Lets other steps take the slot over again."""
+        """Lets other steps take the slot over while this attempt waits for a connection."""
         self._waits_since = self._claim.monotonic()
         _unused.setdefault(self._rate, {})[self] = None
 
     async def resume(self) -> bool:
-        """Is `use` after `pause`. A slot that has not ended is replaced without a gap."""
+        """Returns whether the attempt may go on after `pause`.
+
+        After a long pause it needs a new slot, which it takes before it gives up an unexpired one.
+        """
         self.unlist()
         if self._has_slot and self._claim.monotonic() - self._waits_since <= self._tolerated:
             return True
@@ -277,13 +297,13 @@ class _Grant:
             _unused.pop(self._rate, None)
 
     async def give_back(self) -> None:
-        """Ends the slot, under which nothing has begun."""
+        """Returns the unused slot to the store."""
         self.unlist()
         self._has_slot = False
         await self._claim.insist(self._step, partial(give_back, self._claim, [self._slot]))
 
     async def use(self) -> bool:
-        """Returns whether the attempt may begin now. A late attempt gets a new slot for the old."""
+        """Returns whether the attempt may begin now. A late one swaps its slot for a new one."""
         if self._has_slot and self._age <= self._tolerated:
             self.unlist()
             return True
@@ -299,7 +319,7 @@ class _Grant:
         return self._claim.monotonic() - self._granted_at
 
     async def _enter(self, most: int | None = None) -> bool:
-        """Takes the slot past the wait list, in which the step has had its turn."""
+        """Takes a slot without queuing, since the step has had its turn in the wait list."""
         holder, slot = self._claim.holder, self._slot
         enter = partial(
             self._places.enter, holder, slot.name, slot.step, most=most or slot.most, keep=slot.keep
@@ -314,7 +334,9 @@ class _Grant:
     async def _take_over(self) -> bool:
         """Takes the slot of a later step that still waits for its thread or connection.
 
-        If each wait is longer than the period, such steps have all slots, and none would begin.
+        If each wait is longer than the rate's period, the waiting steps have all slots, and without
+        this none would begin.
+
         Test: `test_twin_a_backlog_moves_although_each_step_waits_for_a_thread`.
         """
         latest = next(reversed(_unused.get(self._rate, {})), None)

@@ -8,7 +8,9 @@ from durable_flow.runtime.hooks.gate import GatedCall
 
 
 class Line:
-    """The first call waits for the store. The others follow: each waits until it is woken.
+    """The calls of one pass that wait for a limit. Only the first asks the store for a slot.
+
+    The others, the *followers*, each wait until they are woken.
 
     A call is here only while it waits for a slot, or a wakeup would end its next wait, such as a
     backoff. Test: `test_a_step_that_has_waited_for_a_slot_keeps_its_backoff`.
@@ -18,7 +20,7 @@ class Line:
 
     def __init__(self, now: datetime, *, patience: timedelta) -> None:
         self.first: GatedCall | None = None
-        self._patience = patience  # how long after the first a follower wakes by itself
+        self._patience = patience  # how long after the first call a follower wakes by itself
         self._first_due = now
         self._followers: OrderedDict[GatedCall, None] = OrderedDict()
 
@@ -49,7 +51,8 @@ class Line:
     def leave(self, call: GatedCall) -> None:
         """Removes a call that will not ask. If it was its turn, the next call asks instead."""
         self._followers.pop(call, None)
-        if self.first is call or self.first is None:  # or it may just have been woken to ask
+        # Without a first call, this one may just have been woken to ask the store.
+        if self.first is call or self.first is None:
             self.first = None
             self.wake()
 

@@ -8,8 +8,9 @@ from datetime import timedelta
 from durable_core.keys import MAX_BYTES
 
 DECLARED = "durable:limit"
-"""The prefix of the keys of the blocks of a `limit=`."""
-NO_STEP = "life:limit"  # a reserved key, so that no step has a slot under it
+"""The prefix of the keys under which a workflow or a job holds the slots of its `limit=`."""
+# A step name for probing or leaving a wait list. It is reserved, so no real step has it.
+NO_STEP = "life:limit"
 
 _ONE_OF = ", one of "
 CONCURRENCY_SUFFIX = ", at once"
@@ -34,7 +35,7 @@ def without_suffix(slots: str) -> str:
 
 
 def with_size(step: str, most: int) -> str:
-    """Returns what to call the slot of an attempt. A very long step leaves no room for the size."""
+    """Returns the name of an attempt's slot: the step, and the limit's size if that fits."""
     sized = f"{step}{_ONE_OF}{most}"
     return sized if len(sized.encode(errors="replace")) <= MAX_BYTES else step
 

@@ -43,7 +43,7 @@ _AT_CLOSED_LIMIT = Retry(first=timedelta(seconds=40))
 
 
 class Holds(Feature):
-    """The part of a workflow that may hold slots, or for which its parent may keep some."""
+    """Frees a workflow's slots at the end of a turn, and those that its parent keeps for it."""
 
     def __init__(self, turn: TurnView) -> None:
         self._turn = turn
@@ -63,7 +63,8 @@ class Holds(Feature):
         if records is None:
             try:
                 records = await turn.load_notes()
-            except DurableError:  # a history that cannot be read is left to the next waiter
+            # If the history cannot be read, the next waiter for the limit frees the slots.
+            except DurableError:
                 return
         if isinstance(decision, Finish) and turn.depends_on_empty_inbox:
             await _refuse_if_unread(decision, records)
@@ -73,7 +74,7 @@ class Holds(Feature):
         await free_all(turn.store, records, kept)
 
     async def follow_up(self, accepted: Decision | None) -> None:
-        """Frees the slots that only the store's answer to a decision shows to be unneeded."""
+        """Frees more slots once the store has accepted or refused the turn's decision."""
         if (records := self._turn.notes) is not None:
             await _free_after(accepted, self._turn.store, records)
 
@@ -81,7 +82,7 @@ class Holds(Feature):
 async def _free_while_running(turn: TurnView) -> None:
     """Frees the slots of the blocks that a running pass has left."""
     if turn.has_ended_holds:
-        with suppress(Exception, Fenced):  # the next call or the pause frees them otherwise
+        with suppress(Exception, Fenced):  # after an error, the next call or pause frees them
             await turn.free_ended_holds()
 
 
@@ -90,13 +91,19 @@ def _is_final_failure(decision: Decision | None) -> bool:
 
 
 def _is_bad_end(decision: Decision | None) -> bool:
-    """A failed workflow that is cancelled may end before the cleanups of its children."""
+    """Returns whether a workflow ends as cancelled or failed, so its children may still run.
+
+    Even a cancellation may end a failed workflow before the cleanups of its children.
+    """
     is_cancelled = isinstance(decision, Finish) and decision.ending == "cancelled"
     return is_cancelled or _is_final_failure(decision)
 
 
 async def _kept_for_children(turn: TurnView, records: TurnNotes) -> list[Held]:
-    """Returns the holds that outlast a workflow's bad end. [RUN-HOLD-CHILDREN]"""
+    """Returns the holds that a failed or cancelled workflow keeps for its running children.
+
+    Clauses: [RUN-HOLD-CHILDREN]
+    """
     if not records.hold_markers:
         return []
     holds = open_holds(records, records.hold_markers)
@@ -138,7 +145,7 @@ async def _free_after(accepted: Decision | None, store: Durable, records: TurnNo
     if not (may_hold or may_free_above):
         return
     workflow = records.workflow
-    with suppress(Exception):  # the next waiter frees them otherwise
+    with suppress(Exception):  # after an error, the next waiter for the limit frees them
         async with asyncio.timeout(records.claim.alive.total_seconds() / 10):
             if may_hold:
                 await free_if_ended(store, workflow, open_holds(records, records.hold_markers))
