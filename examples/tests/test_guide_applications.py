@@ -7,6 +7,7 @@ from importlib import import_module
 from types import ModuleType
 
 import pytest
+from sqlalchemy import event
 
 from durable_conformance.testing import simulate
 from durable_flow import Finished, NotAsked
@@ -95,6 +96,28 @@ async def test_a_repeated_signup_gets_no_second_bonus(load):
 
     try:
         await simulate(scenario, [shop.welcome], skip=NO_FAULTS)
+    finally:
+        shop.engine.dispose()
+        await asyncio.to_thread(shop.client.close)
+
+
+async def test_a_job_is_enqueued_only_if_its_session_commits(load):
+    shop = await load("shop", "\n".join(blocks_of(GUIDE / "sqlalchemy.md")[:2]))
+
+    def refuse(session):
+        raise ConnectionError("the commit has failed")
+
+    def change_twice():
+        with shop.Session.begin() as session:
+            session.add(shop.Account(email="ada@example.com"))
+        shop.change_email(1, "committed@example.com")
+        event.listen(shop.Session, "before_commit", refuse)
+        with pytest.raises(ConnectionError):
+            shop.change_email(1, "discarded@example.com")
+        return [run.input for run in shop.client.runs(shop.confirm, values=True)]
+
+    try:
+        assert await asyncio.to_thread(change_twice) == [{"email": "committed@example.com"}]
     finally:
         shop.engine.dispose()
         await asyncio.to_thread(shop.client.close)
