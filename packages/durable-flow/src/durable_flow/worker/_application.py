@@ -32,7 +32,7 @@ class Settings:
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """What the arguments name. None of the application's factories has been called yet.
+    """The objects that the arguments name. None of the application's factories was called yet.
 
     Attributes:
         app: What `--app` or `DURABLE_APP` names, or `None`.

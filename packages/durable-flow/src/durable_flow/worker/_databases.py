@@ -10,7 +10,7 @@ from durable_flow._bridge.contention import waiting_for_databases
 
 @contextmanager
 def covering_sqlalchemy() -> Generator[None]:
-    """Does nothing unless the application has imported SQLAlchemy."""
+    """Makes steps wait for a busy database, if the application has imported SQLAlchemy 2."""
     with ExitStack() as stack:
         version = getattr(sys.modules.get("sqlalchemy"), "__version__", "1.")
         if not version.startswith("1."):  # the integration needs 2.0

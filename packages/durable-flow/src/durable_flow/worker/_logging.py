@@ -8,13 +8,14 @@ from durable_flow.jobs._records.handlers import job_name
 from durable_flow.runtime.events import Event, Observer, PassEnded, log
 from durable_flow.runtime.worker._controls import PassObserver
 
-# The log uses the names of the states, and a workflow whose pass failed may still be retried.
+# The log's words for how a pass ended. They follow the names of the workflow states, and avoid a
+# plain "failed" because the workflow may still be retried.
 _ENDINGS = {"completed": "finished", "began again": "continued as new", "failed": "pass failed"}
 _JOB_ENDINGS = _ENDINGS | {"began again": "ended, and runs again", "failed": "attempt failed"}
 
 
 class _DefaultLevel(str):
-    """A level that the user has not given."""
+    """The default log level, which its type tells from the same level given by the user."""
 
     __slots__ = ()
 
@@ -44,7 +45,8 @@ def configure_logging(level: str, *, source: str) -> None:
         log.setLevel(level.upper())
         _print_what_handlers_drop(layout)
     if level != "debug":
-        logging.getLogger("psycopg.pool").setLevel(logging.WARNING)  # it logs each checkout
+        # At INFO, psycopg's pool logs each checkout of a connection.
+        logging.getLogger("psycopg.pool").setLevel(logging.WARNING)
 
 
 def enable_log() -> None:

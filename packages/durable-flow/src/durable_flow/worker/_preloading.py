@@ -47,7 +47,7 @@ def _import_everything(settings: Settings) -> Framework | None:
     if settings.step_context:
         import_target(settings.step_context)
     url = store_url(settings, application.framework)
-    with suppress(ImportError, Misconfigured):  # the first process says what is wrong
+    with suppress(ImportError, Misconfigured):  # the first worker process reports the error
         _import_store(url or "")
     load_registrations()
     finish_own_imports()
@@ -61,6 +61,7 @@ def _import_store(url: str) -> None:
     scheme = urls.normalize(url).partition(":")[0]
     for point in entry_points(group=ENTRY_POINTS, name=scheme):
         point.load()
-    # Python would import these late, in each process: for the worker's name, and the store's files.
+    # Preload what each process would otherwise import late, to build the worker's name and to read
+    # the store's packaged files.
     version("durable-core")
     import_module("importlib.readers")

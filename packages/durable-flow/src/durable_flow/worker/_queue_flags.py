@@ -12,15 +12,18 @@ from durable_core.errors import Misconfigured
 from durable_flow.runtime.events import log
 from durable_flow.runtime.worker._controls import queue_names
 
-# as other job queues write a list or all queues: "a b", "*"
+# Characters with which other job queues write a list or all queues, as in "a b" or "*".
 _FOREIGN_SYNTAX = re.compile(r"[\s,;*|?]")
 _NUMBERED = re.compile(r"(.*[:=])\d+")
-# quotation marks, a JSON list or a variable, in a command that no shell has read
+# Signs that no shell has processed the command: quotation marks, a JSON list or a variable.
 _UNEXPANDED = re.compile(r"""["'`\u2018-\u201f\[\](){}<>$%\\]|^=""")
 
 
 class OneQueue(argparse.Action):
-    """`--queue`. Other job queues serve each of several, and argparse would keep the last."""
+    """The action of `--queue`, which refuses a second queue.
+
+    Other job queues would serve both, whereas argparse would silently keep only the last.
+    """
 
     def __call__(
         self,
@@ -63,7 +66,10 @@ def choose_queues(queue: object, queues: Sequence[str] | None) -> list[str] | No
 
 
 def _has_weight(name: str, names: Sequence[str]) -> bool:
-    """Tells `mail:3,reports:1` from `shard:1,shard:2`, or from `tenant:42` alone."""
+    """Returns whether a queue's name seems to end in a weight, as in `mail:3,reports:1`.
+
+    Names such as `shard:1,shard:2`, or `tenant:42` alone, do not count.
+    """
     numbered = _NUMBERED.fullmatch(name)
     others = [other for other in names if other != name]
     if numbered is None or not others:
@@ -108,5 +114,6 @@ def log_unserved(
                 option = shell_option("--queue", queue)
                 log.info("these %s need a worker with %s: %s", kind, option, names)
     every = [*served, *sorted(unserved)]
-    if unserved and split_queues(",".join(every)) == every:  # a name may have a comma
+    # Suggest `--queues` only if no name has a comma, which that flag would split.
+    if unserved and split_queues(",".join(every)) == every:
         log.info("to serve all declared jobs, write %s", shell_option("--queues", ",".join(every)))

@@ -1,4 +1,4 @@
-"""Lets a worker wait for its store at the start, where an exit would restart the container."""
+"""Lets a starting worker wait for its store, since an exit would only restart the container."""
 
 import socket
 import time
@@ -11,7 +11,8 @@ from durable_flow.worker._logging import enable_log
 from durable_flow.worker._store import CannotOpen
 
 _PAUSE = 1.0  # seconds between two attempts
-# By name, because the drivers are optional. libpq has no other class for a refused password.
+# The drivers' exceptions that mean an outage, by name because the drivers are optional. psycopg's
+# also covers a refused password, for which libpq has no other class.
 _OF_OUTAGE = {
     "psycopg.OperationalError",
     "redis.exceptions.ClusterError",

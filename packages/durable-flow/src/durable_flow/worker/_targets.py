@@ -102,11 +102,12 @@ def workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
         for job in declared_jobs()
         if f"{getattr(job.function, '__module__', '')}.".startswith(f"{module.__name__}.")
     ]
-    return cast("list[Workflow[Never, object]]", list(dict.fromkeys(found)))  # by those checks
+    # The checks above leave only workflows and entities.
+    return cast("list[Workflow[Never, object]]", list(dict.fromkeys(found)))
 
 
 def perform_lazy_imports(module: ModuleType) -> None:
-    """Imports what a module and its submodules import lazily, as they can since Python 3.15."""
+    """Resolves the lazy imports of a module and its submodules, so that their jobs are found."""
     if not hasattr(types, "LazyImportType"):
         return
     prefix = f"{module.__name__}."
@@ -125,7 +126,7 @@ def perform_lazy_imports(module: ModuleType) -> None:
 
 
 def _named_modules() -> set[str]:
-    """Returns the names in all import statements so far. Some name attributes."""
+    """Returns the names of all modules and lazy imports so far. Some name attributes."""
     return {*sys.lazy_modules, *sys.modules}
 
 
@@ -134,7 +135,8 @@ def _resolve_names(module: ModuleType) -> None:
         if type(value) is getattr(types, "LazyImportType", None):
             try:
                 getattr(module, name)
-            except Exception as error:  # an optional dependency, which no workflow may need
+            # Only warn: this may be an optional dependency that no workflow needs.
+            except Exception as error:
                 _warn_of_lazy_import(f"{module.__name__}.{name}", repr(error))
 
 
@@ -168,9 +170,9 @@ def _as_function(target: str, found: object) -> WorkflowFunction:
 async def open_observer(
     factory: object, store: Durable[Never], stack: AsyncExitStack
 ) -> Observer | None:
-    """Calls the application's function with the store. A context manager is entered on `stack`.
+    """Calls the application's function with the store, and returns the observer that it makes.
 
-    One that yields nothing is only the setup of the process.
+    A context manager is entered on `stack`. One that yields nothing only sets up the process.
     """
     if not callable(factory):
         raise Misconfigured(

@@ -30,7 +30,7 @@ __all__ = [
 
 
 def left_threads_of[E](worker: Worker[E]) -> LeftThreads:
-    """Returns the threads that the steps of a worker's latest run have left behind."""
+    """Returns the tracker of step threads that outlive their steps, for the latest run."""
     return worker._left_threads  # pyright: ignore[reportPrivateUsage]
 
 
@@ -46,7 +46,7 @@ def is_serving[E](worker: Worker[E]) -> bool:
 
 
 def end_for_restart[E](worker: Worker[E], before: Callable[[], None]) -> None:
-    """Has a worker call `before`, end its passes and raise, when its store cannot recover.
+    """Makes a worker call `before`, end its passes and raise, if its store cannot recover.
 
     Clauses: [RUN-WORK-RESTART]
     """
@@ -54,7 +54,7 @@ def end_for_restart[E](worker: Worker[E], before: Callable[[], None]) -> None:
 
 
 def work_in_burst[E](worker: Worker[E], burst: TakesTurns) -> None:
-    """Has a worker's `run` return when it has nothing to do. [RUN-WORK-BURST]"""
+    """Makes a worker's `run` return once it has nothing to do. [RUN-WORK-BURST]"""
     worker._burst = burst  # pyright: ignore[reportPrivateUsage]
 
 
@@ -69,7 +69,7 @@ def burst_of[E](worker: Worker[E]) -> TakesTurns | None:
 
 
 def delivery_of[E](worker: Worker[E], workflow: str, token: int) -> Delivery | None:
-    """Returns the delivery of a pass that a worker is running, unless the pass has no turn."""
+    """Returns the delivery for which a worker runs this pass, or `None` if there is none."""
     loop = worker._loop  # pyright: ignore[reportPrivateUsage]
     assert loop is not None
     turns = loop._by_workflow.get(workflow, ())  # pyright: ignore[reportPrivateUsage]

@@ -23,7 +23,7 @@ type WorkflowFunctions[E] = (
 
 
 class _Job(Protocol):
-    """A `@job` of `durable_flow`, on which this package does not depend."""
+    """A `@job`. It is a protocol, because the runtime does not import the jobs feature."""
 
     @property
     def workflow(self) -> WorkflowFunction[Never]: ...
@@ -69,7 +69,7 @@ class PassObserver(partial[None]):
 
 
 def step_observer[E](settings: WorkerSettings[E]) -> Observer | None:
-    """Returns who gets the events of steps."""
+    """Returns the observer for the events of steps, or `None` if none wants them."""
     return None if isinstance(settings.observer, PassObserver) else settings.observer
 
 

@@ -134,7 +134,7 @@ class Worker[E]:
         self._shares_name = False
         self._burst: TakesTurns | None = None
         self._loop: Loop[E] | None = None
-        self._left_threads = LeftThreads(Grace(self.grace))  # those of the latest run
+        self._left_threads = LeftThreads(Grace(self.grace))  # replaced at each run
 
     def __repr__(self) -> str:
         if self._drained:
@@ -207,7 +207,7 @@ class Worker[E]:
         except BaseExceptionGroup as raised:
             errors = raised.exceptions
         if errors:
-            raise errors[0]  # out here, so that it does not come with the group
+            raise errors[0]  # raised outside the handler, so the group is not its context
 
     async def settle(self, functions: FunctionsOrJobs[E], /) -> None:
         """For tests: runs workflows until none is ready to run, and then returns.
@@ -241,7 +241,7 @@ class Worker[E]:
         Safe to call from any thread, repeatedly, and before `run`.
         """
         self._drained = True
-        if (loop := self._loop) is not None:  # read once: this may be another thread
+        if (loop := self._loop) is not None:  # read once, since the caller may be another thread
             loop.drain()
 
     async def _work(
@@ -254,7 +254,8 @@ class Worker[E]:
         load_registrations()
         finish_own_imports()
         each = [on_view(self, view) for view in views_of(self.durable, self.queues)]
-        served = cast("WorkflowFunctions[E]", functions)  # a job takes a `Run` too
+        # A job can be called with a `Run`, like a workflow function.
+        served = cast("WorkflowFunctions[E]", functions)
         queues = [ServedQueue(one, Router(one, served, self._unrouted)) for one in each]
         queues[0].router.check_functions()
         queues[0].router.let_functions_check()
@@ -316,7 +317,8 @@ async def serve(
             print(await result(store, "order/42", wait=timedelta(seconds=10)))
         ```
     """
-    given = cast("Sequence[WorkflowFunctions[Never]]", functions)  # a job takes a `Run` too
+    # A job can be called with a `Run`, like a workflow function.
+    given = cast("Sequence[WorkflowFunctions[Never]]", functions)
     if len(given) == 1 and not callable(given[0]):
         names = by_name(given[0])
     else:
@@ -358,10 +360,10 @@ def _check_types(cache: object, retry: object, observer: object, name: object) -
 
 
 def _exception_classes(given: object) -> tuple[type[BaseException], ...]:
-    """Reads `give_up_on`, which would otherwise raise only when a workflow fails."""
+    """Validates `give_up_on` early. A bad value would otherwise raise only at a failure."""
     candidates: Iterable[object] = (given,)
     if isinstance(given, Iterable) and not isinstance(given, str | type):
-        candidates = cast("Iterable[object]", given)  # each is checked next
+        candidates = cast("Iterable[object]", given)  # the loop below checks each item
     classes: list[type[BaseException]] = []
     for one in candidates:
         if not (isinstance(one, type) and issubclass(one, BaseException)):

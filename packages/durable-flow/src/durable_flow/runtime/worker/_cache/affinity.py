@@ -20,15 +20,17 @@ from durable_core.contract import Affinity, Turn, offers
 from durable_flow.runtime.worker._settings import WorkerSettings
 
 _BUSY = 0.7  # the share of one core from which the process counts as busy
-_SAMPLE = 0.1  # seconds over which that share is measured, at least
-_OVERLAPS_PER_MOVE = 20  # an overlap: a cached workflow pauses beside one other turn
+_SAMPLE = 0.1  # the shortest time, in seconds, over which CPU use is measured
+# Each time a cached workflow pauses, the worker's other running turns count as overlaps. After so
+# many overlaps, one workflow is left to any worker.
+_OVERLAPS_PER_MOVE = 20
 _OVERLAPS_AFTER_TAKEOVER = 80
-_MOVED_RECORDS = 100  # a second: what other workers may have to replay for a busy one
-_BURST = 3.0  # seconds for which that allowance adds up
+_MOVED_RECORDS = 100  # records per second that a busy worker may leave for others to replay
+_BURST = 3.0  # seconds of unused `_MOVED_RECORDS` that a worker may save up
 
 
 class Preferences:
-    """Decides for which cached workflows one run of a worker asks."""
+    """Decides which cached workflows a worker asks the store to deliver to it again."""
 
     def __init__(self, settings: WorkerSettings) -> None:
         self._monotonic = settings.monotonic
@@ -41,7 +43,7 @@ class Preferences:
     def ask(
         self, store: object, turn: Turn, period: timedelta, *, records: int, other_turns: int
     ) -> None:
-        """Asks for the wakeup that follows a turn, unless the workflow is to move."""
+        """Asks for the workflow's next wakeup, or leaves it to any worker to spread the load."""
         if not offers(store, Affinity):
             return
         now = self._monotonic()
@@ -55,9 +57,10 @@ class Preferences:
             store.prefer(turn, period)
 
     def note_takeover(self) -> None:
-        """Delays the next move, because this worker has replayed a workflow that it now caches.
+        """Notes that this worker has just replayed a long workflow, which it now caches.
 
-        Workers that all wait for a slow store would otherwise keep swapping their workflows.
+        The worker then waits longer before it leaves another workflow to others. Workers that all
+        wait for a slow store would otherwise keep swapping their workflows.
         """
         self._overlaps_to_move = _OVERLAPS_AFTER_TAKEOVER
 

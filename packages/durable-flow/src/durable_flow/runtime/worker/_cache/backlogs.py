@@ -24,20 +24,24 @@ from durable_flow.runtime.run import Again
 from durable_flow.runtime.worker._endings.decisions import Decision, Finish
 from durable_flow.runtime.worker._settings import WorkerSettings
 
-_MIN_MESSAGES = 32  # fewer are not worth the second load that follows a wrong guess
-_MAX_BYTES = 64_000_000  # of all backlogs; the newest stays, as its pass has held it anyway
+# A smaller backlog is not kept: it saves too little to risk the second load that follows if it
+# turns out to be stale.
+_MIN_MESSAGES = 32
+# The bound for all backlogs together. The newest one is kept even if it is larger, since its pass
+# had it in memory anyway.
+_MAX_BYTES = 64_000_000
 _MAX_IDLE = 60.0  # seconds, after which another worker has probably taken the workflow
 
 
 @dataclass(frozen=True, slots=True)
 class _Entry:
     backlog: Backlog
-    life: object  # of the iteration whose history begins with the backlog
+    life: object  # the `life:` record of the iteration whose history begins with the backlog
     expires: float
 
 
 class Backlogs:
-    """Loads histories, and holds their backlogs between turns."""
+    """Loads histories, and keeps their unread messages (the backlog) in memory between turns."""
 
     def __init__(self, settings: WorkerSettings) -> None:
         self._settings = settings
@@ -45,7 +49,7 @@ class Backlogs:
         self._size = 0
 
     async def load(self, checkpointer: Checkpointer, workflow: str) -> dict[str, object]:
-        """Returns the whole history, and asks the store only for the part that is not kept."""
+        """Returns the whole history, and loads only the records that follow the kept backlog."""
         entry = self._remove(workflow)
         following = None if entry is None else await _load_behind(entry, checkpointer, workflow)
         if entry is not None and following is not None:
@@ -55,10 +59,10 @@ class Backlogs:
         return Backlogged(backlog, records) if len(backlog.messages) >= _MIN_MESSAGES else records
 
     def keep(self, backlog: Backlog, records: Records, decision: Decision) -> None:
-        """Keeps what a decision leaves of a backlog.
+        """Keeps the messages of a backlog that the store will still have after the decision.
 
-        This comes before the decision is sent, because the next turn may precede the reply. `load`
-        finds out whether the store has accepted the decision.
+        This is called before the decision is sent, because the next turn may arrive before the
+        store's reply. `load` finds out whether the store has accepted the decision.
         """
         self._remove(records.workflow)
         life = records.life
@@ -90,10 +94,10 @@ class Backlogs:
 async def _load_behind(
     entry: _Entry, checkpointer: Checkpointer, workflow: str
 ) -> dict[str, object] | None:
-    """Returns the records behind a backlog, or `None` if the history does not begin with it.
+    """Returns the records after a backlog, or `None` if the history does not begin with it.
 
-    The load includes the last kept record, whose position shows that the store has removed as many
-    records as the worker.
+    The load includes the backlog's last record. If that is at the expected position, the store has
+    removed as many earlier records as the worker has.
     """
     kept = entry.backlog.records
     last = next(reversed(kept))

@@ -24,8 +24,10 @@ from durable_flow.runtime.worker._cache.affinity import Preferences
 from durable_flow.runtime.worker._cache.backlogs import Backlogs
 from durable_flow.runtime.worker._settings import WorkerSettings, queue_of_pass
 
-_PAUSING = 1.0  # seconds that a turn waits for the reply that ends the last turn of its workflow
-_EVICTIONS_PER_ROUND = 8  # of the event loop
+# How many seconds a new turn waits for the store to confirm the pause that ended the previous turn
+# of its workflow.
+_PAUSING = 1.0
+_EVICTIONS_PER_ROUND = 8  # in one iteration of the event loop
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +39,12 @@ class _Entry:
 
 
 class Cache:
-    """Holds kept passes between turns. Without a `policy` no pass is kept."""
+    """Keeps the passes of waiting workflows in memory between turns, if it has a `policy`."""
 
     def __init__(self, settings: WorkerSettings, policy: WorkflowCache | None) -> None:
         self.policy: WorkflowCache | None = policy
-        self.queues: set[str | None] = set()  # of all passes that it has kept
-        self.backlogs: Backlogs = Backlogs(settings)  # also without a policy
+        self.queues: set[str | None] = set()  # the queues of all passes that were ever cached
+        self.backlogs: Backlogs = Backlogs(settings)  # used even without a policy
         self._settings = settings
         self._preferences = Preferences(settings)
         self._entries: dict[str, _Entry] = {}  # the oldest first
@@ -55,7 +57,10 @@ class Cache:
 
     @contextmanager
     def pausing(self, workflow: str) -> Generator[None]:
-        """Lets a workflow's next turn wait for `put`: the turn may precede the store's reply."""
+        """Makes the workflow's next turn wait in `take` until this block has ended.
+
+        That turn may arrive before the store has replied to the pause, and so before `put`.
+        """
         paused = self._pausing[workflow] = asyncio.get_running_loop().create_future()
         try:
             yield
@@ -67,7 +72,10 @@ class Cache:
     def ask_for_next(
         self, turn: Turn, active: WorkerPass, *, records: int, other_turns: int
     ) -> None:
-        """Asks the store for the next turn of a pass that `put` will keep. [RUN-CACHE-STAYS]"""
+        """Asks the store to deliver a workflow that `put` will cache to this worker again.
+
+        Clauses: [RUN-CACHE-STAYS]
+        """
         policy = self.policy
         if policy is not None and active.kept_size <= policy.max_bytes:
             if active not in self._resumed and len(active.records.loaded) >= policy.min_records:
@@ -78,7 +86,7 @@ class Cache:
             )
 
     def put(self, workflow: str, active: WorkerPass) -> None:
-        """Keeps a pass whose turn has ended, and evicts passes beyond the bounds."""
+        """Caches a pass whose turn has ended, and evicts the oldest if the cache is too full."""
         policy = self.policy
         self._evict_entry(workflow)
         size = active.kept_size
@@ -92,7 +100,10 @@ class Cache:
         self._trim()
 
     async def take(self, turn: Turn) -> tuple[WorkerPass, Mapping[str, object]] | None:
-        """Returns the kept pass of a turn's workflow with the new records, if resumable."""
+        """Removes and returns the workflow's cached pass, with the records added since.
+
+        Returns `None` if no pass is cached, or if it cannot resume and has been evicted.
+        """
         workflow = turn.holder.workflow
         if (paused := self._pausing.get(workflow)) is not None:
             await asyncio.wait([paused], timeout=_PAUSING)
@@ -101,20 +112,22 @@ class Cache:
             return None
         active = entry.active
         self._resumed.add(active)
-        has_moved = entry.queue != queue_of_pass.get()  # a pass keeps the store of its queue
+        # A pass is bound to the store's view of one queue, so it cannot resume in another.
+        has_moved = entry.queue != queue_of_pass.get()
         news = None
         try:
             # after a failure or a lease expiry the worker has to read the whole history
             if turn.delivery.attempt == 1 and not turn.delivery.lapses and not has_moved:
-                with suppress(Exception):  # the replay meets the same error, and reports it
+                with suppress(Exception):  # the replay will meet this error and report it
                     news = await active.news(turn.holder, turn.records)
         finally:
             if news is None:
-                await active.evict()  # before the replay, which may need a lock that it holds
+                # Wait for the eviction: the replay may need a lock that the old pass holds.
+                await active.evict()
         return None if news is None else (active, news)
 
     def evict(self, active: WorkerPass) -> None:
-        """Suspends a kept pass in the background."""
+        """Ends a cached pass in a background task, by suspending it."""
         task = asyncio.create_task(active.evict())
         self._evictions.add(task)
         task.add_done_callback(self._evictions.discard)

@@ -23,8 +23,9 @@ _LACKS_ONE_ARGUMENT = re.compile(r"\w+\.(step|sleep)\(\) missing 1 required posi
 class Finish(Value):
     """The workflow has an outcome, or continues as new if the value is `Again`. [RUN-AGAIN]
 
-    `seen` is the last message that the workflow function read. [DUR-FINISH-UNREAD] `has_unread`
-    says that the store has a later message, which another pass would not read either.
+    `seen` is the key of the last message that the workflow function read. The store refuses the
+    finish if it has a later one. [DUR-FINISH-UNREAD] `has_unread` says that the store has such a
+    message, but that another pass would not read it either.
     """
 
     value: object
@@ -49,7 +50,7 @@ class Pause(Value):
 
 
 class Paused(Pause):
-    """A pause that the store has already."""
+    """A pause that is already stored, so the worker does not send it."""
 
 
 class Fail(Value):
@@ -61,7 +62,9 @@ class Fail(Value):
     error: BaseException | None = None
     trace: str = ""
     ending: str = "failed"
-    is_early: bool = False  # an arrival has cut the last backoff short, so this one does not count
+    # Whether a message or a signal cut the last backoff short, so that this failure uses up no
+    # attempt.
+    is_early: bool = False
     is_waived: bool = False  # the workflow is retried without using up an attempt
 
     @property
@@ -84,7 +87,8 @@ class HandBack(Value):
 
 type Decision = Finish | Pause | Fail | HandBack
 
-FINISHED = Finish(None, None)  # the store has the outcome already [RUN-JOB-ONE-COMMIT]
+# The decision for a workflow whose outcome is already stored. [RUN-JOB-ONE-COMMIT]
+FINISHED = Finish(None, None)
 SHUTTING_DOWN = HandBack("the worker is shutting down")
 CLAIM_LOST = HandBack("the claim was lost", SOON, "lost")
 
@@ -93,7 +97,7 @@ async def send_decision(store: Durable, turn: Turn, decision: Decision) -> None:
     """Makes the one call to the store that ends a turn."""
     match decision:
         case Finish(value, seen) if isinstance(value, Again):
-            again = cast("Again[object]", value)  # its value may be anything
+            again = cast("Again[object]", value)  # `Again` may hold any value
             with thresholds.copying() if isinstance(again, AgainWithCopy) else nullcontext():
                 await store.restart(turn, again.value, after=seen)
         case Finish(value, seen):
@@ -118,8 +122,8 @@ async def send_decision(store: Durable, turn: Turn, decision: Decision) -> None:
 
 async def _requeue(store: Durable, turn: Turn, decision: HandBack) -> None:
     delivery = turn.delivery
-    # Only `fail` stores a reason. It would replace that of an earlier failure, which says more,
-    # and reset the count of lease expiries.
+    # Only `fail` stores a reason for operators. But it would replace the more useful reason of an
+    # earlier failure, and reset the count of lease expiries.
     has_nothing_to_lose = delivery.attempt == 1 and not delivery.lapses
     if decision.is_shown and has_nothing_to_lose:
         await store.fail(turn, decision.reason, decision.again_in, attempt=delivery.attempt)
@@ -139,7 +143,10 @@ def is_bad_call(error: BaseException) -> bool:
 
 
 def _advice_on_name(error: BaseException | None) -> str:
-    """In `run.step(charge)` the name is missing, but Python says that `function` is."""
+    """Returns a hint for a call such as `run.step(charge)`, or "" for any other error.
+
+    That call lacks the step's name, but Python reports that `function` is missing.
+    """
     if error is not None and is_bad_call(error) and _LACKS_ONE_ARGUMENT.match(str(error)):
         return " (the first argument is the call's name)"
     return ""

@@ -59,17 +59,19 @@ from durable_flow.runtime.worker._failures.throttling import note_throttle
 from durable_flow.runtime.worker._features import Feature
 from durable_flow.runtime.worker._settings import WorkerSettings, may_log_messages
 
-_MAX_LATE_MESSAGES = 3  # refusals of one finish, after which the store stops checking the inbox
+# After so many refusals of a finish for new messages, the finish is sent without a check of the
+# inbox.
+_MAX_LATE_MESSAGES = 3
 
 
 class Finalizer:
-    """Finalizes one turn.
+    """Does the work that one turn needs just before and after its decision is sent.
 
     `records` is `None` if the records were not loaded, and `active` if the workflow function did
     not run.
 
     Attributes:
-        features: Those that take part in the current decision.
+        features: The features that take part in the current decision.
     """
 
     def __init__(
@@ -111,9 +113,9 @@ class Finalizer:
             decision = await self._apply_cancellation(decision, self._records)
         if isinstance(decision, HandBack):
             if decision is SHUTTING_DOWN and self._pass is not None:
-                with suppress(Fenced):  # the workflow is requeued all the same
+                with suppress(Fenced):  # the workflow is requeued even if this write fails
                     await self._pass.record_read_answers()
-            with suppress(Exception, Fenced):  # as above
+            with suppress(Exception, Fenced):  # no error may prevent the requeue
                 await self._prepare_requeue(decision)
             return decision
         if self._pass is not None and isinstance(decision, Finish):
@@ -124,7 +126,8 @@ class Finalizer:
             await self._pass.record_answer_positions(has_failed=isinstance(decision, Fail))
             if not isinstance(decision, Finish):
                 await self._pass.record_read_answers()
-            if isinstance(decision, Fail) and decision.is_permanent:  # before anybody hears of it
+            # Store the error's details before a parent or a waiter learns of the failure.
+            if isinstance(decision, Fail) and decision.is_permanent:
                 await self._pass.records.record_details(decision.reason, decision.error)
         for feature in self.features:
             decision = await feature.prepare(decision)
@@ -142,7 +145,9 @@ class Finalizer:
     async def _prepare_requeue(self, requeue: HandBack) -> None:
         for feature in self.features:
             await feature.prepare(requeue)
-        if self._lapses and self._pass is not None:  # the next delivery has the same count
+        # A requeue keeps the count of lease expiries. Note that count, so that the next turn does
+        # not take it for another lost worker.
+        if self._lapses and self._pass is not None:
             records = self._pass.records
             await records.note(
                 requeue_key(records.claim.holder.token), requeue_record(self._lapses)
@@ -154,9 +159,9 @@ class Finalizer:
         return restart
 
     async def _prepare_finish(self, finish: Finish, records: Records) -> Decision:
-        """Cancels the children and announces the end. [RUN-CHILD]
+        """Cancels the children, notifies the parent, and returns the decision to send. [RUN-CHILD]
 
-        After that the end is final: the same run does not read a late message.
+        After that the end is final: this run does not read a message that arrives later.
         """
         if finish.has_unread:
             await self._load_late_messages(records)
@@ -187,7 +192,10 @@ class Finalizer:
         await records.refresh()
 
     def _inbox_guard(self, records: Iterable[str]) -> str | None:
-        """Returns the `seen` of a finish that must not miss a message with `start=`."""
+        """Returns the `seen` that makes the store refuse a finish if a new message has arrived.
+
+        That message may have `start=`, and must then begin another run.
+        """
         if self._late_messages >= _MAX_LATE_MESSAGES:
             return None
         return max((key for key in records if key.startswith(INBOX)), default="")
@@ -215,7 +223,8 @@ class Finalizer:
                 await records.refresh()
                 if records.entries(finish.seen or None):
                     raise Unread(self._workflow)
-            # should this pass be repeated, the next one reads no more than this one
+            # Record which reads found the inbox empty, so that a replay after a crash does not read
+            # a later message and end differently.
             await self._pass.record_empty_reads()
         await self._end_family(finish, records)
 
@@ -224,7 +233,10 @@ class Finalizer:
         await self._announce(finish)
 
     async def _finish_or_run_again(self, finish: Finish, records: Records) -> Finish:
-        """Is `_prepare_finish` for a workflow that messages start. [RUN-SEND-UNREAD]"""
+        """Finishes a workflow that messages can start, or restarts it for an unread message.
+
+        Clauses: [RUN-SEND-UNREAD]
+        """
         active = self._pass
         seen = (records.read_upto or None) if active is None else active.seen
         has_family = self._has_family(records)
@@ -252,7 +264,7 @@ class Finalizer:
             await feature.announce_end(end)
 
     async def _replace_end(self, end: Finish | Fail) -> Decision | None:
-        """Returns the decision of a feature that lets later messages begin another run, if any."""
+        """Returns what a feature sends in place of an end, such as a restart, or `None`."""
         for feature in self.features:
             if (instead := await feature.replace_end(end)) is None:
                 continue
@@ -287,10 +299,10 @@ class Finalizer:
     def _as_failed(self, failure: Fail) -> Failed:
         return as_noted(self._records or {}, Failed(failure.reason))
 
-    # A cancellation does not depend on a working workflow function. [RUN-CANCEL-FAILED]
+    # A workflow can be cancelled even if its function keeps failing. [RUN-CANCEL-FAILED]
 
     async def _apply_cancellation(self, failure: Fail, records: Records) -> Decision:
-        """Returns the decision for a failure if the workflow was cancelled."""
+        """Returns the decision for a failure, taking into account a request to cancel."""
         if CANCEL not in records.loaded:
             if failure.is_permanent:
                 await records.refresh()
@@ -308,7 +320,7 @@ class Finalizer:
         is_of_cleanup = (
             CANCELLED in records if is_refused else self._is_of_cleanup(failure, records)
         )
-        if is_of_cleanup:  # somebody has to see that
+        if is_of_cleanup:  # a failed cleanup stays a failure, so that an operator sees it
             return failure
         reason = cancel_reason(records)
         spared = () if self._pass is None else self._pass.shielded_children
@@ -341,7 +353,10 @@ class Finalizer:
         return Finish.cancelled(reason)
 
     def _refuse_to_skip_cleanup(self, failure: Fail) -> Fail | None:
-        """Returns a permanent failure if a cleanup cannot run. [RUN-CANCEL-REFUSED]"""
+        """Returns a permanent failure if ending as cancelled would skip the workflow's cleanup.
+
+        Clauses: [RUN-CANCEL-REFUSED]
+        """
         if self._pass is None or failure.error is None:
             return None
         if (skipped := self._pass.skipped_cleanup(failure.error)) is None:
@@ -353,7 +368,10 @@ class Finalizer:
         return replace(failure, reason=reason[:MAX_REASON], again_in=None)
 
     def _ways_past_failure(self, refusal: Refusal | None) -> str:
-        """Returns what an operator can do. No fix helps if a step has followed a failed call."""
+        """Returns advice for an operator whose cancelled workflow fails before its cleanup.
+
+        Fixing the code does not help if another step has run after the failed call.
+        """
         dismiss = f"end it with `{dismiss_command(self._workflow)}`"
         if refusal is None or not refusal.may_force:
             by_hand = "and then undo by hand what is left"
@@ -375,13 +393,16 @@ class Finalizer:
         return self._pass.stays_failed(failure.error, is_redelivered=bool(self._lapses))
 
     def _ways_on(self, error: BaseException | None = None) -> WaysOn | None:
-        """Returns `None` unless the workflow function has run, and knew of a cancellation."""
+        """Returns the helper that says how an operator can get a stuck cancellation to continue.
+
+        Returns `None` unless the workflow function has run with a cancellation requested.
+        """
         return None if self._pass is None else self._pass.ways_on(error)
 
     async def _note_failure_since_cancel(self, records: Records) -> None:
-        """Notes the failure, and leaves only steps of the cleanup to run again after `revive`.
+        """Notes the failure, and lets a later `revive` retry only the steps of the cleanup.
 
-        Any other would get `Cancelled`, and the workflow would compensate a second time.
+        Any other step would get `Cancelled`, and the workflow would compensate a second time.
         """
         if self._pass is not None:
             self._pass.leave_only_cleanup_to_revive()
@@ -404,9 +425,11 @@ class Finalizer:
     # After the store has accepted a decision
 
     async def drop_requests(self, finish: Finish) -> None:
-        """Answers the requests that a workflow has left, once the store has the outcome.
+        """Replies to each unanswered `ask` that the workflow has ended without handling it.
 
-        The callers see the outcome themselves, but only until a message starts the next run.
+        This runs once the store has the outcome. The callers can see that outcome themselves, but
+        only until a message starts the next run.
+
         Clauses: [RUN-ASK-DROPPED]
         """
         records = self._records
@@ -422,20 +445,23 @@ class Finalizer:
             await drop_requests(records, unanswered_requests(records), end)
 
     async def notify_waiters(self, finish: Finish) -> None:
-        """Notifies the waiters, once the store has the outcome. [RUN-WAITERS]"""
+        """Notifies the workflows that wait for this one, after its finish. [RUN-WAITERS]"""
         records = self._records
         if records is None or isinstance(finish.value, Again) or not records.has_signals:
             return
-        if finish.seen is None:  # the store has not checked the inbox
+        # The store did not check the inbox, so a waiter may have registered since the load.
+        if finish.seen is None:
             with suppress(Exception, Fenced):
                 await records.refresh()
         await self._notify(records, Finished(finish.value))
 
     async def follow_up_failure(self, failure: Fail) -> None:
-        """Notifies the waiters, once the store has a permanent failure. [RUN-WAITERS]
+        """Notifies the workflows that wait for this one, after its permanent failure.
 
-        A workflow that was cancelled just before is revived instead: `cancel` found nothing to
-        revive at that moment.
+        If `cancel` came just before the failure was stored, it found no failed workflow to revive.
+        So this revives the workflow instead, for the cancellation to be handled.
+
+        Clauses: [RUN-WAITERS]
         """
         store = self._settings.durable
         loaded = dict[str, object]() if self._records is None else self._records.loaded
@@ -447,7 +473,9 @@ class Finalizer:
                 return
             has_late_waiters = bool(waiters_in(newer, self._workflow))
             if has_late_waiters and not isinstance(await store.result(self._workflow), Failed):
-                newer = {}  # it was revived, and they may have come since [RUN-WAITERS-REVIVED]
+                # The workflow was revived, and the new waiters may be waiting for that retry.
+                # [RUN-WAITERS-REVIVED]
+                newer = {}
         except Exception as error:
             newer = {}
             if self._records is not None and CANCEL not in loaded:
@@ -469,7 +497,10 @@ class Finalizer:
 
 
 async def _note_interruptions(records: Records) -> None:
-    """Tries once to write the note, which must not keep the decision from the store."""
+    """Records which step attempts were interrupted, for operators.
+
+    It tries only once and ignores errors, because the decision must be sent in any case.
+    """
     holder = records.claim.holder
     note = [attempt.as_record() for attempt in records.cut_off]
     records.cut_off = ()
@@ -478,6 +509,6 @@ async def _note_interruptions(records: Records) -> None:
 
 
 def _are_all_waiters(records: Records, seen: str) -> bool:
-    """Returns whether the entries after `seen` only say who waits for the workflow's end."""
+    """Returns whether the inbox after `seen` has only registrations of waiting workflows."""
     late = (key for key in records if key.startswith(INBOX) and key > seen)
     return all([one.key for one in signals_at(records, key)] == [WAITER] for key in late)

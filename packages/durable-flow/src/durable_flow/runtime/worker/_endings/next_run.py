@@ -57,9 +57,13 @@ from durable_flow.runtime.hooks.note import Notes
 
 
 class NextRun(Value):
-    """The next run's input, the last message withheld from the run, and the run's message.
+    """The run that an unread message with `start=` begins when the current run ends.
 
-    `first_late` is the first message with `start=` that came after the deadline, if any.
+    Attributes:
+        input: The next run's input.
+        after: The key of the last message that the next run does not get.
+        call: The key of the message that starts the next run.
+        first_late: The key of the first message with `start=` after the deadline, if any.
     """
 
     input: object
@@ -76,13 +80,16 @@ def may_run_again(records: Records) -> bool:
 
 
 async def restore_cancellation(records: Records) -> None:
-    """Cancels a run for a `cancel` that came while the last one was ending. [RUN-SEND-CANCEL]"""
+    """Applies a `cancel` to this run if it arrived while the previous run was ending.
+
+    Clauses: [RUN-SEND-CANCEL]
+    """
     if records.has_signals and keys.CANCEL not in records and (marks := cancel_marks(records)):
         await records.note(keys.CANCEL, marks[0].value)
 
 
 async def next_run(records: Notes, seen: str | None) -> NextRun | None:
-    """Returns the run that the unread messages call for, if any."""
+    """Returns the run that an unread message with `start=` begins, if there is one."""
     first_late = await _first_late_call(records)
     after = max(seen or "", _last_covered(records, first_late))
     for entry in records.entries(after):
@@ -104,7 +111,7 @@ async def _first_late_call(records: Notes) -> str | None:
 
 
 def _last_covered(records: Notes, first_late: str | None) -> str:
-    """Returns the last message that goes with a cancelled run, or ""."""
+    """Returns the key of the last message that a cancellation discards, or ""."""
     covered = last_cancelled(records) or ""
     if first_late is None or not is_cancelled_only_by_deadline(records):
         return covered
@@ -146,14 +153,14 @@ async def carry_over_to(
 
 
 async def _beginning_of(following: NextRun, records: Records) -> datetime | None:
-    """Returns when the next run begins, or `None` if neither its message nor the start says."""
+    """Returns when the next run's delay ends, or `None` if no delay was ever given."""
     named = options_at(records, following.call)
     note = start_note(records)
     if "delay" not in named and not note.delay and note.begins is None:
         return None
     read = partial(records.checkpointer.history, records.workflow)
     written = (await records.claim.insist(None, read)).get(following.call)
-    # it is missing if the workflow was just deleted
+    # the message is missing if the workflow was just deleted
     return None if written is None else end_of_delay(named, written.at)
 
 
@@ -188,26 +195,32 @@ async def apply_options(following: NextRun, records: Records, store: Durable) ->
     workflow, claim = records.workflow, records.claim
     if offers(store, Tags) and (tags := named.get("tags")) is not None:
         old = await claim.insist(None, partial(store.tags_of, workflow))
-        changes = {**dict.fromkeys(old), **cast("dict[str, str]", tags)}  # from `with_options`
+        # `with_options` stores the tags as a dict of strings
+        changes = {**dict.fromkeys(old), **cast("dict[str, str]", tags)}
         await claim.insist(None, partial(store.tag, claim.holder, changes))
     if offers(store, Prioritizer) and (seconds := named.get("ahead")) is not None:
-        ahead = timedelta(seconds=cast("float", seconds))  # from `with_options`
+        ahead = timedelta(seconds=cast("float", seconds))  # `with_options` stores a number
         await claim.insist(None, partial(store.prioritize, workflow, ahead))
 
 
 async def end_cancellation(records: Notes) -> None:
-    """Keeps the coming restart from carrying the cancellation of this run over to the next."""
+    """Marks a cancellation as handled, so that the restart does not cancel the next run too."""
     if keys.CANCEL in records and keys.CANCELLED not in records:
         await records.note(keys.CANCELLED, None)
 
 
 async def _was_started_for(records: Notes, entry: str, start: object) -> bool:
-    """Returns whether a message would start this very run: another run would do the same."""
+    """Returns whether the current run was started for this message.
+
+    Starting another run for that message would only repeat this one.
+    """
     if not is_same_value(records.get(keys.INPUT), start):
         return False
-    if entry in takewhile(keys.INPUT.__ne__, records):  # a restart has kept it
+    # A message that precedes the input was carried over by the restart that began this run.
+    if entry in takewhile(keys.INPUT.__ne__, records):
         return True
     if not start_note(records).by_message:
         return False
     written = (await records.checkpointer.history(records.workflow)).get(keys.INPUT)
-    return written is not None and written.token is None  # the input of `Again` has one
+    # A client writes the input without a fencing token, whereas a restart writes it with one.
+    return written is not None and written.token is None

@@ -1,4 +1,4 @@
-"""Makes a decision of a pass that has returned, or waits."""
+"""Turns the result of a pass, which has returned or is waiting, into a decision."""
 
 from collections.abc import Mapping
 from typing import cast
@@ -12,16 +12,17 @@ from durable_flow.runtime.execution import PassResult
 from durable_flow.runtime.run import Again
 from durable_flow.runtime.worker._endings.decisions import Finish, Pause
 
-# waits shown to operators; waits for a value are always shown, because somebody can answer them
+# How many waits operators are shown. Waits for a value are shown even beyond that, because somebody
+# can answer them.
 _MAX_WAITS = 20
 
 
 async def decide_finish(
     active: WorkerPass, result: PassResult[object], value: object
 ) -> tuple[Finish, list[str]]:
-    """Decides for a workflow that has returned, and logs any unread input.
+    """Returns the decision for a workflow that has returned, and logs any unread input.
 
-    Also returns the unread answers that `Again` removes.
+    Also returns the keys of the unread answers that `Again` removes.
 
     Clauses: [RUN-SIGNAL] [RUN-EARLY]
     """
@@ -32,17 +33,18 @@ async def decide_finish(
     seen, discarded = await active.prepare_again(result.seen)
     unasked = tuple(key for key in result.unasked if key not in discarded)
     log_unasked(workflow, unasked, active.records)
-    again = cast("Again[object]", value)  # its value may be anything
+    again = cast("Again[object]", value)  # `Again` may hold any value
     return Finish(again, await active.carry_over(seen), "began again"), discarded
 
 
 def decide_pause(
     active: WorkerPass, waits: tuple[Wait, ...], sealer: Sealer, traces: Mapping[str, str]
 ) -> Pause:
-    """Decides for a workflow that waits. `traces` are those of the steps that are retried."""
+    """Returns the decision for a waiting workflow. `traces` has failed steps' tracebacks."""
     due = min((wait.due for wait in waits if wait.due is not None), default=None)
     ending = "waiting" if due is None else "sleeping"
-    if looks := active.looks:  # [RUN-REVIVED-LOOK]
+    # Wake up in time to check whether a revived child has ended. [RUN-REVIVED-LOOK]
+    if looks := active.looks:
         moments = [due, *(looks.get(wait.key) for wait in waits)]
         due = min(filter(None, moments), default=None)
     for_values = [wait for wait in waits if wait.kind == "value"]

@@ -36,8 +36,8 @@ def decide_after_refusal(
         needs_revive = records is not None and NEEDS_REVIVE in records
         is_reported = any(feature.has_reported for feature in features)
         if isinstance(refused, Fail) and (is_reported or is_revivable or needs_revive):
-            # The lease expires. From that the next pass knows that nobody revived the workflow,
-            # and fails in the same way.
+            # Send nothing, and let the lease expire. The expiry shows the next pass that nobody has
+            # revived the workflow, so that pass fails in the same way.
             return None
         return None if isinstance(refused, HandBack) else CLAIM_LOST
     if not isinstance(refused, Finish):
@@ -52,7 +52,10 @@ def decide_after_refusal(
 
 
 def summarize_error[E](error: BaseException, settings: WorkerSettings[E]) -> str:
-    """Returns an error's type and first line. Postgres goes on with the statement and the row."""
+    """Returns an error's type and first line, or only its type if messages must not be logged.
+
+    The further lines of a Postgres error quote the statement and the row.
+    """
     first_line, _, _ = reason_of(error).partition("\n")
     return first_line if may_log_messages(settings) else kind_of(error)
 

@@ -26,10 +26,10 @@ from durable_flow.runtime.worker._settings import WorkerSettings
 
 
 class BackgroundRetries:
-    """Acts on the failures that one pass has left in background tasks.
+    """Logs and retries the steps that have failed in the background tasks of one pass.
 
-    The store counts no attempts of a waiting workflow. So each retry has a marker, with the retry's
-    time.
+    The store counts no attempts of a waiting workflow. So each retry is counted by a record, which
+    holds the time at which the retry is due.
     """
 
     def __init__(self, settings: WorkerSettings, failures: FailureLog, active: WorkerPass) -> None:
@@ -44,7 +44,7 @@ class BackgroundRetries:
             self._log(step, error, None, "the workflow has returned, so it is not tried again")
 
     async def schedule(self, pause: Pause) -> Pause:
-        """Logs the failures, and returns a pause that ends with the first retry at the latest."""
+        """Logs the failures, and shortens the pause so that it ends by the first retry."""
         for step, error in self._errors.items():
             due = await self._fix_next_attempt(step, error)
             self._log(step, error, due, "not tried again until something wakes the workflow")
@@ -59,7 +59,7 @@ class BackgroundRetries:
         return pause
 
     async def _fix_next_attempt(self, step: str, error: Exception) -> datetime | None:
-        """Returns when a step is retried, or `None` if no attempt is left."""
+        """Records and returns when a step is retried, or returns `None` if no attempt is left."""
         records = self._records
         now = records.claim.now()
         retries = background_retries(records, step)

@@ -30,13 +30,16 @@ from durable_flow.runtime.history._backoffs import (
 )
 
 _ARRIVALS = (keys.INBOX, keys.ENDED)
-_MOST_FOR_REPEATS = 300  # notes: endless retries must not fill the history after a repeat
+# After a repeated signal, every failure notes its backoff. This bounds the number of those notes,
+# so that endless retries do not fill the history.
+_MOST_FOR_REPEATS = 300
 
 
 def is_woken_early(records: Records, failed_passes: int, began: datetime) -> bool:
-    """Returns whether an arrival has cut a noted backoff short."""
+    """Returns whether a message, a signal or a child's end has cut the last backoff short."""
     noted = last_backoff(records) if failed_passes else None
-    if noted is None or noted.failures > failed_passes:  # the count has started over since
+    # A note with more failures is stale: the count of failures has been reset since.
+    if noted is None or noted.failures > failed_passes:
         return False
     return began < noted.due and _has_arrival_since(noted, records)
 
@@ -44,12 +47,17 @@ def is_woken_early(records: Records, failed_passes: int, began: datetime) -> boo
 async def note_backoff(
     store: Durable, active: WorkerPass, failures: int, again_in: timedelta
 ) -> None:
-    """Tries once to write the note, which must not keep the failure from the store."""
+    """Records when the coming backoff ends, so that a later pass can tell that it is early.
+
+    It tries only once and ignores errors, because the failure must be sent in any case.
+    """
     if failures == 1 or not _needs_note(store, active):
         return
     records = active.records
     key = backoff_key(count_backoffs(records) + 1)
-    values = _count_values(records.loaded)  # what has come during the pass wakes the next one
+    # Count only the records that were loaded: one that arrived during this pass wakes the next
+    # pass, and has to be new to it.
+    values = _count_values(records.loaded)
     backoff = Backoff(failures, records.claim.now() + again_in, values)
     with suppress(Exception, Fenced):
         await records.checkpointer.record(records.claim.holder, key, backoff.as_record())
@@ -59,18 +67,26 @@ def _needs_note(store: Durable, active: WorkerPass) -> bool:
     records = active.records
     if (noted := last_backoff(records)) is not None:
         return _has_arrival_since(noted, records)
-    if not starts_only_once(store):  # a repeated start looks for the first note [RUN-START-REPEAT]
+    # Where a repeated start wakes the workflow, it first checks for a noted backoff, so write the
+    # first note in any case. [RUN-START-REPEAT]
+    if not starts_only_once(store):
         return True
     return active.has_answers or any(key.startswith(_ARRIVALS) for key in records)
 
 
 def _has_arrival_since(noted: Backoff, records: Records) -> bool:
-    """Only the first repeat leaves a record, so any later wakeup may be another."""
+    """Returns whether a message, a signal or a child's end may have arrived since the note.
+
+    Only the first repeated signal leaves a record, so after it any wakeup may be another repeat.
+    """
     if REPEATED in records and count_backoffs(records) < _MOST_FOR_REPEATS:
         return True
     return _count_values(records.loaded) > noted.values
 
 
 def _count_values(names: Iterable[str]) -> int:
-    """Counts the results of steps too, because the key of an answer looks the same."""
+    """Counts the messages, answers and ends of children among these record keys.
+
+    The results of steps count too, because their keys look like those of answers.
+    """
     return sum(key.startswith(_ARRIVALS) or not keys.is_reserved(key) for key in names)

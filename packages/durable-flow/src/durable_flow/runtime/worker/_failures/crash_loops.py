@@ -44,8 +44,8 @@ from durable_flow.runtime.worker._failures.suspects import Suspects
 from durable_flow.runtime.worker._loop.outage import Outage
 from durable_flow.runtime.worker._settings import WorkerSettings
 
-_MIN_LAPSES = 2  # in a row, before crashes are counted
-_MAX_EXPONENT = 3  # so that no workflow waits for longer than 64 thirds of a lease
+_MIN_LAPSES = 2  # lease expiries in a row, from which crashes are counted
+_MAX_EXPONENT = 3  # bounds the wait after a crash at 4**3 = 64 thirds of a lease
 
 
 class CrashLoopDetector:
@@ -106,31 +106,33 @@ class CrashLoopDetector:
         if unnoted_losses(records, lapses):
             in_a_row = f" ({lapses} in a row)" if lapses > 1 else ""
             message = "%s: an attempt was lost%s: its worker crashed, was killed or stalled"
-            # An error tracker may send the variables of all callers, and they hold the records.
+            # Log from a fresh stack: an error tracker may send the local variables of all callers,
+            # which hold the records.
             # Test: `test_a_loss_shows_the_tracker_no_record`.
             asyncio.get_running_loop().call_soon(log.warning, message, holder.workflow, in_a_row)
-            await sleep(0)  # before the workflow can end this process too
+            await sleep(0)  # let the warning be logged before the workflow can kill this process
 
     def _silence_before(self, turn: Turn) -> timedelta | None:
-        """Returns the time since the lost worker's last heartbeat, which its lease has followed.
+        """Returns the time since the lost worker's last heartbeat, if the lease has expired once.
 
-        After a further loss the workflow may have been postponed, so the due time says nothing.
+        The workflow became due one lease duration after that heartbeat. After a further expiry it
+        may have been postponed, so its due time says nothing.
         """
         if turn.delivery.lapses != 1:
             return None
         return max(turn.holder.at - turn.delivery.due, timedelta(0)) + self._settings.lease
 
     async def excuse(self, holder: Pass) -> None:
-        """Voids the marker of a pass whose process is likely to be killed for another reason."""
+        """Keeps a pass from counting as a crash, as its process may be killed by a shutdown."""
         if holder not in self._marked:
             return
         self._marked.remove(holder)
         key = f"{history.began_key(holder.token)}, stopped"
-        with suppress(Exception, Fenced):  # the pass meets an outage or a lost claim by itself
+        with suppress(Exception, Fenced):  # the pass itself will notice an outage or a lost claim
             await self._settings.durable.checkpointer.record(holder, key, None)
 
     def inherit_uptime(self, seconds: float) -> None:
-        """Counts the time in which the processes before this one did not crash."""
+        """Adds the crash-free time of earlier worker processes to this process's uptime."""
         self._alive_since -= seconds
 
     def release(self, holder: Pass) -> None:
@@ -146,7 +148,10 @@ class CrashLoopDetector:
         return last.crashes + 1 if has_crashed else last.crashes
 
     def _quarantine(self, crashes: int) -> HandBack | None:
-        """Requeues a crashed workflow while another crash could be that of the application."""
+        """Requeues a crashed workflow until this process has been up for long enough.
+
+        Until then, another crash could be the application's fault and not the workflow's.
+        """
         if not crashes:
             return None
         factor: int = 4 ** min(crashes - 1, _MAX_EXPONENT)
@@ -161,7 +166,10 @@ class CrashLoopDetector:
         return None
 
     def _join_group(self, holder: Pass) -> HandBack | None:
-        """Requeues a suspect while another crash would not tell it from the running suspects."""
+        """Counts a suspect workflow as running, or requeues it if other suspects must end first.
+
+        If too many suspects ran together, another crash would not show which one causes it.
+        """
         if self._suspects.try_to_begin(holder):
             return None
         reason = "its lease has expired repeatedly, as have those of workflows that run first"

@@ -1,4 +1,4 @@
-"""Words the log line of one failure: what has failed, why, where, and what comes next."""
+"""Builds the log line of one failure: what has failed, why, where, and what comes next."""
 
 import asyncio
 import logging
@@ -18,12 +18,12 @@ from durable_flow.runtime.history.reasons import split_reason
 from durable_flow.runtime.hooks._policies import StepPolicies
 from durable_flow.runtime.worker._failures.repeated_tracebacks import omit_repeated_traceback
 
-# before the filter that formats a traceback in order to escape it
+# This filter must come first, because another one formats the traceback in order to escape it.
 log.filters.insert(0, omit_repeated_traceback)
 
 
 class RetryRefused(GiveUp):
-    """The earlier failure of a workflow that must not run again. The log advises no retry."""
+    """Repeats the failure of a workflow that must not run again. The log advises no retry."""
 
 
 def log_failure(
@@ -105,7 +105,9 @@ def log_failure(
     )
     if messages:
         emit()
-    else:  # an error tracker may send the variables of all callers, and they hold the message
+    # Log from a fresh stack: an error tracker may send the local variables of all callers, which
+    # hold the exception's message.
+    else:
         # Test: `test_what_is_hidden_from_the_log_is_hidden_from_the_tracker`.
         asyncio.get_running_loop().call_soon(emit)
 
@@ -117,7 +119,10 @@ def _way_on(workflow: str, *, may_retry_harm: bool) -> str:
 
 
 def _adapt_to(error: BaseException, next_try: str) -> str:
-    """Adds what the marks of a workflow's exception say. A command stays at the end."""
+    """Adds the warnings and explanations attached to an exception to the advice `next_try`.
+
+    They go in front, so that a command to paste stays at the end of the line.
+    """
     if own_caution := take_caution(error):
         next_try = f"{own_caution}; {next_try}"
     else:
@@ -127,7 +132,10 @@ def _adapt_to(error: BaseException, next_try: str) -> str:
 
 
 def _why_no_retry(error: BaseException) -> str:
-    """Returns why a retry is futile, or "". A `GiveUp` may come from a handler of such an error."""
+    """Returns why a retry would fail in the same way, or "".
+
+    For a `GiveUp`, it also examines the exceptions that led to it.
+    """
     for leaf in leaves(error):
         for origin in origins_of(leaf, set()) if isinstance(leaf, GiveUp) else [leaf]:
             if why := why_retry_is_futile(origin):
@@ -138,7 +146,10 @@ def _why_no_retry(error: BaseException) -> str:
 def _describe_attempt(
     delivery: Delivery, error: BaseException | None, policies: StepPolicies | None, *, is_last: bool
 ) -> str:
-    """Says what has failed. A step that counts its own attempts has logged their numbers."""
+    """Returns words such as "attempt 2 failed in step 'charge'".
+
+    The number is left out for a step that counts and logs its own attempts.
+    """
     if isinstance(error, StepFailed):
         key = error.key
     else:
@@ -150,6 +161,10 @@ def _describe_attempt(
 
 
 def _as_shown(reason: str, workflow: str, policies: StepPolicies | None) -> str:
-    """A reason may quote stored ones, so only the pass's own steps are known to be ordinary."""
+    """Rewords a failure's reason so that it speaks of a job, and not of the job's one step.
+
+    The reason may quote those of other workflows. Only this workflow's own steps can be known to be
+    ordinary steps, which keep their wording.
+    """
     is_ordinary = policies is not None and not any(one.label for one in policies.values())
     return in_words_of_jobs(reason, except_for=workflow if is_ordinary else "")

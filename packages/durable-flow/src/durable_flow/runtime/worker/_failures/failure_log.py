@@ -27,22 +27,29 @@ from durable_flow.runtime.hooks._policies import StepPolicies
 from durable_flow.runtime.worker._failures.failure_line import log_failure
 from durable_flow.runtime.worker._settings import WorkerSettings, may_log_messages
 
-_MOST_KEPT = 1_000  # failed attempts: a workflow may catch any number in one pass
-_PATIENCE = 5.0  # seconds that the record of a last attempt waits for the end of its pass
+# How many failed attempts keep their context variables. A workflow may catch any number of failures
+# in one pass.
+_MOST_KEPT = 1_000
+# How many seconds the log of a step's last attempt is deferred, so that it can be merged with the
+# failure of the pass.
+_PATIENCE = 5.0
 
 
 class FailureLog:
-    """Exceptions are keyed by `id`, because exceptions may be unhashable, or equal and distinct."""
+    """Logs the failures of one turn.
+
+    Exceptions are keyed by `id`, because they may be unhashable, or equal and yet distinct.
+    """
 
     def __init__(self, settings: WorkerSettings, delivery: Delivery) -> None:
         self._settings = settings
         self._delivery = delivery
-        self.caution = ""  # what to know before the workflow is retried
-        self.refusal = ""  # why a retry would repeat nothing
-        self.records: Records | None = None  # once the turn has them
-        self.policies: StepPolicies | None = None  # once the turn has a pass
+        self.caution = ""  # a warning for whoever retries the workflow
+        self.refusal = ""  # why a retry would not run the failed step again
+        self.records: Records | None = None  # set once the turn has loaded them
+        self.policies: StepPolicies | None = None  # set once the turn has begun a pass
         self._bound: dict[int, tuple[BaseException, Context]] = {}
-        # by the label of the attempt
+        # The last attempts of steps whose log is deferred, by the label of the attempt.
         self._last_attempts: dict[str, tuple[Exception, Context]] = {}
         self._timer: asyncio.TimerHandle | None = None
 
@@ -73,13 +80,16 @@ class FailureLog:
         self._warn_if_worker_cuts(label, error, again_in)
 
     def end_pass(self) -> None:
-        """Keeps the last attempts until the turn is acknowledged, however long that takes."""
+        """Stops the timer, so that deferred logs wait until the turn is acknowledged."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
     def _may_retry_harm(self, error: BaseException | None) -> bool:
-        """Returns whether work may have been done or compensated, here or in a parent."""
+        """Returns whether a retry could repeat work, or redo work that was compensated.
+
+        The compensation may have happened in this workflow or in a parent.
+        """
         if self.caution or self.refusal or isinstance(error, OutcomeUnknown | EffectTorn):
             return True
         if self.records is None:
@@ -90,7 +100,7 @@ class FailureLog:
     def log_pass(
         self, reason: str, error: BaseException | None, again_in: timedelta | None
     ) -> None:
-        """Logs a failed pass, in place of the last attempt behind the failure."""
+        """Logs a failed pass. If a step's last attempt caused it, both share one log record."""
         raised = None
         causes = set(map(id, _causes_of(error, is_explicit=True)))
         for label, (last, _) in self._last_attempts.items():
@@ -123,15 +133,18 @@ class FailureLog:
     def _warn_if_worker_cuts(
         self, label: str, error: BaseException | None, again_in: timedelta | None
     ) -> None:
-        """Compares with the policy itself, because a deadline shortens `again_in` too."""
-        most = getattr(self._settings.retry, "most", None)  # a policy needs only `again_in`
+        """Warns if the worker's retry policy allows less delay than the exception asks for.
+
+        It compares with the policy's maximum, because a deadline can shorten `again_in` too.
+        """
+        most = getattr(self._settings.retry, "most", None)  # a custom policy may lack `most`
         if error is not None and again_in is not None and most is not None:
             self._warn_if_cut(label, error, max(most, again_in), policy="the worker's")
 
     def _warn_if_cut(
         self, label: str, error: BaseException, delay: timedelta, policy: str = "its"
     ) -> None:
-        """Says that a retry comes sooner than the exception has asked for."""
+        """Warns if a retry comes sooner than the exception's `retry_after` asks for."""
         asked = requested_delay(error)
         if asked > delay.total_seconds():
             log.warning(
@@ -177,9 +190,10 @@ class FailureLog:
 
 
 def _causes_of(error: BaseException | None, *, is_explicit: bool) -> Iterator[BaseException]:
-    """Yields an error and the causes: by `raise … from`, or also by exception context.
+    """Yields an error and its chain of causes.
 
-    A group stands for its first exception, as in the log's line.
+    With `is_explicit` only `raise … from` counts, and otherwise `__context__` too. An exception
+    group leads on to its first exception, which is the one that the log shows.
     """
     seen: set[int] = set()
     while error is not None and id(error) not in seen:

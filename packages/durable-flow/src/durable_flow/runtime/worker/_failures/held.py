@@ -18,7 +18,11 @@ _UNLISTED_DELAY = timedelta(minutes=1)
 
 
 async def delay_of_held(store: Durable, holder: Pass) -> timedelta:
-    """Returns twice the time since the last hold, because the count of attempts does not grow."""
+    """Returns when to retry a workflow that is held, because its code does not fit its history.
+
+    A held workflow's count of attempts does not grow. So the backoff is twice the time since it was
+    last held.
+    """
     if not offers(store, Catalog):
         return _UNLISTED_DELAY
     listed = await listed_in(store, holder.workflow)

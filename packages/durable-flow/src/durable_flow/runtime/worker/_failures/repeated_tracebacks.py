@@ -4,10 +4,11 @@ import logging
 
 
 class _NoTraceback(str):
-    """The `exc_text` of a record whose exception is for tools, and is not to be printed again.
+    """An `exc_text` that keeps a log record's traceback from being printed.
 
-    `logging.Formatter` formats `exc_info` unless `exc_text` is true, and then appends a line break
-    and `exc_text`. This is true, and takes the line break back.
+    `logging.Formatter` formats `exc_info` unless `exc_text` is truthy, and then appends a line
+    break and `exc_text`. This empty string is truthy, and removes that line break when it is
+    appended. Error trackers still get `exc_info`.
     """
 
     __slots__ = ()
@@ -19,7 +20,8 @@ class _NoTraceback(str):
         return line.removesuffix("\n")
 
     def __reduce__(self) -> tuple[type[str], tuple[()]]:
-        return str, ()  # for a `SocketHandler`, whose peer may lack this library
+        # Pickle as a plain string: the receiver of a `SocketHandler` may lack this library.
+        return str, ()
 
 
 def omit_repeated_traceback(record: logging.LogRecord) -> bool:

@@ -43,11 +43,12 @@ _CORE = os.path.dirname(events.__file__), os.path.dirname(keys.__file__)
 
 
 class Retries:
-    """Judges the failures of one turn.
+    """Decides whether and when the failures of one turn are retried.
 
     Attributes:
         active: The turn's pass, while it has one.
-        is_early: Whether a failure of that pass uses up no attempt. [RUN-WORK-ARRIVAL]
+        is_early: Whether a message or a signal has cut the last backoff short, so that a failure of
+            this pass uses up no attempt. [RUN-WORK-ARRIVAL]
     """
 
     active: WorkerPass | None = None
@@ -83,12 +84,14 @@ class Retries:
             failures = max(0, failures - (0 if self.is_early else 1))
         elif again_in is None:
             self._note_lost_attempt(reason, error)
-            if refusal is not None and refusal.may_force:  # an undone saga says so itself
+            # A saga that was undone needs no report here: its own failure says so.
+            if refusal is not None and refusal.may_force:
                 reason = self._report_refusal(refusal, reason)
         elif not self.is_early:
             kind = reason if error is None else type(error).__name__
             report_if_stuck(self._settings.retry, self._workflow, "the workflow", failures, kind)
-        # after `backoff_after`, which needs the frames of this library that this removes
+        # `trace_of` removes this library's frames from the traceback, so it has to come after
+        # `backoff_after`, which needs them.
         trace = "" if error is None else trace_of(error)
         return Fail(
             reason, again_in, failures + 1, error, trace, is_early=self.is_early, is_waived=waived
@@ -100,7 +103,11 @@ class Retries:
         return backoff_after(self._settings, failures, error, self._workflow) is not None
 
     def _report_refusal(self, refusal: Refusal, reason: str) -> str:
-        """Returns the reason. A first failure keeps its own, which the application may show."""
+        """Notes for the log why a retry would be refused, and returns the reason to store.
+
+        The refusal is added to the reason only after a retry, because the application may show the
+        reason of a first failure to its users.
+        """
         self._log.refusal = refusal.reason
         records = dict[str, object]() if self.active is None else self.active.records.loaded
         is_retried = FIRST_REFUSAL in records or has_failed_before(records)
@@ -114,7 +121,7 @@ class Retries:
             self._log.caution = "; ".join(filter(None, [LOST_CAUTION, self._log.caution]))
 
     def _count_failures(self) -> int:
-        """Counts the failures in a row: no expired leases, none before the last progress."""
+        """Counts the failures in a row since the last progress, without expired leases."""
         delivery = self._turn.lease.turn.delivery
         failures = max(1, delivery.attempt - delivery.lapses)
         if self.active is None:
@@ -138,13 +145,14 @@ def backoff_after(
 
 
 def _is_final(error: BaseException, give_up_on: tuple[type[BaseException], ...]) -> bool:
-    """Returns whether an error is non-retryable. A group is if all its exceptions are."""
+    """Returns whether an error is non-retryable, as a group is if all its exceptions are."""
     if is_exception_group(error):
         return all(_is_final(inner, give_up_on) for inner in error.exceptions)
     if is_marked_final(error) or isinstance(error, give_up_on):
         return True
     if isinstance(error, NotParsed):
-        # another version of the code may be able to read an older record
+        # A value that was just produced will never parse. But another version of the code may be
+        # able to read an older record.
         return error.fresh
     return isinstance(error, SAME_EVERY_PASS) or is_bad_call(error) or _is_bad_argument(error)
 

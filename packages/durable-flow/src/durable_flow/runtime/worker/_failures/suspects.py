@@ -18,10 +18,12 @@ from durable_core.contract import Pass
 from durable_core.engines.steps import SOON
 from durable_flow.runtime.worker._settings import WorkerSettings
 
-_GROUPS = 4  # more would repeat fewer healthy workflows, and keep them waiting for longer
-_SURVIVED = 3  # leases
-_PATIENCE = 64 / 3  # leases
-_BACKOFF = 0.1  # of the time that a suspect has waited: when it comes again
+# Suspects run in this many groups. With more, a crash would repeat fewer healthy workflows, but
+# they would wait for longer.
+_GROUPS = 4
+_SURVIVED = 3  # lease durations after which a running suspect stops blocking others
+_PATIENCE = 64 / 3  # lease durations for which a suspect is remembered
+_BACKOFF = 0.1  # a blocked suspect is requeued for this fraction of its wait so far
 
 
 @dataclass(slots=True)
@@ -33,7 +35,7 @@ class _Suspect:
 
 
 class Suspects:
-    """The suspects that this process has recently been given, and the running suspects."""
+    """Tracks the workflows that may have crashed a process, and which of them run here now."""
 
     def __init__(self, settings: WorkerSettings) -> None:
         self._settings = settings
@@ -50,7 +52,7 @@ class Suspects:
         self._known[workflow] = _Suspect(crashes, first_seen, now)
 
     def try_to_begin(self, holder: Pass) -> bool:
-        """Returns whether a suspect just noted may run, and if so counts the suspect as running."""
+        """Counts a suspect as running if it may run, and returns whether. Call `note` first."""
         suspect = self._known[holder.workflow]
         running = [one for one in self._running.values() if self._holds_back(one, suspect)]
         if any(one.crashes != suspect.crashes for one in running):
@@ -61,7 +63,7 @@ class Suspects:
         return True
 
     def backoff(self, workflow: str) -> timedelta:
-        """Returns when a suspect that may not begin is to come again."""
+        """Returns for how long to requeue a suspect that may not run yet."""
         suspect = self._known[workflow]
         waited = timedelta(seconds=suspect.last_seen - suspect.first_seen)
         return max(SOON, min(waited * _BACKOFF, self._settings.lease / 3))
@@ -89,5 +91,5 @@ class Suspects:
         known = self._known.values()
         if any(one.crashes > crashes and not one.has_survived for one in known):
             return math.inf
-        # with those that have survived, or the groups would get smaller and smaller
+        # Suspects that have survived count too, or the groups would get smaller and smaller.
         return math.ceil(sum(one.crashes == crashes for one in known) / _GROUPS)

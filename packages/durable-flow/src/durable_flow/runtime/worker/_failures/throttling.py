@@ -36,27 +36,34 @@ from durable_flow.runtime.history._cancellation import DISMISSED, GIVE_UP
 from durable_flow.runtime.worker._endings.decisions import HandBack
 
 _MAX_EARLY_PASSES = 20
-_MAX_CORRECTIONS = 20  # signals for one wait: a failure may cause one of the wrong type each time
+# How many signals for one open wait bypass the throttle. It is bounded, because each failure may
+# cause another signal of the wrong type.
+_MAX_CORRECTIONS = 20
 _INTERVAL = timedelta(minutes=1)
-_FIRST_SAMPLE = 32  # failures: the default policy has ended before
+# Backoffs are sampled from this many failures on, which the default retry policy never reaches.
+_FIRST_SAMPLE = 32
 _URGENT = (keys.CANCEL, GIVE_UP, DISMISSED, WOKEN)
 
 
 async def postpone_wakeup(records: Records, delivery: Delivery) -> HandBack | None:
     """Returns `None` if the workflow may run now, and otherwise the decision."""
     failed_passes = delivery.attempt - 1
-    if not failed_passes or delivery.lapses:  # a lost turn has waited for its lease to expire
+    # After a lost turn, the wait for the lease to expire has been delay enough.
+    if not failed_passes or delivery.lapses:
         return None
     throttle = last_throttle(records)
     if throttle is None or throttle.failures != failed_passes:
         return None
     if throttle.early_passes < _MAX_EARLY_PASSES:
         return None
-    until = min(throttle.due, throttle.failed_at + _INTERVAL)  # no backoff outlasts the deadline
+    # The workflow's deadline needs no check here, because no backoff ends after it.
+    until = min(throttle.due, throttle.failed_at + _INTERVAL)
     left = until - records.claim.holder.at
     if left <= timedelta(0) or _has_urgent_news(records, throttle):
         return None
-    if until == throttle.due:  # the next pass will be on time, and so would not know of this wakeup
+    # The next pass will begin when the backoff ends, so it needs a record to know of this early
+    # wakeup.
+    if until == throttle.due:
         await _try_to_note(records, postponed_key(records), None)
     return HandBack("it keeps failing, and has been woken too often", left)
 
@@ -67,7 +74,7 @@ async def note_throttle(
     """Notes a failed pass, if wakeups may be cutting the workflow's backoffs short."""
     records = active.records
     last = last_throttle(records)
-    if last is not None and failures < last.failures:  # a new row has begun
+    if last is not None and failures < last.failures:  # the count was reset, so void the last note
         await _try_to_note(records, next_throttle_key(records), None)
         return
     is_early = not is_counted or (last is not None and records.claim.holder.at < last.due)
@@ -78,7 +85,9 @@ async def note_throttle(
     now = records.claim.now()
     due = now + again_in
     if not is_counted and (backoff := last_backoff(records)) is not None:
-        due = min(due, backoff.due)  # or the retries would last longer than the policy says
+        # Keep the end of the original backoff, or the retries would last longer than the policy
+        # says.
+        due = min(due, backoff.due)
     early_passes = (0 if last is None else last.early_passes) + is_early
     open_waits = active.unanswered_waits if early_passes >= _MAX_EARLY_PASSES else ()
     throttle = Throttle(failures, early_passes, now, due, len(records.loaded), open_waits)
@@ -95,7 +104,10 @@ def _is_sampled(failures: int) -> bool:
 
 
 def _has_urgent_news(records: Records, throttle: Throttle) -> bool:
-    """What came during the failed pass is news too, because the pass may have missed it."""
+    """Returns whether a cancellation, an operator's request or an awaited signal has arrived.
+
+    Whatever arrived during the failed pass counts too, because that pass may have missed it.
+    """
     awaited = set(throttle.open_waits)
     for name in throttle.open_waits:
         signals = records.signals.for_wait(records, name)
@@ -105,7 +117,7 @@ def _has_urgent_news(records: Records, throttle: Throttle) -> bool:
 
 
 async def _try_to_note(records: Records, key: str, value: object) -> None:
-    """Tries once, because a marker must not keep the decision from the store."""
+    """Tries once to write a record, and ignores errors: the decision must be sent in any case."""
     if key not in records:
         with suppress(Exception, Fenced):
             await records.checkpointer.record(records.claim.holder, key, value)

@@ -1,8 +1,8 @@
-"""The worker's half of the turn hook: what features and children add to a turn.
+"""Lets features, such as jobs, entities and child workflows, take part in a worker's turns.
 
-The worker imports only this module. It picks the features of a turn as it learns more about the
-workflow, and calls each moment of `Feature` on them in that order. So a workflow pays only for the
-features that it uses. The other functions here serve where no feature has been picked.
+The rest of the worker imports only this module. It picks the features of a turn as it learns more
+about the workflow, and calls each method of `Feature` on them in that order. So a workflow pays
+only for the features that it uses. The other functions here serve where no feature has been picked.
 
 | module | job |
 | --- | --- |
@@ -55,7 +55,7 @@ def load_registrations() -> tuple[Registration, ...]:
     return tuple(resolve_name(path) for path in WITH_WORKER)
 
 
-# Picking
+# Picking the features of a turn
 
 
 def pick_by_history(turn: TurnView, records: Mapping[str, object]) -> list[Feature]:
@@ -67,7 +67,7 @@ def pick_by_history(turn: TurnView, records: Mapping[str, object]) -> list[Featu
 
 
 def pick_by_notes(turn: TurnView, notes: TurnNotes) -> list[Feature]:
-    """Returns the features that may decide in place of a pass."""
+    """Returns the features that the records call for. These may replace the pass."""
     return [
         feature
         for one in load_registrations()
@@ -76,7 +76,7 @@ def pick_by_notes(turn: TurnView, notes: TurnNotes) -> list[Feature]:
 
 
 def pick_by_name(turn: TurnView, notes: TurnNotes) -> list[Feature]:
-    """Returns the features that the id calls for, once no other has replaced the pass."""
+    """Returns the features that the workflow's id calls for, if none has replaced the pass."""
     return [
         feature
         for one in load_registrations()
@@ -85,7 +85,7 @@ def pick_by_name(turn: TurnView, notes: TurnNotes) -> list[Feature]:
 
 
 def pick_at_end(turn: TurnView, ending: str) -> list[Feature]:
-    """Returns the features that depend on how the turn has gone. They come before the others."""
+    """Returns the features that depend on how the turn ends. They act before the others."""
     return [
         feature
         for one in load_registrations()
@@ -97,7 +97,7 @@ def pick_at_end(turn: TurnView, ending: str) -> list[Feature]:
 
 
 def route_by_prefix(workflow: str) -> Route | None:
-    """Returns what finds the function for an id that belongs to a feature."""
+    """Returns a feature's lookup of the workflow function, if the id has the feature's prefix."""
     for one in load_registrations():
         if one.route_by_prefix:
             prefix, route = one.route_by_prefix
@@ -107,7 +107,7 @@ def route_by_prefix(workflow: str) -> Route | None:
 
 
 def route_by_suffix(name: str) -> Route | None:
-    """Returns what finds the function for a name that a feature has derived from another."""
+    """Returns a feature's lookup of the workflow function, if the name has its suffix."""
     for one in load_registrations():
         if one.route_by_suffix:
             suffix, route = one.route_by_suffix
@@ -117,7 +117,7 @@ def route_by_suffix(name: str) -> Route | None:
 
 
 async def decide_without_load(turn: TurnView) -> Decision | None:
-    """Returns the decision of a feature that needs no records for it, if there is one."""
+    """Returns a decision that a feature can make before the records are loaded, if any."""
     for one in load_registrations():
         if one.decide_without_load and (decision := await one.decide_without_load(turn)):
             return decision
@@ -125,7 +125,7 @@ async def decide_without_load(turn: TurnView) -> Decision | None:
 
 
 async def restore_history(turn: TurnView, records: Mapping[str, object]) -> Mapping[str, object]:
-    """Returns the loaded records as the turn has to see them."""
+    """Restores a missing link to the parent, and hides a `cancel` that is to be ignored."""
     if PARENT not in records and STARTED in records and await parent.restore_link(turn, records):
         records = await turn.store.checkpointer.load(turn.workflow)
     if CANCEL in records and kind_of(records).ignores_cancel(records):
@@ -137,16 +137,16 @@ async def restore_history(turn: TurnView, records: Mapping[str, object]) -> Mapp
 
 
 def chores_of(turn: TurnView) -> list[Chore]:
-    """Returns the work that should not wait for the end of a running step."""
+    """Returns the features' background work, which the heartbeat starts while a step runs."""
     return [chore for one in load_registrations() if one.chore and (chore := one.chore(turn))]
 
 
 def backoff_of_features(
     settings: WorkerSettings, failures: int, error: BaseException | None, workflow: str
 ) -> timedelta | None:
-    """Returns a delay in place of the worker's policy, or `None` if that applies.
+    """Returns a feature's own delay before a retry, or `None` if the worker's policy applies.
 
-    A failure that `is_waived` has such a delay, and uses up no attempt.
+    A failure for which `is_waived` is true has such a delay, and uses up no attempt.
     """
     for one in load_registrations():
         if one.backoff and (delay := one.backoff(settings, failures, error, workflow)) is not None:

@@ -24,7 +24,7 @@ class DirectTurn:
     Attributes:
         notes: The records. They lack the marker with which this turn has begun.
         served: The worker's function for the workflow, which may be a wrapper of the application.
-        due: The place in the queue that the workflow has had.
+        due: When this delivery became due, which was the workflow's position in the queue.
         lapses: How many leases have expired in a row before this turn.
         may_log_messages: Whether the log may show the message of an exception.
         has_ended: Whether `file_and_restart` has ended the turn.
@@ -34,7 +34,8 @@ class DirectTurn:
         self._records = turn.engines_records
         self._settings = turn.settings
         self._lease = turn.lease
-        self._filer = cast("Filer", turn.store)  # the caller of `file` has checked that
+        # Callers of `file` check first that the store is a `Filer`.
+        self._filer = cast("Filer", turn.store)
         self.notes: Notes = self._records
         self.store: Durable = turn.store
         self.served: object = turn.function
@@ -42,7 +43,7 @@ class DirectTurn:
         self.lapses: int = turn.lease.turn.delivery.lapses
         self.may_log_messages: bool = turn.may_log_messages
         self.has_ended: bool = False
-        self._records.claim.store = self.store  # as a pass does
+        self._records.claim.store = self.store  # normally the pass sets this, but none runs here
 
     @property
     def first_records(self) -> Mapping[str, object]:
@@ -50,7 +51,7 @@ class DirectTurn:
         return {CODEC_NOTE: None} if self._settings.sealer.looks_like_json else {}
 
     def count_kept(self) -> int:
-        """Returns how many messages the last restart has rewritten."""
+        """Returns how many unread messages the last restart has carried over into this run."""
         records = self._records
         if records.backlog is not None:
             return len(records.backlog.messages)
@@ -64,7 +65,10 @@ class DirectTurn:
         self._records.read_upto = upto
 
     async def file(self, markers: Mapping[str, object], finished: Histories, /) -> bool:
-        """Calls `Filer.file`. If it returns true, `notes` has the markers."""
+        """Writes `markers` and whole finished workflows in one commit, with `Filer.file`.
+
+        Returns whether the store has accepted them. If so, `notes` has the markers too.
+        """
         claim = self._records.claim
         sent = claim.monotonic()
         if not await claim.insist(None, partial(self._filer.file, claim.holder, markers, finished)):
@@ -76,16 +80,17 @@ class DirectTurn:
     async def file_and_restart(
         self, restart: tuple[object, str], finished: Histories, wait: Wait, /
     ) -> bool:
-        """Calls `Filer.file_and_restart`. If it returns true, the turn has ended with `wait`.
+        """Writes finished workflows and restarts this one, with `Filer.file_and_restart`.
 
-        `restart` has the next input, and the key of the last message that has been handled.
+        If it returns true, the turn has ended, and the workflow is paused on `wait`. `restart` has
+        the next input, and the key of the last message that has been handled.
         """
         given, after = restart
         await prepare_restart(self.store, self._records, None, after)
         waiting = self._settings.sealer.seal_waits([wait])
 
         def send() -> Awaitable[bool]:
-            turn = self._lease.turn  # which a heartbeat may have replaced since the last try
+            turn = self._lease.turn  # read on each try, since a heartbeat may replace it
             return self._filer.file_and_restart(
                 turn, given, self.first_records, finished, wait.due, after=after, waiting=waiting
             )
@@ -94,7 +99,7 @@ class DirectTurn:
         return self.has_ended
 
     def announce(self, workflow: str, /) -> None:
-        """Gives the observer the events of a finished workflow that has been filed."""
+        """Tells the observer that a workflow written by `file` has begun and completed."""
         if (observer := self._settings.observer) is not None:
             token = self._lease.turn.holder.token
             notify(observer, PassBegan(workflow, token, 1))

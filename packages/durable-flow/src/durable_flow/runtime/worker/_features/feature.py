@@ -12,22 +12,29 @@ class Feature:
     A crash can follow any store call, so a feature relies on what has happened before each moment.
     """
 
-    # Before the pass. The first decision stands in place of the pass. A cached pass skips these.
+    # Before the pass. The first decision that one of these returns is sent, and no pass runs. They
+    # are skipped when a pass resumes from the cache.
 
     async def refuse(self) -> Decision | None:
         """Ends a workflow that must not run, before the worker counts its crashes."""
         return None
 
     async def replace_pass(self, *, may_run: bool) -> Decision | None:
-        """Decides for a workflow that needs no pass, also if it has been refused."""
+        """Returns the decision for a workflow that needs no pass, or `None`.
+
+        This is called even if the workflow has been refused, and then `may_run` is false.
+        """
         return None
 
     async def admit(self) -> Decision | None:
-        """Decides once the records have every `cancel`, but before a deadline is applied."""
+        """Returns a decision in place of the pass, or `None` to let the workflow run.
+
+        By now the records show any `cancel`, but an expired deadline is not yet applied.
+        """
         return None
 
     async def hold_back(self) -> Decision | None:
-        """Postpones a workflow whose delay is over."""
+        """Postpones a workflow further although its start delay is over, or returns `None`."""
         return None
 
     # After the pass
@@ -44,9 +51,9 @@ class Feature:
     # Before each attempt to send the decision, so these have to be safe to repeat
 
     async def prepare(self, decision: Decision) -> Decision:
-        """Acts on any decision but `Again`, and returns the one that holds.
+        """Acts on any decision but `Again`, and returns the decision to send.
 
-        For a `HandBack`, neither the result nor an exception has an effect.
+        For a `HandBack`, the worker ignores both the result and any exception.
         """
         return decision
 
@@ -59,18 +66,18 @@ class Feature:
         """Tells another workflow of an outcome or a permanent failure, which makes it final."""
 
     async def replace_end(self, end: Finish | Fail) -> Finish | Fail | None:
-        """Returns such an end or the next run, if this feature decides whether a run follows."""
+        """Returns the end or the restart to send, if this feature decides whether a run follows."""
         return None
 
     async def release(self, decision: Decision) -> None:
-        """Gives up what the workflow will not need. The store gets this decision next."""
+        """Frees what the workflow will not need, such as slots. The decision is sent next."""
 
     @property
     def has_reported(self) -> bool:
-        """Whether somebody may have heard of an end that the store still lacks."""
+        """Whether another workflow may have been told of an end that is not yet stored."""
         return False
 
-    # After the store's answer. A crash skips these, so they may only save others some time.
+    # After the store's reply. A crash skips these, so they may only speed up what happens anyway.
 
     async def follow_up(self, accepted: Decision | None) -> None:
         """Acts on the decision that the store has accepted, if there is one."""
@@ -78,5 +85,5 @@ class Feature:
     async def narrow_to_failed_run(
         self, parts: list[Mapping[str, object]]
     ) -> list[Mapping[str, object]]:
-        """Returns the records whose waiters hear of a permanent failure."""
+        """Filters the records to those whose waiters are to be notified of a permanent failure."""
         return parts

@@ -28,7 +28,12 @@ from durable_flow.runtime.worker._features.view import TurnView
 
 
 async def restore_link(turn: TurnView, records: Mapping[str, object]) -> bool:
-    """Records a link that only the start's note has, and returns whether. [RUN-CHILD-LINK]"""
+    """Writes a child's missing link to its parent, from the record of the child's start.
+
+    Returns whether it has written one.
+
+    Clauses: [RUN-CHILD-LINK]
+    """
     link = starting_link(turn.workflow, records)
     if link is not None:
         await turn.store.checkpointer.record(turn.lease.turn.holder, PARENT, link)
@@ -36,17 +41,17 @@ async def restore_link(turn: TurnView, records: Mapping[str, object]) -> bool:
 
 
 class ParentLink(Feature):
-    """One turn's duties to the workflow's parent."""
+    """Takes part in each turn of a child workflow, and reports the child's end to its parent."""
 
     def __init__(self, turn: TurnView, records: Mapping[str, object]) -> None:
         self._turn = turn
         self._store = turn.store
         self._lease = turn.lease
         self._records = records  # as they were when the turn began
-        self._parent = history.parent_of(records)  # until it has been notified
+        self._parent = history.parent_of(records)  # set to `None` once it has been notified
         self._is_left_over = False
         self._is_cancelled = CANCEL in records
-        self._to_wake: str | None = None  # a parent that has the record of an earlier end
+        self._to_wake: str | None = None  # the parent, if it already has an earlier end on record
         self._has_reported = False
 
     @property
@@ -60,27 +65,31 @@ class ParentLink(Feature):
         return self._has_reported
 
     async def refuse(self) -> Fail | Finish | None:
-        """Returns how a child ends that must not run."""
+        """Returns the decision that ends a child which must not run, or `None` if it may run."""
         parent, records = self._parent, self._records
         if parent is None:
             return None
         self._is_left_over = is_left_over(records)
         if CANCEL in records and INPUT not in records:
-            # its start was interrupted, and nobody will complete that [RUN-CHILD-ORPHAN]
+            # The child's start was interrupted before the input was written, and nobody will
+            # complete it. [RUN-CHILD-ORPHAN]
             return Finish.cancelled(cancel_reason(records))
         reported = history.reported_failure(records)
         if reported is None:
             return None
-        if not history.is_cancellation_pending(records):  # a cancelled child runs in order to end
+        # A child with a pending cancellation is never refused: it has to run in order to end.
+        if not history.is_cancellation_pending(records):
             if self._lease.turn.delivery.lapses and not is_failure_revived(records):
-                # its worker died after the parent had the failure, and before the store had it
+                # The last worker died after it reported the failure to the parent, and before it
+                # sent the failure to the store.
                 return Fail(reported, None, error=GiveUp(reported), trace=reported_trace(records))
-            # the parent of a cancelled child does not wait for a cleanup that has failed
+            # A cancelled child may retry its failed cleanup even after the parent has ended,
+            # because the parent does not wait for that.
             if not self._is_cancelled and await has_parent_ended(self._store, parent, records):
                 why = f" ({parent}, which started it, has ended without it: start another one)"
-                reason = reported.removesuffix(why) + why  # it may have been refused before
+                reason = reported.removesuffix(why) + why  # an earlier refusal may have added it
                 return Fail(reason, None, error=RetryRefused(reason), trace=reported_trace(records))
-        # it runs again, so the failure that it reported is void
+        # The child runs again, and this record marks the failure that it reported as outdated.
         holder = self._lease.turn.holder
         await self._store.checkpointer.record(holder, history.began_key(holder.token), None)
         return None
@@ -102,7 +111,7 @@ class ParentLink(Feature):
         await self._report(parent, attach_details(failed, details))
 
     async def _report(self, parent: str, ended: Finished[object] | Failed) -> None:
-        """Notifies the parent, unless another pass has the workflow and may end differently."""
+        """Notifies the parent, unless another pass has the child and may end it differently."""
         holder = self._lease.turn.holder
         if await self._store.renew(self._lease.turn) is None:
             raise Fenced(holder.workflow, holder.token)
@@ -110,7 +119,8 @@ class ParentLink(Feature):
             record = history.child_end_record(ended)
             with on_behalf_of(self._store.checkpointer, holder):
                 failure = await report_end(self._store, parent, holder.workflow, record)
-            # a later failure may equal the first one
+            # The parent keeps only the first failure, so wake it if this is a later end. A later
+            # failure may equal the first one, hence the second test.
             if failure is not None and (failure.value != record or last_failure_id(self._records)):
                 self._to_wake = parent
         self._parent = None
@@ -119,15 +129,18 @@ class ParentLink(Feature):
     async def follow_up(self, accepted: Decision | None) -> None:
         """Wakes the parent of a revived child, once the store has the end. [RUN-REVIVED-WAKE]
 
-        This saves the parent its own look. After a first end it would only cut a backoff of the
-        parent short.
+        The parent then need not wait for its next periodic check of the child. After a child's
+        first end, this extra wakeup would only cut a backoff of the parent short.
         """
         if accepted is not None and self._to_wake is not None:
-            with suppress(Exception):  # the parent's look remains
+            with suppress(Exception):  # the parent also checks on the child by itself
                 await wake_parent(self._store, self._to_wake)
 
     async def _is_awaited(self, parent: str) -> bool:
-        """Returns false for a workflow that only has a deleted parent's id. [RUN-CHILD-DELETED]"""
+        """Returns whether the workflow with the parent's id knows this child, or is cancelled.
+
+        The real parent may have been deleted, and its id used again. [RUN-CHILD-DELETED]
+        """
         records = await self._store.checkpointer.load(parent)
         workflow = self._lease.turn.holder.workflow
         return CANCEL in records or workflow in history.children(records).values()

@@ -20,7 +20,7 @@ type Route = Callable[[Durable[Never], str, FindFunction], WorkflowFunction[Neve
 type Chore = Coroutine[object, object, None]
 
 type Backoff = Callable[[WorkerSettings, int, BaseException | None, str], timedelta | None]
-"""Gets the number of failures in a row, the last error, and the id of the workflow."""
+"""Returns a retry delay, given the failures in a row, the last error and the workflow's id."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

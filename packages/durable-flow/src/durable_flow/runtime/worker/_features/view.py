@@ -1,4 +1,4 @@
-"""What a feature sees of a turn. This is where the features meet the engine."""
+"""What a feature sees of a turn: its records and its pass, without the engine's own classes."""
 
 from collections.abc import Collection, Mapping
 from datetime import datetime
@@ -25,7 +25,7 @@ from durable_flow.runtime.worker._turn.lease import Lease
 
 
 class TurnNotes(HoldersNotes, Protocol):
-    """The note hook, and what the worker knows of a history without a search."""
+    """A workflow's records as a feature sees them, with some facts that need no search."""
 
     @property
     def loaded(self) -> Mapping[str, object]:
@@ -34,7 +34,7 @@ class TurnNotes(HoldersNotes, Protocol):
 
     @property
     def deadline(self) -> datetime | None:
-        """When the workflow is cancelled, once it has been admitted."""
+        """The workflow's deadline, if any. It is set once the turn has admitted the workflow."""
         ...
 
     @property
@@ -49,7 +49,7 @@ class TurnNotes(HoldersNotes, Protocol):
 
 
 class TurnView:
-    """A turn, as far as it has come.
+    """What the features see of a turn. The records and the pass are added as the turn proceeds.
 
     Attributes:
         function: The workflow function, or `None` if the turn is only acknowledged.
@@ -68,12 +68,12 @@ class TurnView:
         self.workflow: str = lease.turn.holder.workflow
 
     def attach(self, records: Records, active: WorkerPass | None = None) -> None:
-        """For the worker: shows the features its records, and later its pass."""
+        """Gives the features access to the records, and later to the pass. The worker calls it."""
         self._records = records
         self._pass = active
 
     def detach(self) -> None:
-        """For the worker: drops all that may refer back to the turn, as a traceback does."""
+        """Drops the references that could form a cycle with the turn. The worker calls it."""
         self._records = self._pass = self.passed_over = None
 
     @property
@@ -95,7 +95,7 @@ class TurnView:
 
     @property
     def engines_records(self) -> Records:
-        """The `notes` with their engine's type, for the parts of the worker."""
+        """The same object as `notes`, typed as the engine's `Records`, for use in the worker."""
         assert self._records is not None
         return self._records
 
@@ -111,11 +111,11 @@ class TurnView:
 
     @property
     def has_tried_since_revival(self) -> bool:
-        """Whether such a step, or a child, has run since the last request to retry."""
+        """Whether a step with `count_lost`, or a child, has run since the last request to retry."""
         return bool(tried_since_revival(self.engines_records))
 
     def hand_to_pass(self, handover: object) -> None:
-        """Leaves an object that the workflow function finds as `handover` of its turn hook."""
+        """Leaves an object for the workflow function, as `handover` of its turn hook."""
         self.engines_records.handover = handover
 
     async def load_notes(self) -> TurnNotes:
@@ -132,8 +132,9 @@ class TurnView:
     ) -> Finish:
         """Returns the decision to begin the next run, in place of the end of this one.
 
-        The store never gets that end, so this gives it to the waiters from before the next run's
-        message. The next run keeps the unread signals, and gets `kept` as one more.
+        The store never gets `ended`, so this sends it to the waiting workflows that registered
+        before the next run's message. The next run keeps the unread signals, and also gets the
+        signal `kept`.
         """
         records = self.engines_records
         marks = cancel_marks(records)
@@ -151,7 +152,7 @@ class TurnView:
         if self._records is not None:
             await hand_on_idle_slots(self.store, self._records)
 
-    # The pass. Without one, there is nothing to report or to do.
+    # The pass. If the turn has none, these return an empty value or do nothing.
 
     @property
     def has_run(self) -> bool:
@@ -160,7 +161,7 @@ class TurnView:
 
     @property
     def reached(self) -> Collection[str]:
-        """The names of the calls to which the function has come."""
+        """The names of the calls that the workflow function has reached in this pass."""
         return () if self._pass is None else self._pass.reached
 
     @property
@@ -169,7 +170,7 @@ class TurnView:
         return self._pass is not None and self._pass.has_unrecorded_reads
 
     async def reset_attempts(self, error: BaseException | None) -> None:
-        """Lets a revival run the calls again that have failed the workflow with this error."""
+        """Gives the calls that failed with this error new attempts, for a later retry."""
         if self._pass is not None:
             await self._pass.reset_attempts(error)
 
@@ -179,11 +180,11 @@ class TurnView:
 
     @property
     def has_ended_holds(self) -> bool:
-        """Whether such a block has ended, and the pass goes on with a step outside."""
+        """Whether the block of a hold has ended, while the pass continues with a later step."""
         return self._pass is not None and self._pass.has_ended_holds
 
     async def free_ended_holds(self) -> None:
-        """Frees the slots of such blocks."""
+        """Frees the slots of the holds whose blocks have ended."""
         if self._pass is not None:
             await self._pass.free_ended_holds()
 

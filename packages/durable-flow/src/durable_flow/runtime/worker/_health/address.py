@@ -22,7 +22,7 @@ class Address:
 
     @classmethod
     def parse(cls, given: int | str) -> Self:
-        """Reads `PORT` or `HOST:PORT`. Raises: `Misconfigured`."""
+        """Parses `PORT` or `HOST:PORT`, and raises `Misconfigured` for anything else."""
         refusal = Misconfigured(
             f"--health takes a port from 1 to {_MAX_PORT}, alone or after an IP address, and not "
             f"{given!r}: write 8080 for this machine only, or 0.0.0.0:8080 or [::]:8080 for others"
@@ -49,7 +49,7 @@ class Address:
                 dualstack_ipv6=is_ipv6 and self.host.is_unspecified and socket.has_dualstack_ipv6(),
             )
         except OSError as error:
-            reason = str(error.strerror).partition(" (while")[0]  # which repeats the address
+            reason = str(error.strerror).partition(" (while")[0]  # the rest repeats the address
             raise Misconfigured(
                 f"--health cannot listen on {self} ({reason}): choose a free port, on an address "
                 "of this machine"

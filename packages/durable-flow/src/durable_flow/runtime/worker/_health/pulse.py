@@ -1,4 +1,4 @@
-"""Shows that a worker's event loop turns, and whether the worker serves."""
+"""Reports that a worker's event loop is responsive, and whether the worker takes work."""
 
 import asyncio
 import math
@@ -17,9 +17,9 @@ _TICK = 0.1  # seconds
 
 
 class Pulse:
-    """A block in the event loop, during which `report` is called regularly and at each change.
+    """A context manager that calls `report` with the worker's phase, regularly and at each change.
 
-    It uses a timer, because a job that cancels all tasks would end a task.
+    It uses a timer of the event loop and not a task, because a job might cancel all tasks.
 
     Attributes:
         worker: The worker, once there is one.

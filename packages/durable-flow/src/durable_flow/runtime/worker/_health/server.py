@@ -18,7 +18,7 @@ THREAD_NAME = "durable health"
 
 _TICK = 0.2  # seconds
 _PATIENCE = 5.0  # seconds for a client to send its request
-_MAX_CLIENTS = 64  # so that they cannot use up the worker's file descriptors
+_MAX_CLIENTS = 64  # so that clients cannot use up the worker's file descriptors
 _MAX_REQUEST = 8192  # bytes
 _END_OF_HEADERS = re.compile(rb"\n\r?\n")
 _REQUEST_LINE = re.compile(rb"(?P<method>[A-Z]+) (?P<path>/[^\s?]*)(\?\S*)? HTTP/1\.[01]\r?\n")
@@ -26,7 +26,9 @@ _REQUEST_LINE = re.compile(rb"(?P<method>[A-Z]+) (?P<path>/[^\s?]*)(\?\S*)? HTTP
 
 @contextmanager
 def answering_probes(address: Address | None) -> Generator[Health | None]:
-    """Yields what the answers come from, or `None` without an address.
+    """Answers probes during the block, and yields the `Health` that the answers are read from.
+
+    Without an address, it does nothing and yields `None`.
 
     Raises:
         Misconfigured: The address is taken, or is not this machine's.
@@ -60,11 +62,12 @@ class _Server:
         self._selector = selectors.DefaultSelector()
         listener.setblocking(False)
         self._selector.register(listener, selectors.EVENT_READ)
-        # A fork would keep the port after the command's end. With the lock, it knows each socket.
+        # A forked process must close these sockets, or it would keep the port after the command has
+        # ended. The lock is held during a fork, so that the child knows of every open socket.
         self._lock = threading.RLock()
         if hasattr(os, "register_at_fork"):
             os.register_at_fork(
-                before=lambda: self._lock.acquire(),  # a fork gets another lock
+                before=lambda: self._lock.acquire(),  # a lambda, since a child replaces the lock
                 after_in_parent=lambda: self._lock.release(),
                 after_in_child=self._leave_to_parent,
             )
@@ -107,7 +110,8 @@ class _Server:
             chunk = client.recv(_MAX_REQUEST)
             request.received += chunk
             if _END_OF_HEADERS.search(request.received):
-                client.send(_respond(request.received, self._health))  # it fits into the buffer
+                # The response fits into the socket's buffer, so one `send` is enough.
+                client.send(_respond(request.received, self._health))
             elif chunk and len(request.received) < _MAX_REQUEST:
                 return
         self._drop(client)
@@ -123,7 +127,7 @@ class _Server:
         self._close()
 
     def _close(self) -> None:
-        """Unregisters nothing, because a fork shares the selector with its parent."""
+        """Closes the sockets without unregistering them: a fork shares its parent's selector."""
         for one in (self._listener, *self._clients):
             one.close()
         self._clients.clear()

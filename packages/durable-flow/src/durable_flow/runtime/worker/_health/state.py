@@ -6,7 +6,7 @@ _MAX_SILENCE = 30.0  # seconds for which an event loop may be blocked
 
 
 class Health:
-    """The main thread reports, and the server's thread reads.
+    """The state behind the probes. The main thread updates it, and the server's thread reads it.
 
     Before the first report, as during the import, the command is alive and not ready.
     """
@@ -16,7 +16,7 @@ class Health:
         self._is_serving = False
 
     def report(self, turned_at: float, *, is_serving: bool) -> None:
-        """Takes the moment, by `time.monotonic`, since which every loop has turned."""
+        """Notes that every event loop was responsive at `turned_at` (`time.monotonic`) or later."""
         self._turned_at = turned_at
         self._is_serving = is_serving
 

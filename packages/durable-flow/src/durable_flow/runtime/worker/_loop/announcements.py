@@ -19,8 +19,10 @@ from durable_flow.runtime.worker._loop.routing import Router
 from durable_flow.runtime.worker._settings import WorkerSettings
 
 _INTERVAL = 20.0  # seconds between two announcements
-_RETRY = 5.0  # seconds after one that failed: a worker counts as gone after an outage
-_TIMEOUT = 20.0  # seconds that each may take
+# Seconds until a failed announcement is repeated. It is short, because after an outage the worker
+# counts as gone until it announces itself.
+_RETRY = 5.0
+_TIMEOUT = 20.0  # seconds that one announcement may take
 _ACTIVE_FOR = timedelta(seconds=3 * _INTERVAL)
 _LAST = 1.0  # seconds for which the last announcement may delay the end of the worker
 
@@ -41,14 +43,14 @@ class Announcer:
             self._task = asyncio.create_task(self._announce_during(store, polling))
 
     def leave_to_replacement(self) -> None:
-        """Lets the last active announcement stand, for the next worker of this name to renew."""
+        """Skips the final "inactive" announcement, because another worker takes over this name."""
         self._is_replaced = True
 
     @staticmethod
     async def close(announcers: Iterable[Announcer]) -> None:
-        """Waits briefly for their last announcements."""
+        """Waits briefly for the final announcements, and cancels those that take longer."""
         tasks: list[asyncio.Task[None]] = [one._task for one in announcers if one._task is not None]
-        while tasks:  # a driver may answer a cancellation by waiting
+        while tasks:  # cancel repeatedly, since a database driver may keep waiting after one
             await asyncio.wait(tasks, timeout=_LAST)
             tasks = [task for task in tasks if task.cancel()]
 
@@ -60,14 +62,14 @@ class Announcer:
             await self._announce(store, timedelta(0))
 
     async def _announce(self, store: Roster, keep: timedelta) -> bool:
-        """Returns whether the store has the announcement."""
+        """Announces the worker as active for `keep`, and returns whether that has succeeded."""
         settings = self._settings
         names = mark_versions(self._router.names, self._router.versions)
         names = mark_names(names, settings.queues or ())
         try:
             async with asyncio.timeout(_TIMEOUT):
                 await store.announce(settings.name, settings.limit, names, keep)
-        except Exception as error:  # the loop finds out what is wrong with the store, and logs it
+        except Exception as error:  # the worker's main loop detects and logs outages
             log.debug("the worker could not announce itself: %s", reason_of(error))
             return False
         return True

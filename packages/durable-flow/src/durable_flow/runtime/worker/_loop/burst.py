@@ -26,7 +26,10 @@ _PAUSE = 0.2  # seconds between two searches that find nothing
 
 
 class Burst:
-    """One search at a time, so that none is in flight when the worker ends.
+    """Polls the queues for a worker that ends when it is idle.
+
+    It makes one request for due workflows at a time, so that none is in flight when the worker
+    ends.
 
     Attributes:
         may_end: While this is false, an idle worker goes on searching.
@@ -36,15 +39,16 @@ class Burst:
     def __init__(self, *, may_end: bool, retention: timedelta | None = None) -> None:
         self.may_end: bool = may_end
         self.is_idle: bool = False
-        self._retention = retention  # until the burst has purged
-        self._served_at: dict[str | None, float] = {}  # by queue
+        self._retention = retention  # set to `None` after the purge
+        self._served_at: dict[str | None, float] = {}  # when each queue last got a turn
 
     async def take_turns[E](self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> None:
         """Returns when the burst is over."""
         for queue in queues:
             await loop.check_at_startup(queue)
         while loop.is_taking:
-            # Both before the search: a pass that ends during it may make work due, in any process.
+            # Read both before the search: a pass that ends during the search, in this process or
+            # another, may make more work due.
             was_idle = loop.turn_count == 0 and loop.room > 0
             may_end = self.may_end
             has_started = await self._start_due(loop, queues)
@@ -76,7 +80,10 @@ class Burst:
         return has_started
 
     def _rank[E](self, queue: ServedQueue[E]) -> tuple[int, float]:
-        """Clauses: [RUN-QUEUES-FAIR]"""
+        """Sorts first the queue with the fewest slots, then the one that was served longest ago.
+
+        Clauses: [RUN-QUEUES-FAIR]
+        """
         return queue.held, self._served_at.get(queue.name, -math.inf)
 
 

@@ -59,9 +59,10 @@ from durable_flow.runtime.worker._turn.lease import Lease
 from durable_flow.runtime.worker._turn.turn import ActiveTurn
 
 _MOVED_CLOCK = 0.02  # seconds between two readings of a clock that a test moves
-_LEAST_PORTION = 10  # turns; to ask for fewer would not be worth another call
-_ABANDONING = 2.0  # seconds for each of the two parts of `abandon`
-# late enough that the process has ended, and the threads of the workflow with it
+_LEAST_PORTION = 10  # a busy worker asks for at least this many turns in one call, if it has room
+_ABANDONING = 2.0  # seconds for each of the two waits in `Loop.abandon`
+# The delay lets this process end, and the workflow's threads with it, before another worker takes
+# the workflow.
 _ABANDONED = HandBack("its process is about to be killed", timedelta(seconds=_ABANDONING + 1))
 
 
@@ -123,7 +124,8 @@ class Loop[E]:
         self._shutdown_log = ShutdownLog()
         self._excusing: set[asyncio.Task[None]] = set()
         self._turns: dict[ActiveTurn[E], ServedQueue[E]] = {}
-        self._by_workflow: dict[str, list[ActiveTurn[E]]] = {}  # the same, the oldest first
+        # The same turns by workflow id, the oldest first.
+        self._by_workflow: dict[str, list[ActiveTurn[E]]] = {}
         self._stage = Stage.WORKING
         self._polling: asyncio.Task[None] | None = None
         self._event_loop = asyncio.get_running_loop()
@@ -147,7 +149,9 @@ class Loop[E]:
                 queue.announcer.start(polling)
 
         cancelled: asyncio.CancelledError | None = None
-        while True:  # a cancellation is not the end: the lease of an abandoned turn would expire
+        # Keep waiting even after a cancellation: the workflow of a turn that is never acknowledged
+        # would be stuck until its lease expires.
+        while True:
             try:
                 await self._wait_for_turns(polling)
                 await self._cache.clear()
@@ -180,7 +184,7 @@ class Loop[E]:
             tasks = [turn.task for turn in self._turns if turn.task is not None]
             await asyncio.wait([polling, *tasks])
 
-    # For `supervision.Control`, which documents them
+    # These members implement `supervision.Control`, where they are documented.
 
     @property
     def workflows(self) -> list[str]:
@@ -192,7 +196,7 @@ class Loop[E]:
 
     def allow(self, passes: float) -> None:
         self.allowance = passes
-        self._turn_ended.set()  # for which `_poll` waits when it has no room
+        self._turn_ended.set()  # wakes `_poll`, which waits for this when it has no room
 
     def retire(self) -> None:
         self.grace.is_retiring = True
@@ -207,12 +211,14 @@ class Loop[E]:
         self.grace.close()
         self.requeue = _ABANDONED
         self._abandoning.set()
-        # First, so that their workflows can act on the failure before the passes are cancelled.
+        # Fail the overdue steps first, so that their workflows can handle the failure before the
+        # passes are cancelled.
         failing = {turn for turn in self._turns for step in overdue if turn.cancel_step(step)}
         self._excuse_crashes(self._turns.keys() - failing)
         await _wait_briefly(failing)
         self.shut_down(Stage.LEAVING)
-        for turn in self._turns:  # again, if a shutdown has cancelled them before
+        # cancel them again, in case an earlier shutdown has already done so
+        for turn in self._turns:
             turn.stop()
         await _wait_briefly(self._turns)
 
@@ -257,7 +263,7 @@ class Loop[E]:
             if stage is Stage.DRAINING:
                 self._shutdown_log.begin(self.running_steps, seconds)
         self._stage = stage
-        # `begin` may have taken turns all the same: `start` requeues them
+        # A cancelled `begin` may still return turns, which `start` then requeues.
         if self._polling is not None:
             self._polling.cancel()
         if self.is_ending:
@@ -333,8 +339,9 @@ class Loop[E]:
             most = portion if len(taken) >= portion else settings.limit
             for turn in taken:
                 self.start(queue, turn, sent)
-            # Only with room left: work comes first. By then a store that detects dead processes has
-            # given out their workflows.
+            # Run the startup checks only once a poll leaves slots free, because due work comes
+            # first. By then, a store that detects dead processes has also redelivered their
+            # workflows.
             if is_starting and len(taken) < room:
                 is_starting = False
                 await self.check_at_startup(queue)
@@ -348,7 +355,7 @@ class Loop[E]:
         shared = SharedSlots(self, self._queues, _portion_of(self._settings))
         polls = [self._start_duty(shared.poll(queue)) for queue in self._queues]
         try:
-            while True:  # until it is cancelled
+            while True:  # until this task is cancelled
                 shared.share()
                 await self.wait_for_one_turn()
         finally:
@@ -381,7 +388,7 @@ class Loop[E]:
         return queue.name in self._cache.queues
 
     async def check_at_startup(self, queue: ServedQueue[E]) -> None:
-        """Makes the checks of `startup` in a queue."""
+        """Runs the checks of the `startup` module for one queue."""
         store, own = queue.settings.durable, set(self._by_workflow)
         await check_at_startup(store, queue.router, own, is_only_queue=len(self._queues) == 1)
 
@@ -417,12 +424,12 @@ class Loop[E]:
         return taken
 
     async def wait_for_one_turn(self) -> None:
-        """Returns when a turn has ended, or the allowance has changed."""
+        """Waits until a turn has ended, or `allow` has changed how many passes may be taken."""
         self._turn_ended.clear()
         await self._turn_ended.wait()
 
     def start(self, queue: ServedQueue[E], turn: Turn, sent: float) -> None:
-        """Gives a slot to a turn. `sent` is when its `begin` was called."""
+        """Starts a task for a turn. `sent` is the monotonic time of the `begin` that took it."""
         lease = Lease(turn, sent, queue.settings, self._outage)
         active = ActiveTurn(lease, queue, self._outage, self.crash_loops, self._cache, self)
         workflow = turn.delivery.workflow
@@ -439,7 +446,7 @@ class Loop[E]:
         self._by_workflow.setdefault(workflow, []).append(active)
         self._turns[active] = queue
         queue.held += 1
-        with scope_of_turn(workflow):  # the task keeps it [RUN-WORK-BOUND]
+        with scope_of_turn(workflow):  # the new task inherits this scope [RUN-WORK-BOUND]
             self._start_task(active, work)
 
     def _start_task(self, turn: ActiveTurn[E], work: Coroutine[object, object, object]) -> None:
@@ -447,7 +454,8 @@ class Loop[E]:
         turn.task.add_done_callback(partial(self._end_turn, turn))
 
     def _end_turn(self, turn: ActiveTurn[E], task: asyncio.Task[object]) -> None:
-        if task.cancelled() and turn.decision is None:  # before the first line of its coroutine
+        # The task was cancelled before its coroutine began, so the turn has yet to be requeued.
+        if task.cancelled() and turn.decision is None:
             self._start_task(turn, turn.acknowledge(SHUTTING_DOWN))
             return
         self._turns.pop(turn).held -= 1
@@ -478,8 +486,9 @@ class Loop[E]:
                 lag = self._event_loop.time() - expected
                 if lag >= interval:
                     _log_blocked(lag)
-                # After a lag, the replies to renewals may be here already, unread. They come first,
-                # but never twice in a row.
+                # After the event loop was blocked, replies to renewals may have arrived unread.
+                # Skip one round of renewals so that they are read first, but never two rounds in a
+                # row.
                 skips_tick = lag >= interval / 2 and not skips_tick
                 for turn in self._turns:
                     turn.watch_budget()
@@ -497,7 +506,8 @@ class Loop[E]:
         self.left_threads.check()
         self.stalls.check(steps + self.left_threads.steps, self.left_threads.advice)
         self._shutdown_log.remind(steps)
-        if self.stalls.is_stalled and not self.is_taking:  # the others would never get a thread
+        # Stuck steps occupy the threads, so a turn that waits for one would never get it.
+        if self.stalls.is_stalled and not self.is_taking:
             for turn in self._turns:
                 turn.stop_if_idle()
 

@@ -40,7 +40,7 @@ class Outage:
         self._lease = lease.total_seconds()
         self._observer = observer
         self._needs_restart = False
-        self._failures: dict[StoreCall, int] = {}  # in a row
+        self._failures: dict[StoreCall, int] = {}  # consecutive failures of each kind of call
         self._began = -math.inf
         self._ended = -math.inf
 

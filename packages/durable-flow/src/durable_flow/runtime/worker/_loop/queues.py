@@ -27,8 +27,8 @@ class ServedQueue[E]:
         self.router: Router[E] = router
         self.watch: Watch = Watch(settings.durable.checkpointer)
         self.announcer: Announcer = Announcer(settings, router)
-        self.held: int = 0  # slots
-        self.failures: int = 0  # of `begin`, in a row
+        self.held: int = 0  # how many of the worker's slots this queue's turns occupy
+        self.failures: int = 0  # consecutive failures of the store's `begin`
 
     def enter(self) -> None:
         """Makes this the queue of the turns that the current task starts."""
@@ -40,7 +40,8 @@ def queue_names(queues: object) -> list[str]:
     """Returns the distinct names in the argument `queues`. Raises: `TypeError`, `ValueError`."""
     if isinstance(queues, str | Mapping) or not isinstance(queues, Iterable):
         raise TypeError(f"queues must be a list such as ['mail', 'reports'], not {queues!r}")
-    names = [as_queue(queue) for queue in cast("Iterable[str]", queues)]  # checked below
+    # The loop below checks that each is a valid name.
+    names = [as_queue(queue) for queue in cast("Iterable[str]", queues)]
     if not names:
         raise ValueError("queues must not be empty: omit it to serve the store's own queue")
     for name in names:
@@ -75,7 +76,8 @@ class _SettingsOnView:
 
 
 def on_view[E](settings: WorkerSettings[E], view: Durable[E]) -> WorkerSettings[E]:
-    """Returns a worker's settings with a view as the store. They follow later changes."""
+    """Returns a live proxy of a worker's settings, whose store is the view of one queue."""
     if view is settings.durable:
         return settings
-    return cast("WorkerSettings[E]", _SettingsOnView(settings, view))  # it forwards the rest
+    # The proxy forwards every other attribute, so it can stand in for the settings.
+    return cast("WorkerSettings[E]", _SettingsOnView(settings, view))

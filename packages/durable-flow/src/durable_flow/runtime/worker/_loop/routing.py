@@ -60,9 +60,13 @@ from durable_flow.runtime.worker._settings import (
     may_log_messages,
 )
 
-_MAX_POSTPONED = 200_000  # workflows that a worker remembers: more than it puts back in a minute
-_TAKEN_AFTER = 120.0  # seconds past its delay, after which another worker must have a workflow
-_MAX_MISROUTED = 10  # names that it warns of: a dispatcher may serve any number
+# How many postponed workflows a worker remembers. That is more than it can requeue in a minute.
+_MAX_POSTPONED = 200_000
+# A postponed workflow that is this many seconds overdue must have been taken by another worker, and
+# is forgotten.
+_TAKEN_AFTER = 120.0
+# The most names for which `warn_if_misrouted` warns: one function may serve any number on purpose.
+_MAX_MISROUTED = 10
 
 
 class Postponement(NamedTuple):
@@ -73,23 +77,27 @@ class Postponement(NamedTuple):
 
 
 class Unrouted:
-    """The names and workflows that a worker could not run. Outlives a run."""
+    """The names and workflows that a worker could not run. It lasts across calls of `run`."""
 
     def __init__(self) -> None:
         self.names: set[str] = set()
-        self.versions: set[tuple[str, str]] = set()  # a name, and what its function lacks
-        self.misrouted: set[str] = set()  # those that its only function has run instead
+        # Pairs of a workflow name and a description of the version that is missing.
+        self.versions: set[tuple[str, str]] = set()
+        self.misrouted: set[str] = set()  # names that the worker's one bare function has run
         self.has_met_mark: bool = False
-        self.astray: dict[str, str] = {}  # by workflow: the key of the last warning
-        # By their last postponement. A plain dict is slow to find its first key after deletions.
+        # For each workflow, the record key of which `warn_if_wakeup_is_astray` has last warned.
+        self.astray: dict[str, str] = {}
+        # Ordered by their last postponement. A plain dict is slow to find its first key after
+        # deletions.
         self.workflows: dict[str, Postponement] = OrderedDict()
 
     def postpone(self, workflow: str, now: float) -> timedelta:
         """Notes that a workflow is left to other workers, and returns for how long."""
         last = self.workflows.pop(workflow, None)
         self._make_room(now)
-        # If it is early, somebody woke it: perhaps a worker that can run it, and this one was
-        # faster. The backoff starts over, so that the other one soon gets another chance.
+        # If the workflow is back early, somebody woke it: perhaps a worker that can run it, but
+        # this worker took it first. Reset the backoff, so that the other worker soon gets another
+        # chance.
         since = now if last is None or now < last.until else last.since
         delay = while_function_is_missing(now - since)
         self.workflows[workflow] = Postponement(since, now + delay.total_seconds())
@@ -143,7 +151,7 @@ class Router[E]:
 
     @property
     def _loaded(self) -> Collection[WorkflowFunction[E]]:
-        """The functions with a name, unless their mapping may load them lazily."""
+        """All versions of the named functions, or none if their mapping may load them lazily."""
         named = self._loaded_by_name.values()
         return [version for function in named for version in versions_of(function).values()]
 
@@ -173,7 +181,7 @@ class Router[E]:
         return function
 
     def warn_if_misrouted(self, workflow: str, function: WorkflowFunction[E]) -> None:
-        """Logs, once for each name, that the worker's only function runs another's workflow."""
+        """Warns, once for each name, that the one bare function runs a workflow of another name."""
         if function is not self._for_all:
             return
         name = _name_of(workflow)
@@ -191,12 +199,12 @@ class Router[E]:
         )
 
     def warn_if_wakeup_is_astray(self, turn: Turn) -> None:
-        """Logs, once for each arrival, what a postponed workflow of another queue has missed.
+        """Warns, once for each signal or message, that it may have woken the wrong queue.
 
-        A split store does not know a workflow's queue, and wakes it in the caller's. So this may
-        as well be a workflow of this queue, during a deploy. [DUR-ARRIVE-QUEUE]
+        A split store does not know a workflow's queue, and wakes it in the sender's. But a workflow
+        without a function here may also belong to this queue, during a deploy. [DUR-ARRIVE-QUEUE]
         """
-        if offers(self._settings.durable, Starter):  # it knows the queue of each workflow
+        if offers(self._settings.durable, Starter):  # such a store knows each workflow's queue
             return
         workflow = turn.delivery.workflow
         key = _last_arrival(turn.records or {})
@@ -290,7 +298,7 @@ def by_name[E](functions: WorkflowFunctions[E]) -> Mapping[str, WorkflowFunction
                 f"{shortened(functions)}. Each version of a workflow needs its own version="
             )
     elif hasattr(functions, "keys"):
-        # or another mapping, which may load lazily
+        # This may be any mapping, including one that loads the functions lazily.
         named = cast("dict[str, WorkflowFunction[E]]", functions)
     else:
         raise Misconfigured(
@@ -310,9 +318,11 @@ def by_name[E](functions: WorkflowFunctions[E]) -> Mapping[str, WorkflowFunction
 
 
 async def _run_group[E](run: Run[E]) -> list[object]:
-    """The function of the workflows among which `Run.children` divides the items."""
+    """The workflow function of a group, which runs a share of the items of `Run.children`."""
     active = run._pass  # pyright: ignore[reportPrivateUsage]
-    if INPUT not in active.records:  # a bequest that `cancel` has woken: see `_holds.children`
+    # This id has no input if it only stores slots that a group has handed on, and `cancel` has
+    # woken it. See `_holds.children`.
+    if INPUT not in active.records:
         return []
     return await active.patterns.group()
 

@@ -25,14 +25,18 @@ from durable_core.engines.failures import log, reason_of
 from durable_flow.runtime._introspection.uncancellable import until_done
 from durable_flow.runtime.worker._loop.queues import ServedQueue
 
-_GLANCE = timedelta(microseconds=100)  # a `begin` without a wait would ignore keepers [AFF-ONLY]
-_MOMENT = 0.05  # seconds for which taken turns wait for slots
-_PUTTING_BACK = 5.0  # seconds, by which a shutdown may be delayed
-_MOST_RESERVED = 250  # slots of one queue; it bounds the work of `share` under a huge limit
+# A tiny wait for `begin`. With no wait at all, the store would ignore which workers have the
+# workflows in their caches. [AFF-ONLY]
+_GLANCE = timedelta(microseconds=100)
+_MOMENT = 0.05  # seconds that taken turns wait for slots, before they are put back
+_PUTTING_BACK = 5.0  # seconds allowed for putting a turn back, which may delay a shutdown
+# The most slots reserved for one queue. It bounds the work of `share` if the worker's limit is
+# huge.
+_MOST_RESERVED = 250
 
 
 class Taker[E](Protocol):
-    """The worker's loop, which documents these members."""
+    """The part of `Loop` that `SharedSlots` uses. `Loop` documents the members."""
 
     @property
     def is_taking(self) -> bool: ...
@@ -57,14 +61,17 @@ class SharedSlots[E]:
     def __init__(self, loop: Taker[E], queues: Sequence[ServedQueue[E]], portion: int) -> None:
         self._loop = loop
         self._portion = portion
-        self._reserved = dict.fromkeys(queues, 0)  # by busy queue, the next in turn first
+        # The free slots reserved for each busy queue. On a tie, the queue that comes first here
+        # gets the next slot.
+        self._reserved = dict.fromkeys(queues, 0)
         self._got_slot = {queue: asyncio.Event() for queue in queues}
 
     def share(self) -> None:
-        """Reserves the free slots. Call it when the worker's room has changed."""
+        """Divides the free slots among the busy queues. Call it when their number changes."""
         reserved = self._reserved
         room = self._loop.room
-        if sum(reserved.values()) > room:  # a supervisor has lowered the allowance
+        # A supervisor has lowered how many passes the worker may take, so divide the slots anew.
+        if sum(reserved.values()) > room:
             reserved.update(dict.fromkeys(reserved, 0))
         free = room - sum(reserved.values())
         while free > 0 and reserved:
@@ -84,7 +91,7 @@ class SharedSlots[E]:
         queue.enter()
         settings = queue.settings
         glance = _GLANCE if offers(settings.durable, Affinity) else timedelta(0)
-        # With two, a single turn does not look like a backlog.
+        # Ask for at least two turns: a full reply counts as a backlog, which a single turn is not.
         wanted = equal_share = max(settings.limit // len(self._got_slot), 2)
         is_starting = True
         while self._loop.is_taking:
@@ -121,17 +128,20 @@ class SharedSlots[E]:
             await self._got_slot[queue].wait()
 
     def _release(self, queue: ServedQueue[E]) -> None:
-        """Ends a queue's being busy, and leaves its slots to the others."""
+        """Marks a queue as no longer busy, and gives its reserved slots to the others."""
         self._reserved.pop(queue, None)
         self.share()
 
     async def _start_or_put_back(
         self, queue: ServedQueue[E], taken: Sequence[Turn], sent: float
     ) -> bool:
-        """Returns whether every turn has got a slot."""
+        """Starts the turns that get a slot in time, and returns whether all of them did.
+
+        The others are put back into the queue.
+        """
         left = deque(taken)
         try:
-            if len(left) <= self._reserved.get(queue, 0):  # which needs no timer
+            if len(left) <= self._reserved.get(queue, 0):  # fast path: no need to wait
                 self._start_reserved(queue, left, sent)
                 return True
             with suppress(TimeoutError):
@@ -139,7 +149,7 @@ class SharedSlots[E]:
                     while left:
                         await self._wait_for_slot(queue)
                         self._start_reserved(queue, left, sent)
-        finally:  # also at a shutdown
+        finally:  # even if a shutdown cancels this task
             if left:
                 await until_done(asyncio.create_task(_put_back(queue, left)), lambda: None)
         return not left

@@ -23,18 +23,19 @@ from durable_flow.runtime.worker._loop.routing import Router, is_postponed
 _MAX_WOKEN = 1000
 _TIMEOUT = 1.0  # seconds for `check_at_startup`; the worker can do without it
 _IMPORTED_AT = monotonic()
-_checked_processes: set[int] = set()  # ids, because a forked child inherits this set
+# The processes that have run the checks. A flag would not do, because a forked child inherits it.
+_checked_processes: set[int] = set()
 
 
 def default_worker_name(place: str = "") -> str:
-    """Returns the machine's name, `place` or else the process id, and this package's version."""
-    # costs more than the rest of this module
+    """Returns `host:pid@version`, with `place` instead of the process id if it is given."""
+    # Imported here, because it takes longer to import than the rest of this module.
     from importlib.metadata import PackageNotFoundError, version
 
     process = f"{socket.gethostname()}:{place or os.getpid()}"
     try:
         return f"{process}@{version('durable-core')}"
-    except PackageNotFoundError:  # it runs from a folder, without being installed
+    except PackageNotFoundError:  # the package runs from a folder, without being installed
         return process
 
 
@@ -43,11 +44,12 @@ async def check_at_startup[E](
 ) -> None:
     """Wakes postponed workflows that this worker can run, and logs dead processes' claims.
 
-    `own` are the workflows that this worker holds itself. Each of several queues logs only its own.
+    `own` are the workflows that this worker holds itself. If the worker has several queues, each
+    call logs only the claims in its own queue.
     """
     if not offers(store, Catalog):
         return
-    with suppress(Exception):  # the loop finds out what is wrong with the store, and logs it
+    with suppress(Exception):  # the worker's main loop detects and logs outages
         async with asyncio.timeout(_TIMEOUT):
             for listed in await store.workflows(state="retrying", limit=_MAX_WOKEN):
                 # `make_due` would move a workflow of another queue into this one
@@ -62,7 +64,10 @@ async def check_at_startup[E](
 
 
 def _waits_for_code(listed: Listed) -> bool:
-    """A release without versions says of a run of a later version that it needs a later release."""
+    """Returns whether a workflow was postponed because a worker lacked the code for it.
+
+    A worker that does not know workflow versions reports a missing one as needing a later release.
+    """
     return is_postponed(listed) or (listed.reason or "").startswith(NEEDS_LATER_RELEASE)
 
 
@@ -97,16 +102,17 @@ def _has_dead_worker(listed: Listed, process_began: datetime) -> bool:
     """Returns whether a worker's default name points to an ended process of this machine."""
     without_version, _, _ = listed.worker.partition("@")
     host, _, process = without_version.rpartition(":")
-    process, _, _ = process.partition("-")  # a supervisor's, followed by the number of a place
+    # under a supervisor, this part is "<its pid>-<process number>"
+    process, _, _ = process.partition("-")
     if os.name != "posix" or host != socket.gethostname() or not process.isdecimal():
         return False
     # after a restart of its container, a program has the same process id again
     if int(process) == os.getpid():
-        # a later pass is that of another worker in this process
+        # A claim from after this process began belongs to another worker in this process.
         is_earlier = listed.moved is None or listed.moved < process_began
         return is_earlier and os.getpid() not in _checked_processes
     try:
         os.kill(int(process), 0)
-    except (OSError, OverflowError) as error:  # it may also belong to another user
+    except (OSError, OverflowError) as error:  # a process of another user raises too, and is alive
         return isinstance(error, ProcessLookupError)
     return False

@@ -1,4 +1,4 @@
-"""Takes the application, which the supervisor has imported, through each fork."""
+"""Prepares the application that the supervisor has imported for each fork, and runs it there."""
 
 import atexit
 import gc
@@ -21,12 +21,12 @@ from durable_flow.runtime.worker._processes.limits import Limits
 
 
 class PreloadedApplication:
-    """The `Application` of `_processes.fork`, which documents the methods.
+    """Implements `_processes.fork.Application`, where the methods are documented.
 
     Args:
         run_worker: Runs the worker, in a fork.
         close_own_connections: Closes the connections of the application's framework, if it has one.
-        limits: Those of each worker process.
+        limits: The limits of each worker process.
         atexit_in_supervisor: Whether the import's exit handlers run only in the supervisor.
 
     Raises:
@@ -50,11 +50,11 @@ class PreloadedApplication:
         self._native_threads: set[int] = set()
         self._busy_sockets: dict[int, threading.Thread] = {}
         self._atexit_in_supervisor = atexit_in_supervisor
-        gc.unfreeze()  # the application may have frozen its objects, which hides them
+        gc.unfreeze()  # the application may have frozen objects, which `gc` would not list
         self._wait = background.wait_for_threads()
         self._libraries = Libraries()
         self._close_connections()
-        gc.collect()  # which closes those that nothing refers to
+        gc.collect()  # closes the connections that nothing refers to
         self._unshareable = checks.list_unshareable()
         checks.refuse([one for one in self._unshareable if not self._wait.is_late(one.key)])
         self._subprocesses = subprocesses.list_piped_subprocesses()
@@ -65,7 +65,9 @@ class PreloadedApplication:
         self._exit_handlers = ExitHandlers()
         if atexit_in_supervisor:
             self._exit_handlers.keep_arguments()
-        gc.freeze()  # a collection in a fork would write to each object, and so copy each page
+        # Without this, a garbage collection in a fork would write to each object, and so copy each
+        # memory page.
+        gc.freeze()
 
     def before_fork(self) -> None:
         self._unshared_rotations.warn_of_rotated()
@@ -85,7 +87,8 @@ class PreloadedApplication:
         self._libraries.prepare_for_fork()
 
     def serve(self) -> None:
-        # The application's fork hooks have run, and may have closed some and opened others.
+        # The application's fork hooks have run, and may have closed some connections and opened
+        # others.
         inherited = {one.status.st_ino: one.cut() for one in self._connections if one.is_open}
         child = Child.take(self._limits, is_fork=True)
         with child.reporting_errors():
@@ -101,7 +104,9 @@ class PreloadedApplication:
 
     def _reopen_files(self) -> None:
         reopen_files_for_reading()
-        for rotation in self._rotations:  # first, or a handler would not notice its new file
+        # Update the log handlers before the files are reopened, or a handler would not notice that
+        # its file was rotated.
+        for rotation in self._rotations:
             rotation.follow()
         for file in self._appended_files:
             file.reopen_if_rotated()

@@ -21,7 +21,9 @@ _POLL = 0.02
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """What the wait has found. The command refuses only what was open before the wait.
+    """The result of waiting for the threads that the application's import has started.
+
+    The command refuses to fork only for resources that were open before that wait.
 
     Attributes:
         unfinished: How many futures have not ended.
@@ -51,7 +53,7 @@ def wait_for_threads() -> Wait:
 
 
 def _wait_for_futures(unfinished: list[Callable[[], bool]]) -> int:
-    """Also waits for the futures that these submit. Returns how many have not ended."""
+    """Waits for these futures and any that they submit, and returns how many have not ended."""
     log.info("waiting up to %g s for the futures of the import", FUTURES_PATIENCE)
     deadline = time.monotonic() + FUTURES_PATIENCE
     while unfinished and time.monotonic() < deadline:
@@ -62,11 +64,12 @@ def _wait_for_futures(unfinished: list[Callable[[], bool]]) -> int:
 
 
 def _list_unfinished() -> list[Callable[[], bool]]:
-    """Returns a function for each, which says whether the future has ended since."""
-    if len(list_threads()) == 1:  # nothing would end one
+    """Returns, for each pending future, a function that says whether it has ended since."""
+    if len(list_threads()) == 1:  # without another thread, no future could end
         return []
     gc.collect()  # no job can wait for a future that is garbage
-    # First, or a future could end in between, and its callbacks would be missed.
+    # List the pending futures before those in executors. Otherwise a future could end between the
+    # two listings, and its callbacks would not be waited for.
     futures = [one for one in find_instances("concurrent.futures:Future") if _is_pending(one)]
     unfinished = {id(future): future.done for future in futures}
     unfinished |= {future: partial(_has_left_executor, future) for future in futures_in_executors()}
@@ -74,7 +77,8 @@ def _list_unfinished() -> list[Callable[[], bool]]:
 
 
 def _is_pending(future: Future[object]) -> bool:
-    return hasattr(future, "_state") and not future.done()  # a thread may still be making it
+    # A future lacks `_state` while another thread is still constructing it.
+    return hasattr(future, "_state") and not future.done()
 
 
 def _has_left_executor(future: int) -> bool:
@@ -82,7 +86,7 @@ def _has_left_executor(future: int) -> bool:
 
 
 def warn_of_futures(unfinished: int) -> None:
-    """Says what follows from the futures that have outlasted the wait."""
+    """Warns that a job will hang if it waits for a future that did not end in time."""
     if unfinished:
         log.warning(
             "with --preload, %d of the import's futures had not ended after %g s, and a job that "
@@ -94,7 +98,10 @@ def warn_of_futures(unfinished: int) -> None:
 
 
 def _watch_sentry() -> Callable[[], bool]:
-    """Returns a test of whether all events are sent. Sentry's `flush` would log them as dropped."""
+    """Returns a function that says whether Sentry has sent all its events.
+
+    Sentry's own `flush` is not used, because it would log the unsent events as dropped.
+    """
     queues = [worker._queue for worker in find_instances("sentry_sdk.worker:BackgroundWorker")]
     return lambda: not any(queue.unfinished_tasks for queue in queues)
 

@@ -1,4 +1,4 @@
-"""Refuses what a fork cannot use."""
+"""Refuses `--preload` if the import has left open something that forks cannot share."""
 
 import gc
 import os
@@ -25,7 +25,7 @@ from durable_flow.runtime.worker._preload.heap import (
 
 
 def check_platform() -> None:
-    """On macOS, system libraries crash in a fork. Raises: `Misconfigured`."""
+    """Raises `Misconfigured` except on Linux. On macOS, system libraries crash in a fork."""
     if sys.platform != "linux" or not DESCRIPTORS.is_dir():
         raise Misconfigured(
             "--preload can fork safely only on Linux, with /proc: run the command without it"
@@ -34,12 +34,15 @@ def check_platform() -> None:
 
 @dataclass(frozen=True, slots=True)
 class Unshareable:
-    """Something that the import has left open, and a test for the object that stands for it."""
+    """A resource that the import has left open, and that forked processes cannot share.
+
+    `is_object` recognizes its Python object, so that the error can name a variable that holds it.
+    """
 
     name: str
     is_object: Callable[[object], bool]
-    thread: threading.Thread | None = None  # which is using it
-    key: object = None  # is equal for the same object in a later listing
+    thread: threading.Thread | None = None  # the thread that is using the resource
+    key: object = None  # identifies the same resource in a later listing
 
     def name_holder(self) -> str | None:
         """Names the variable that leads to the object, or else the thread."""
@@ -50,17 +53,19 @@ class Unshareable:
 
 
 def list_unshareable() -> list[Unshareable]:
-    """Returns what no hook or client can mend after a fork."""
+    """Returns the open databases and pools that cannot be made to work after a fork."""
     databases = _find_sqlite_databases()
     found = [(f"the SQLite database {path}", databases[path]) for path in sorted(databases)]
-    # It may not have connected yet. Its threads do that, and it cannot be opened a second time.
+    # An open psycopg pool counts even before it has connected: its threads do the connecting, and
+    # it cannot be opened a second time.
     pools = find_instances("psycopg_pool:ConnectionPool", "psycopg_pool:AsyncConnectionPool")
     found += [
         (f"the psycopg pool {pool.name!r} (pass open=False, and call open() before each use)", pool)
         for pool in pools
         if not pool.closed
     ]
-    # Even before its first use it has pipes, on which a process would get the results of another.
+    # A process pool has pipes even before its first use, on which one fork would get the results of
+    # another.
     executors = find_instances("concurrent.futures.process:ProcessPoolExecutor")
     found += [("a ProcessPoolExecutor", one) for one in executors if not one._shutdown_thread]
     pools = [one for one in find_instances("multiprocessing.pool:Pool") if one._state == "RUN"]
@@ -73,22 +78,23 @@ def _is_same(held: object, candidate: object) -> bool:
 
 
 def _find_sqlite_databases() -> dict[str, object]:
-    """Returns each path with its connection, or with `None` if this thread cannot use that."""
+    """Maps each open database's path to its connection, or `None` if another thread owns it."""
     databases = dict[str, object](dict.fromkeys(list_sqlite_files()))
-    for connection in find_instances("sqlite3:Connection"):  # a new file has no header yet
-        with suppress(Exception):  # it is closed, or of another thread
+    # Ask the connections too: a new database file is empty, so `list_sqlite_files` misses it.
+    for connection in find_instances("sqlite3:Connection"):
+        with suppress(Exception):  # the connection is closed, or belongs to another thread
             cursor = connection.cursor()
             cursor.row_factory = None
             for _, _, path in cursor.execute("PRAGMA database_list"):
                 databases[os.fsdecode(path)] = connection
-    databases.pop("", None)  # each process has its own copy of one in memory
+    databases.pop("", None)  # an in-memory database is fine: each process gets a copy
     return databases
 
 
 def list_unaware(
     inherited: Collection[Connection], users: Mapping[int, threading.Thread], supervisor: int
 ) -> list[Unshareable]:
-    """In a fork, returns the connections whose owners would go on using them."""
+    """In a fork, returns the inherited connections whose owners will not notice the fork."""
     if not inherited:
         return []
     with unfrozen():
@@ -114,15 +120,18 @@ def list_unaware(
 
 
 def _has_descriptor(descriptor: int, candidate: object) -> bool:
-    """A driver that is written in C has no `socket`, but its connection has `fileno`."""
-    with suppress(Exception):  # it is closed
+    """Returns whether an object's `fileno` method returns this descriptor.
+
+    Any class counts, because a driver that is written in C has no `socket` object.
+    """
+    with suppress(Exception):  # `fileno` raises if the object is closed
         fileno = getattr(type(candidate), "fileno", None)
         return fileno is not None and bool(fileno(candidate) == descriptor)
     return False
 
 
 def refuse(found: Collection[Unshareable]) -> None:
-    """Raises: `Misconfigured`, unless nothing was found."""
+    """Raises `Misconfigured` if any resource was found that forks cannot share."""
     if found:
         raise Misconfigured(
             f"--preload cannot fork, because importing the application {_explain(found)}"
@@ -130,7 +139,10 @@ def refuse(found: Collection[Unshareable]) -> None:
 
 
 def warn_of_late(found: Collection[Unshareable]) -> None:
-    """Names what was opened while the command waited for threads. No job may need it."""
+    """Warns of resources that the import's threads opened while the command waited for them.
+
+    This is no error, because it may be that no job needs them.
+    """
     if found:
         log.warning("with --preload, a thread of the import %s", _explain(found))
 

@@ -1,4 +1,4 @@
-"""Parts a fork from the connections and files that the supervisor has open."""
+"""Separates a forked process from the connections and files that the supervisor has open."""
 
 import _socket
 import os
@@ -19,7 +19,8 @@ _SQLITE_HEADER = b"SQLite format 3\0"
 class Connection:
     """A connected stream socket.
 
-    Datagram sockets, as of syslog and statsd, are none: each message stands alone.
+    Datagram sockets, as of syslog and statsd, do not count. Processes can share them, because each
+    message stands alone.
     """
 
     descriptor: int
@@ -56,10 +57,11 @@ def list_connections() -> list[Connection]:
 
 
 def _peer_of(descriptor: int) -> str | None:
-    with suppress(OSError):  # it is not connected, or another thread has closed it
+    with suppress(OSError):  # the socket is not connected, or another thread has closed it
         was_blocking = os.get_blocking(descriptor)
         with closing(_socket.socket(fileno=os.dup(descriptor))) as copy:
-            if _socket.getdefaulttimeout() is not None:  # the copy has set the mode of both
+            # With a default timeout, creating the copy has made the original non-blocking too.
+            if _socket.getdefaulttimeout() is not None:
                 os.set_blocking(descriptor, was_blocking)
             if copy.type == socket.SOCK_STREAM:
                 peer = copy.getpeername()  # empty for a `socketpair`
@@ -73,14 +75,14 @@ def list_sqlite_files() -> set[str]:
     """Returns the paths of the open SQLite databases that are not empty."""
     paths: set[str] = set()
     for number in _list_files():
-        with suppress(OSError):  # it is only for writing
+        with suppress(OSError):  # the file is open only for writing
             if os.pread(number, len(_SQLITE_HEADER), 0) == _SQLITE_HEADER:
                 paths.add(os.readlink(DESCRIPTORS / str(number)))
     return paths
 
 
 def reopen_files_for_reading() -> None:
-    """Gives this process its own position in each, or a read would move that of all processes."""
+    """Reopens each read-only file, so that a read does not move other processes' positions."""
     import fcntl  # Windows has none
 
     for number in _list_files():
@@ -103,7 +105,7 @@ class AppendedFile:
     @property
     def is_rotated(self) -> bool:
         """Whether this process still has the file open, although the path no longer leads to it."""
-        with suppress(OSError):  # it has been closed
+        with suppress(OSError):  # the file has been closed
             is_open = os.path.samestat(os.fstat(self.descriptor), self.status)
             return is_open and not is_at(self.path, self.status)
         return False
@@ -111,7 +113,7 @@ class AppendedFile:
     def reopen_if_rotated(self) -> None:
         """Gives this process the file that now has the path, as a new import would."""
         if self.is_rotated:
-            with suppress(OSError):  # its folder is gone
+            with suppress(OSError):  # the file's folder is gone
                 mode = stat.S_IMODE(self.status.st_mode)
                 with open(os.open(self.path, self.flags | os.O_CREAT, mode), "ab") as current:
                     is_inheritable = os.get_inheritable(self.descriptor)
@@ -119,12 +121,12 @@ class AppendedFile:
 
 
 def list_appended_files() -> list[AppendedFile]:
-    """Returns those that have a name."""
+    """Returns the files that are open for appending, and are still at their path."""
     import fcntl  # Windows has none
 
     files: list[AppendedFile] = []
     for number in _list_files():
-        with suppress(OSError):  # another thread has closed it
+        with suppress(OSError):  # another thread has closed the file
             flags = fcntl.fcntl(number, fcntl.F_GETFL)
             path = os.readlink(DESCRIPTORS / str(number))
             status = os.fstat(number)
@@ -147,5 +149,5 @@ def _list_files() -> Collection[int]:
 
 def _list_open() -> Generator[tuple[int, os.stat_result]]:
     for number in map(int, os.listdir(DESCRIPTORS)):
-        with suppress(OSError):  # such as that of the listing itself
+        with suppress(OSError):  # one may be closed by now, as is that of `listdir` itself
             yield number, os.fstat(number)

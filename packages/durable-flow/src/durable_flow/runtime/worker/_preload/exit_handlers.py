@@ -9,7 +9,8 @@ from types import BuiltinMethodType, MethodType
 
 from durable_flow.runtime.events import log
 
-# Their handlers flush or close only what belongs to the process that runs them.
+# The exit handlers of these packages flush or close only what belongs to the process that runs
+# them.
 _HARMLESS_PACKAGES = (
     "durable_flow",
     "logging",
@@ -20,7 +21,7 @@ _HARMLESS_PACKAGES = (
 
 
 class _Matcher:
-    """Is equal to the handlers that a function accepts.
+    """An object that compares equal to the exit handlers for which `accepts` returns true.
 
     `atexit` lists no handlers, but `unregister` compares its argument with each. Wrapping
     `register` would be too late: `manage.py` imports the application before the command begins.
@@ -36,11 +37,11 @@ class _Matcher:
         return id(self)
 
     def __call__(self) -> None:
-        """`unregister` is declared to take a function."""
+        """Does nothing. The type stubs require a callable for `atexit.unregister`."""
 
 
 class ExitHandlers:
-    """The handlers that are registered now."""
+    """The `atexit` handlers that are registered when this object is created."""
 
     def __init__(self) -> None:
         self._all: list[object] = []
@@ -49,14 +50,15 @@ class ExitHandlers:
         self._arguments: list[object] = []
 
     def keep_arguments(self) -> None:
-        """Or `unregister` would finalize an argument, such as a temporary file, in each fork.
+        """Keeps the handlers' arguments alive, so that unregistering does not finalize them.
 
-        The arguments share a tuple with their handler.
+        Otherwise each fork would, for example, delete a temporary file. `atexit` holds a handler
+        and its arguments in one tuple, which the garbage collector can find.
         """
         self._arguments = [one for one in gc.get_referrers(*self._unknown) if type(one) is tuple]
 
     def has_method_of(self, owner: object) -> bool:
-        """Returns whether an object has a handler of its own that each fork keeps."""
+        """Returns whether a method of this object is an exit handler that each fork keeps."""
         return any(_owner_of(one) is owner and _is_harmless(one) for one in self._all)
 
     def leave_to_supervisor(self) -> None:
@@ -65,7 +67,10 @@ class ExitHandlers:
         atexit.unregister(_Matcher(lambda handler: id(handler) in unknown))
 
     def log_unknown(self) -> None:
-        """Names those handlers. This is no warning, because many libraries have a harmless one."""
+        """Logs the handlers that are not known to be harmless.
+
+        This is no warning, because many libraries have a handler that is harmless.
+        """
         if self._unknown:
             log.info(
                 "these exit handlers of the import run whenever a process ends: %s. If one removes "
@@ -78,7 +83,8 @@ def _is_harmless(handler: object) -> bool:
     name = _name_of(handler)
     return (
         name.startswith(tuple(f"{package}." for package in _HARMLESS_PACKAGES))
-        or name == "weakref.finalize._exitfunc"  # a fork has disowned the import's finalizers
+        # A fork has already disabled the `weakref` finalizers that it inherited.
+        or name == "weakref.finalize._exitfunc"
         or issubclass(type(_owner_of(handler)), logging.Handler)
     )
 

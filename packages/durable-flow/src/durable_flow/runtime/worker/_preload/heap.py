@@ -1,4 +1,4 @@
-"""Finds the application's objects, for which libraries keep no list."""
+"""Searches the heap for the application's objects, since their libraries keep no list of them."""
 
 import gc
 import sys
@@ -8,8 +8,9 @@ from contextlib import contextmanager, suppress
 from types import FrameType, FunctionType, ModuleType
 from typing import Any, cast  # noqa: TID251 # the classes are known only by name
 
-_MAX_DISTANCE = 6  # references from a pool to its socket; PyMongo has the most
-_MAX_OWNERS = 50  # at each distance; each makes the search slower
+# The most references between a connection pool and its socket. PyMongo has the longest chain.
+_MAX_DISTANCE = 6
+_MAX_OWNERS = 50  # referrers followed at each distance, since each slows the search
 
 
 def find_instances(*names: str) -> list[Any]:
@@ -28,10 +29,10 @@ def _imported_class(name: str) -> type | None:
 
 
 def is_tied_to_process(resource: object, pid: int, package: str | None = None) -> bool:
-    """Returns whether an owner of a socket or a thread has noted the id of this process.
+    """Returns whether an object that owns a socket or a thread stores the process id `pid`.
 
-    That is how redis-py and PyMongo notice a fork, after which they make another one. With
-    `package`, only that package's objects count, also those that an owner has as attributes.
+    That is how redis-py and PyMongo notice a fork, after which they replace the resource. With
+    `package`, only that package's objects count, including those that an owner has as attributes.
     """
     namespaces = {id(attributes_of(module)) for module in list(sys.modules.values())}
     owned = [resource]
@@ -54,7 +55,10 @@ def _with_parts(owners: list[object], package: str) -> list[object]:
 
 
 def name_holder(is_held: Callable[[object], bool]) -> str | None:
-    """Names the module variable nearest to such an object, as in `shop.mail (smtplib.SMTP)`."""
+    """Names the module variable nearest to an object for which `is_held` is true.
+
+    The result looks like `shop.mail (smtplib.SMTP)`.
+    """
     namespaces = {name: attributes_of(module) for name, module in list(sys.modules.items())}
     pending = deque(
         (value, f"{module}.{variable} ({_name_of_class(value)})")
@@ -79,7 +83,7 @@ def _name_of_class(instance: object) -> str:
 
 @contextmanager
 def unfrozen() -> Generator[None]:
-    """The functions of `gc` do not see frozen objects."""
+    """Unfreezes all objects during the block, because `gc` does not list frozen ones."""
     gc.unfreeze()
     try:
         yield
@@ -99,7 +103,8 @@ def _has_noted(owner: object, pid: int) -> bool:
 
 
 def attributes_of(owner: object) -> Mapping[object, object]:
-    """Runs no `__getattr__` of the application."""
+    """Returns an object's `__dict__`, without running a `__getattr__` of the application."""
     with suppress(Exception):  # a proxy's `__dict__` may be a property
         owner = object.__getattribute__(owner, "__dict__")
-    return cast("Mapping[object, object]", owner) if type(owner) is dict else {}  # by that check
+    # The check for `dict` makes the cast safe.
+    return cast("Mapping[object, object]", owner) if type(owner) is dict else {}

@@ -1,7 +1,7 @@
-"""Closes or renews what well-known libraries keep, and would take through a fork unawares.
+"""Closes or renews the connections and threads of well-known libraries that ignore a fork.
 
-Only idle connections are closed, and only those that their library opens again at the next use.
-The objects have no static types, because none of these libraries is a dependency.
+Only idle connections are closed, and only those that their library opens again at the next use. The
+objects have no static types, because none of these libraries is a dependency.
 """
 
 import logging
@@ -53,7 +53,7 @@ def _close_idle_of_httpcore(pool: Any) -> None:
 
 
 def _disconnect_log_handler(handler: Any) -> None:
-    attribute = "sock" if hasattr(handler, "sock") else "socket"  # the latter is syslog's
+    attribute = "sock" if hasattr(handler, "sock") else "socket"  # `SysLogHandler` has `socket`
     with handler.lock:
         if (connection := getattr(handler, attribute, None)) is not None:
             setattr(handler, attribute, None)
@@ -63,8 +63,9 @@ def _disconnect_log_handler(handler: Any) -> None:
 _CLOSERS: dict[Callable[[Any], None], tuple[str, ...]] = {
     _close_store: ("durable_flow._bridge.store_thread:StoreThread",),
     _dispose_engine: ("sqlalchemy.engine:Engine",),
-    _close_idle_of_urllib3: ("urllib3:HTTPConnectionPool",),  # also of requests and boto3
-    _close_idle_of_httpcore: ("httpcore:ConnectionPool", "httpcore2:ConnectionPool"),  # of httpx
+    _close_idle_of_urllib3: ("urllib3:HTTPConnectionPool",),  # used by requests and boto3
+    # httpx uses these pools.
+    _close_idle_of_httpcore: ("httpcore:ConnectionPool", "httpcore2:ConnectionPool"),
     _disconnect_log_handler: ("logging.handlers:SocketHandler", "logging.handlers:SysLogHandler"),
 }
 
@@ -76,12 +77,15 @@ def _renew_executor(executor: Any) -> None:
 
 
 def _renew_sentry_queue(worker: Any) -> None:
-    """Sentry starts another thread, which would send the supervisor's events again."""
+    """Replaces Sentry's queue, or the fork would send the supervisor's events again."""
     worker._queue = type(worker._queue)(worker._queue.maxsize)
 
 
 def _renew_event_loop(loop: Any) -> None:
-    """With a common `epoll` and self-pipe, one process would get the events of another."""
+    """Gives an event loop its own selector and self-pipe.
+
+    If the forks shared them, one process would get the events of another.
+    """
     if not loop.is_closed():
         for shared in (loop._selector, loop._ssock, loop._csock):
             shared.close()
@@ -90,7 +94,10 @@ def _renew_event_loop(loop: Any) -> None:
 
 
 def _disconnect_redis(connection: Any) -> None:
-    """Its pool notices a fork, but a `PubSub` or a client with a single connection does not."""
+    """Drops an inherited Redis connection.
+
+    A pool notices a fork by itself, but a `PubSub` or a client with a single connection does not.
+    """
     connection.disconnect()
 
 
@@ -106,7 +113,10 @@ _RENEWERS: dict[Callable[[Any], None], tuple[str, ...]] = {
 
 
 def _keep_listening(listener: Any) -> None:
-    """Through a queue that processes share, `stop` in a fork would end the supervisor's thread."""
+    """Keeps `QueueListener.stop` in a fork from ending the supervisor's listener thread.
+
+    `stop` puts a sentinel into the queue, which the processes share.
+    """
     inherited = listener._thread
     enqueue_sentinel = listener.enqueue_sentinel
 
@@ -118,7 +128,7 @@ def _keep_listening(listener: Any) -> None:
 
 
 class Libraries:
-    """The objects of these libraries that the import has made."""
+    """The clients, executors and log handlers of well-known libraries that the import has made."""
 
     def __init__(self) -> None:
         self._clients = {close: find_instances(*names) for close, names in _CLOSERS.items()}
@@ -131,7 +141,7 @@ class Libraries:
         self._providers = find_instances(*_TELEMETRY_PROVIDERS)
 
     def is_renewed(self, thread: threading.Thread) -> bool:
-        """Returns whether a fork gets another such thread, or is served by the supervisor's."""
+        """Returns whether a fork can do without this thread, or starts its own in its place."""
         return (
             package_of(thread) in ("sentry_sdk", "multiprocessing")
             or any(thread in executor._threads for executor in self._renewable[_renew_executor])
@@ -142,7 +152,9 @@ class Libraries:
         """Closes idle connections, and empties the buffers that each fork would write again."""
         for close, clients in self._clients.items():
             for client in clients:
-                with suppress(Exception):  # what stays open is refused, with its address
+                # A connection that stays open is reported later, by the check that refuses the
+                # fork.
+                with suppress(Exception):
                     close(client)
         _flush(self._files)
 
@@ -157,7 +169,7 @@ class Libraries:
             else:
                 _keep_listening(listener)
         if numpy_random := sys.modules.get("numpy.random"):
-            numpy_random.seed()  # as Python does for `random`
+            numpy_random.seed()  # reseed, as Python itself does for `random` in a fork
 
     def _restart(self, listener: Any) -> None:
         records = queue.Queue[logging.LogRecord](getattr(listener.queue, "maxsize", 0))
@@ -169,7 +181,10 @@ class Libraries:
         listener.start()
 
     def flush_reports(self, has_exit_handler: Callable[[object], bool]) -> None:
-        """Sends the logs, events and telemetry that an application's own handler would have."""
+        """Flushes queued logs, Sentry's events and telemetry when a fork exits.
+
+        The application's own exit handler may do that, but then runs only in the supervisor.
+        """
         for listener in self._listeners:
             if listener._thread and not has_exit_handler(listener):
                 listener.stop()
@@ -186,6 +201,6 @@ class Libraries:
 
 def _flush(files: Iterable[Any]) -> None:
     for file in files:
-        with suppress(OSError, ValueError):  # it is closed
+        with suppress(OSError, ValueError):  # the file is closed
             if file.writable():
                 file.flush()

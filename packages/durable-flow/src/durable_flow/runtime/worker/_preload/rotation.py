@@ -21,7 +21,10 @@ _ROTATING = ("logging.handlers:RotatingFileHandler", "logging.handlers:TimedRota
 
 
 class SharedRotation:
-    """Takes the place of a handler's `shouldRollover`, in the supervisor and so in each fork."""
+    """Replaces a log handler's `shouldRollover`, so that only one process rotates the file.
+
+    It is installed in the supervisor, and each fork inherits it.
+    """
 
     def __init__(self, handler: Any) -> None:
         self._handler = handler
@@ -30,10 +33,10 @@ class SharedRotation:
         handler.shouldRollover = self._rotate_if_due
 
     def follow(self) -> None:
-        """Moves the handler to the file that now has the log's name."""
+        """Reopens the handler's file if another process has rotated it."""
         stream = self._handler.stream
-        with suppress(OSError, ValueError):  # the handler reports that when it writes
-            if stream is None:  # `delay=True`
+        with suppress(OSError, ValueError):  # the handler reports the error when it writes
+            if stream is None:  # a handler with `delay=True` has no open file yet
                 if self._last_writer != os.getpid():
                     self._compute_rollover()
             elif _has_other_name(stream, self._handler.baseFilename):
@@ -44,7 +47,7 @@ class SharedRotation:
                 self._compute_rollover()
 
     def _compute_rollover(self) -> None:
-        """As a new `TimedRotatingFileHandler` does."""
+        """Recomputes when the next rotation is due, as a new `TimedRotatingFileHandler` would."""
         handler = self._handler
         if hasattr(handler, "computeRollover"):
             has_file = os.path.exists(handler.baseFilename)
@@ -56,7 +59,7 @@ class SharedRotation:
     def _rotate_if_due(self, record: logging.LogRecord) -> bool:
         self.follow()
         if self._is_due(record):
-            # Nobody waits for the lock: a stuck process would stop the supervisor.
+            # Do not wait for the lock: a stuck process that holds it would block the supervisor.
             with suppress(BlockingIOError), _locking(self._handler):
                 self.follow()
                 if self._is_due(record):
@@ -65,7 +68,8 @@ class SharedRotation:
         return False
 
     def _rotate(self) -> None:
-        self._handler.shouldRollover = self._is_due  # a subclass may ask again
+        # Restore the original for now, because a subclass's `doRollover` may call it.
+        self._handler.shouldRollover = self._is_due
         try:
             self._handler.doRollover()
         finally:
@@ -73,15 +77,16 @@ class SharedRotation:
 
 
 def share_rotations() -> list[SharedRotation]:
-    """Adapts each rotating handler of the import."""
+    """Installs a `SharedRotation` in each rotating log handler that the import has made."""
     handlers = find_instances(*_ROTATING)
     return [SharedRotation(one) for one in handlers if "a" in getattr(one, "mode", "")]
 
 
 class UnsharedRotations:
-    """Watches the files whose writer may keep a rotation time that a fork cannot update.
+    """Watches the log files whose writer may keep a rotation time that a fork cannot update.
 
-    A new import would update it, but may fail beside the supervisor's, as when both bind a port.
+    Importing the application anew would update that time. But a second import may conflict with the
+    supervisor's, as when both bind a port.
     """
 
     def __init__(self, files: Iterable[AppendedFile]) -> None:
@@ -102,25 +107,29 @@ class UnsharedRotations:
 
 
 def _list_known_descriptors() -> set[int]:
-    """Returns those of the handlers that never rotate, or that have a `SharedRotation`."""
+    """Returns the descriptors of the log handlers that never rotate, or have a `SharedRotation`."""
     handlers = find_instances("logging:StreamHandler")
     standard = [one for one in handlers if type(one).__module__ in ("logging", "logging.handlers")]
     descriptors: set[int] = set()
     for handler in (*standard, *find_instances(*_ROTATING)):
-        with suppress(Exception):  # its stream may be any object, or none
+        with suppress(Exception):  # a handler's stream may be any object, or `None`
             descriptors.add(handler.stream.fileno())
     return descriptors
 
 
 def _has_other_name(stream: object, path: str) -> bool:
     name = getattr(stream, "name", None)
-    if not isinstance(name, str) or name == path:  # `os.fdopen` leaves only a number
+    # A stream from `os.fdopen` has a number as its name.
+    if not isinstance(name, str) or name == path:
         return False
     return os.path.realpath(name) != os.path.realpath(path)
 
 
 def _open_lock(handler: Any) -> int:
-    """Opens the log, or a hidden file for a subclass, which may lock the log or its folder."""
+    """Opens the file that is locked during a rotation.
+
+    That is the log itself, or a hidden file for a subclass, which may lock the log or its folder.
+    """
     if type(handler).__module__ == "logging.handlers" and handler.rotator is None:
         return os.open(handler.baseFilename, os.O_RDONLY)
     folder, name = os.path.split(handler.baseFilename)
@@ -129,7 +138,7 @@ def _open_lock(handler: Any) -> int:
 
 @contextmanager
 def _locking(handler: Any) -> Generator[None]:
-    """Raises: `BlockingIOError` if another process is rotating the file."""
+    """Locks the log for a rotation. Raises `BlockingIOError` if another process has the lock."""
     import fcntl  # Windows has none
 
     with ExitStack() as stack:

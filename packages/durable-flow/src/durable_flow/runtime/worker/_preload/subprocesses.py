@@ -21,7 +21,7 @@ def list_piped_subprocesses() -> list[str]:
 
 
 def warn_of_subprocesses(described: Collection[str]) -> None:
-    """Says what follows from the result of `list_piped_subprocesses`."""
+    """Warns that the forks share the pipes to these subprocesses."""
     if described:
         log.warning(
             "with --preload, all processes share the pipes to the subprocesses that the import has "
@@ -41,18 +41,21 @@ def _has_piped_streams(pid: int) -> bool:
 
 
 def _has_answer_pipe(pid: int) -> bool:
-    """Returns whether it can write to another pipe that this process reads, as with `pass_fds`."""
+    """Returns whether a subprocess can write to a pipe that this one reads, as with `pass_fds`."""
     if any(one.pid == pid for one in multiprocessing.active_children()):
-        return False  # each has such a pipe, which only shows its end
+        return False  # `multiprocessing` gives each child such a pipe, only to see it end
     return bool(_list_pipes(pid, stat.S_IWUSR) & _list_pipes(os.getpid(), stat.S_IRUSR))
 
 
 def _list_pipes(pid: int, access: int) -> set[str]:
-    """Leaves out the standard streams. The mode of a link in /proc is that of its descriptor."""
+    """Returns the pipes that a process has open with this access, except its standard streams.
+
+    The mode of a link in /proc is the access mode of its descriptor.
+    """
     descriptors: set[int] = set()
-    with suppress(OSError):  # it has ended, or belongs to another user
+    with suppress(OSError):  # the process has ended, or belongs to another user
         for link in Path(f"/proc/{pid}/fd").iterdir():
-            with suppress(OSError):  # it is closed
+            with suppress(OSError):  # the descriptor was just closed
                 if link.lstat().st_mode & access:
                     descriptors.add(int(link.name))
     links = _read_links(pid, descriptors.difference(STANDARD_STREAMS))
@@ -62,7 +65,7 @@ def _list_pipes(pid: int, access: int) -> set[str]:
 def _read_names(pids: Iterable[int]) -> dict[int, str]:
     names: dict[int, str] = {}
     for pid in pids:
-        with suppress(OSError):  # it has ended
+        with suppress(OSError):  # the process has ended
             names[pid] = Path(f"/proc/{pid}/comm").read_text(errors="replace").strip()
     return names
 
@@ -70,13 +73,16 @@ def _read_names(pids: Iterable[int]) -> dict[int, str]:
 def _read_links(pid: int, descriptors: Iterable[int]) -> set[str]:
     links: set[str] = set()
     for descriptor in descriptors:
-        with suppress(OSError):  # it is closed
+        with suppress(OSError):  # the descriptor is closed
             links.add(os.readlink(f"/proc/{pid}/fd/{descriptor}"))
     return links
 
 
 def _find_of_multiprocessing() -> dict[int, str]:
-    """A started process forgets its arguments, so any `Pipe` or `Queue` may carry its answers."""
+    """Returns the names of the `multiprocessing` children that may send data to this process.
+
+    A started `Process` drops its arguments, so any open `Pipe` or `Queue` may belong to any child.
+    """
     names = {one.pid: one.name for one in multiprocessing.active_children() if one.pid}
     if not names:
         return {}

@@ -12,12 +12,12 @@ from durable_flow.runtime.events import log
 from durable_flow.runtime.worker._health.server import THREAD_NAME as PROBE_THREAD
 from durable_flow.runtime.worker._preload.heap import attributes_of, is_tied_to_process, unfrozen
 
-_FLAGS = 6  # the position in a thread's `stat`, after its name
+_FLAGS = 6  # the index of the flags in /proc's `stat`, counted after the thread's name
 _PF_EXITING = 4
 
 
 def list_threads() -> list[threading.Thread]:
-    """Returns all but the thread of `--health`, which is not the application's."""
+    """Returns all threads but the one of `--health`, which is not the application's."""
     return [one for one in threading.enumerate() if one.name != PROBE_THREAD]
 
 
@@ -55,7 +55,7 @@ def _list_sockets_on_stack(thread: threading.Thread) -> list[int]:
     values: list[object] = []
     for local in values_on_stack(thread):
         values += [local, *attributes_of(local).values()]
-    # First by `type`, because `isinstance` would evaluate a lazy object.
+    # Filter by `type` first, because `isinstance` would evaluate a lazy proxy.
     sockets = [one for one in values if issubclass(type(one), socket.SocketType)]
     return [one.fileno() for one in sockets if isinstance(one, socket.SocketType)]
 
@@ -63,7 +63,7 @@ def _list_sockets_on_stack(thread: threading.Thread) -> list[int]:
 def list_replaced_threads() -> list[threading.Thread]:
     """Returns the threads whose library starts another in a fork, with other connections.
 
-    Only the supervisor can tell: a fork hook may part a thread from its owner.
+    Call it in the supervisor: in a fork, a hook may already have detached a thread from its owner.
     """
     others = [one for one in list_threads() if one is not threading.current_thread()]
     return [one for one in others if package_of(one) == "sentry_sdk" or _has_aware_owner(one)]
@@ -82,7 +82,7 @@ def list_native_threads() -> set[int]:
 
 
 def warn_of_native_threads(native: Collection[int], supervisor: int) -> None:
-    """In a fork, names the native threads that were there before the fork, and have outlived it.
+    """In a fork, warns of the native threads that run on only in the supervisor.
 
     A library that is prepared for a fork ends its threads first, or starts others in the fork.
     """
@@ -102,7 +102,7 @@ def warn_of_native_threads(native: Collection[int], supervisor: int) -> None:
 def _read_names(pid: int, threads: Collection[int]) -> set[str]:
     names: set[str] = set()
     for thread in threads:
-        with suppress(OSError):  # it has ended
+        with suppress(OSError):  # the thread has ended
             status = Path(f"/proc/{pid}/task/{thread}/stat").read_text(errors="replace")
             name, _, fields = status.partition("(")[2].rpartition(")")
             if not int(fields.split()[_FLAGS]) & _PF_EXITING:

@@ -1,4 +1,4 @@
-"""The worker process's end: the reports to the supervisor, and the handling of signals."""
+"""The worker process's side of supervision: reports to the supervisor, and handles signals."""
 
 import asyncio
 import json
@@ -33,12 +33,13 @@ from durable_flow.runtime.worker._settings import WorkflowFunction
 from durable_flow.runtime.worker._shutdown.os_signals import reset_in_forks
 from durable_flow.runtime.worker._shutdown.stop_signals import stop_signals
 
-STANDBY = 0  # in place of the number of a process
+STANDBY = 0  # the process number of the standby, which waits to replace a worker process
 
 _NUMBER = "DURABLE_PROCESS"
 _CHILD = "_DURABLE_CHILD"
 _ORDERS = "_DURABLE_ORDERS"
-_ORIGIN = "_DURABLE_ORIGIN"  # apart from `_CHILD`, in which another release refuses further fields
+# A variable of its own, because a process of another release refuses unknown fields in `_CHILD`.
+_ORIGIN = "_DURABLE_ORIGIN"
 
 
 def next_stage_signal() -> signal.Signals:
@@ -62,7 +63,7 @@ def is_child() -> bool:
 
 @dataclass(slots=True)
 class Child:
-    """This process, as one of a supervisor's.
+    """This process's role as one of a supervisor's worker processes.
 
     Attributes:
         number: From 1, or `STANDBY`. A replacement has the number of the replaced process.
@@ -71,8 +72,8 @@ class Child:
         reports: The pipe to the supervisor.
         supervisor: The supervisor's process id, or 0 if the supervisor does not say.
         serial: How many processes the supervisor has started before this one.
-        limits: From the process's own arguments.
-        is_fork: From those too: `--preload`.
+        limits: The limits from the process's own arguments.
+        is_fork: Whether those arguments have `--preload`.
     """
 
     number: int
@@ -104,7 +105,7 @@ class Child:
 
     @classmethod
     def take(cls, limits: Limits, *, is_fork: bool = False) -> Self:
-        """Returns this process's role, which its own subprocesses do not inherit."""
+        """Reads this process's role, and removes it from the environment of its subprocesses."""
         role = json.loads(os.environ.pop(_CHILD)) | json.loads(os.environ.pop(_ORIGIN, "{}"))
         child = cls(**role, limits=limits, is_fork=is_fork)
         os.set_inheritable(child.reports, False)
@@ -113,7 +114,7 @@ class Child:
         return child
 
     def wait_if_standby(self) -> None:
-        """Returns when this process is to open the store and take work."""
+        """Blocks a standby process until the supervisor tells it to replace a worker process."""
         if self.number != STANDBY:
             return
         send(self.reports, StandsBy())
@@ -124,7 +125,7 @@ class Child:
         multiprocessing.current_process().name = name_of(self.number)
 
     def send_beat(self, phase: Phase) -> None:
-        """Tells the supervisor that the event loop turns."""
+        """Tells the supervisor that the event loop is responsive."""
         send(self.reports, Beat(phase, time.monotonic()))
 
     async def run(
@@ -153,7 +154,8 @@ class Child:
 
         if limits.flags:
             worker.observer = observe
-        # By then the worker has checked the workflows and handles signals, but has taken nothing.
+        # When `begin` runs, the worker has checked the workflows and handles signals, but has taken
+        # no work yet.
         beginning = asyncio.get_running_loop().call_soon(begin)
         try:
             with nullcontext() if limits.kill_after is None else step_context(fail_killed_step):
@@ -167,7 +169,10 @@ class Child:
 
     @contextmanager
     def reporting_errors(self) -> Generator[None]:
-        """Leaves an error that every process would have to the supervisor, which shows it once."""
+        """Sends a startup or configuration error to the supervisor, and exits.
+
+        Every process would have the same error, and the supervisor shows it only once.
+        """
         try:
             yield
         except Exception as error:
@@ -190,16 +195,18 @@ def _merge_stop_signals(child: Child) -> None:
         if has_come:
             return
         has_come = True
-        # Called, not raised: it would merge with one from the supervisor that is pending.
+        # Call the handler directly: a raised signal would merge with a pending one from the
+        # supervisor.
         next_stage = signal.getsignal(next_stage_signal())
         if callable(next_stage):
             next_stage(number, frame)
         elif child.is_fork and child.is_running:
-            return  # it is ending, and its exit handlers may have the last job's events to send
+            return  # the process is ending: let its exit handlers send the last job's events
         else:  # the worker is not running, so there is nothing to drain
             signal.raise_signal(next_stage_signal())
 
     numbers = stop_signals()
-    reset_in_forks(numbers)  # also those of a pool's own thread, which is in no step
+    # Reset the handlers in every fork, including one by a pool's own thread, outside any step.
+    reset_in_forks(numbers)
     for number in numbers:
         signal.signal(number, handle)

@@ -26,10 +26,12 @@ _DEFAULT = (2000, 10, 10)
 # More containers than the passes of a worker have at a time. It is no round number, so that it
 # differs from a threshold that the application chooses.
 _RAISED = 50_021
-_BUSY = 10  # passes at a time
+_BUSY = 10  # concurrent passes from which a worker counts as busy
 _TICK = 0.25  # seconds between two checks whether the worker is busy
-_RAISED_FOR = 0.25  # seconds, and so how long cycles pile up when steps begin to leave some
-_LITTLE_GARBAGE = 50  # objects between two checks
+# For how many seconds the threshold is raised at a time. Cycles pile up for at most that long if
+# steps begin to leave some.
+_RAISED_FOR = 0.25
+_LITTLE_GARBAGE = 50  # the threshold is not raised after a check that collected more objects
 
 
 def _raise_default() -> None:
@@ -46,7 +48,8 @@ def _count_collected() -> int:
     return sum(generation["collected"] for generation in gc.get_stats())
 
 
-if hasattr(os, "register_at_fork"):  # a process that a step forks has no task to restore it
+# A process that a step forks lacks the task that restores the threshold.
+if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_restore_default)
 
 
@@ -71,6 +74,8 @@ async def _raise_while_busy(worker: Worker[Never]) -> None:
             await sleep(_RAISED_FOR)
         else:
             await sleep(_TICK)
-        _restore_default()  # in any case: a step may have saved the raised threshold, and set it
-        await sleep(0)  # the overdue collection follows the next allocation
+        # Restore it even if this loop did not raise it: a step may have saved the raised threshold,
+        # and set it again.
+        _restore_default()
+        await sleep(0)  # lets the overdue collection run, which the next allocation triggers
         garbage = _count_collected() - before

@@ -12,7 +12,7 @@ from durable_core.errors import Misconfigured
 
 _MAX_PROCESSES = 256
 _CPU_QUOTA = Path("/sys/fs/cgroup/cpu.max")
-# argparse takes prefixes
+# The shortest abbreviation of each flag that argparse accepts.
 _SHORTEST = {
     "--processes": "--pro",
     "--max-runs": "--max-r",
@@ -27,7 +27,7 @@ _CALLER = (
 )
 
 
-@dataclass(frozen=True, slots=True, repr=False)  # both may hold a password
+@dataclass(frozen=True, slots=True, repr=False)  # no repr: both fields may hold a password
 class Command:
     """A command line, and the variables that the command needs."""
 
@@ -44,7 +44,9 @@ def command_for(arguments: Mapping[str, object], flags: Sequence[str]) -> Comman
     """
     if any(_is_flag(argument, flag) for argument in sys.argv[1:] for flag in flags):
         return Command(own_command_line(), {})
-    call = json.dumps([sys.path, arguments], default=str)  # not in `line`: a URL has a password
+    # The arguments go into the environment and not the command line, since a URL may have a
+    # password.
+    call = json.dumps([sys.path, arguments], default=str)
     return Command([sys.executable, "-c", _CALLER], {_CALL: call})
 
 

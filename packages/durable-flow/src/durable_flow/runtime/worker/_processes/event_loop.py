@@ -35,7 +35,8 @@ def run_or_crash[T](runner: asyncio.Runner, main: Coroutine[object, object, T]) 
 class _Tripwire(asyncio.Future[None]):
     """Ends the process if a step cancels all tasks, before the worker takes that for a shutdown.
 
-    A shutdown requeues the step without counting, so it would end one worker after the other.
+    A shutdown requeues the step without counting an attempt, so the step would stop one worker
+    after the other.
     """
 
     @override
@@ -57,6 +58,9 @@ async def _wait_on_tripwire() -> None:
 
 
 def _let_libraries_patch_loop() -> None:
-    """`nest_asyncio` patches a loop in its own `asyncio.run`, and breaks one that is running."""
+    """Calls a patched `asyncio.run` once, before the worker's event loop is running.
+
+    `nest_asyncio` patches the loop inside its `asyncio.run`, which would break a running loop.
+    """
     if asyncio.run is not asyncio.runners.run:
         asyncio.run(sleep(0))

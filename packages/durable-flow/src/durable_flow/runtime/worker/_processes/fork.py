@@ -17,16 +17,17 @@ from typing import Any, NoReturn, Protocol, Self  # noqa: TID251 # for names tha
 
 from durable_flow.runtime.worker._shutdown.exit import flush_streams
 
-# What `guard` leaves behind. A fork would keep the memory, and look like the worker in `ps`.
+# The program of the guard, which kills the worker's process group when the supervisor is gone (see
+# `guard`). A forked guard would keep the application's memory, and look like the worker in `ps`.
 _GUARD = "import posix\ntry: posix.closerange(1, 3); posix.read(0, 1)\nfinally: posix.kill(0, 9)"
-_LOG_PATIENCE = 1.0  # seconds for a handler to finish a record
+_LOG_PATIENCE = 1.0  # seconds to wait before a fork for a log handler to finish writing
 
 
 class Application(Protocol):
-    """What the supervisor has imported."""
+    """The application that the supervisor has imported, with its hooks around each fork."""
 
     def before_fork(self) -> None:
-        """Prepares the supervisor."""
+        """Prepares the application for a fork, in the supervisor."""
         ...
 
     def serve(self) -> None:
@@ -39,15 +40,15 @@ class Application(Protocol):
 
 
 class Fork:
-    """What `Process` uses of a `Popen`."""
+    """A forked worker process, with the part of `Popen`'s interface that `Process` uses."""
 
     def __init__(self, pid: int, lifeline: int) -> None:
         self.pid = pid
         self.returncode: int | None = None
-        self.lifeline = lifeline  # the guard waits for its end
+        self.lifeline = lifeline  # a pipe: when it closes, the guard kills the process
 
     def poll(self) -> int | None:
-        """Returns the exit status, or minus a signal, after the end."""
+        """Returns the exit status, or minus the signal, or `None` while the process runs."""
         self._reap(os.WNOHANG)
         return self.returncode
 
@@ -76,7 +77,7 @@ class Fork:
 
 
 class Template:
-    """This process as it is after the import, before it becomes the supervisor."""
+    """Forks worker processes, with the signal handlers that the application's import has set."""
 
     def __init__(self, application: Application) -> None:
         self._application = application
@@ -117,7 +118,8 @@ class Template:
         for number, handler in self._handlers.items():
             if signal.getsignal(number) != handler:
                 signal.signal(number, signal.SIG_DFL if handler is None else handler)
-        dumper: Any = faulthandler  # its handlers are in C, where `getsignal` does not see them
+        # The handlers of `faulthandler` are in C, where `getsignal` does not see them.
+        dumper: Any = faulthandler
         for number in (signal.SIGUSR1, signal.SIGUSR2):
             if dumper.unregister(number):
                 dumper.register(number)
@@ -129,27 +131,36 @@ def _fork() -> int:
     locks = _lock_log_handlers()
     try:
         with warnings.catch_warnings():
-            # Python warns of any thread. The first process names those that matter.
+            # Python warns of a fork beside any thread. The first worker process warns only of the
+            # threads that matter.
             warnings.filterwarnings("ignore", ".*multi-threaded", DeprecationWarning)
-            # A fork lacks the watchdog's thread, and would wait for it to set or cancel a timer.
+            # A fork lacks the watchdog thread of `faulthandler`, and would hang waiting for it when
+            # it sets or cancels a timer.
             faulthandler.cancel_dump_traceback_later()
             return os.fork()
     finally:
-        if os.getpid() == supervisor:  # in the fork, `logging` has reset them
+        if os.getpid() == supervisor:  # in the fork, `logging` has reset the locks
             for lock in locks:
                 lock.release()
 
 
 def _lock_log_handlers() -> list[threading.RLock]:
-    """A file that another thread is writing to, as a `QueueListener` does, would stay locked."""
-    registry: Any = logging  # it has no public list of its handlers
+    """Acquires the locks of all log handlers before a fork, and returns those that it got.
+
+    A file that another thread, such as a `QueueListener`, is writing to would stay locked in the
+    fork.
+    """
+    registry: Any = logging  # `logging` has no public list of its handlers
     handlers = [reference() for reference in list(registry._handlerList)]
     locks = [handler.lock for handler in handlers if handler and handler.lock]
     return [lock for lock in locks if lock.acquire(timeout=_LOG_PATIENCE)]
 
 
 def _start_guard(lifeline: int) -> None:
-    """The guard keeps all signals blocked, as they are now."""
+    """Starts the process that kills this process group when the pipe `lifeline` closes.
+
+    All signals are blocked at this point, and stay blocked in that process.
+    """
     command = [sys.executable, "-I", "-S", "-c", _GUARD]
     as_input = (os.POSIX_SPAWN_DUP2, lifeline, 0)
     os.posix_spawn(sys.executable, command, os.environ, file_actions=[as_input])
@@ -159,7 +170,11 @@ def _start_guard(lifeline: int) -> None:
 
 
 def _disown_resources() -> None:
-    """Or the first fork to end would remove a `TemporaryDirectory`, or end a process, of all."""
+    """Keeps a fork from cleaning up the supervisor's resources when it exits.
+
+    Otherwise the first fork to end would remove a `TemporaryDirectory`, or end a subprocess, that
+    all of them use.
+    """
     # The standard library has no public names for these.
     finalize: Any = weakref.finalize
     for finalizer in list(finalize._registry):
@@ -172,7 +187,10 @@ def _disown_resources() -> None:
 
 @contextmanager
 def _exiting(application: Application) -> Generator[None]:
-    """Ends as a program does, but spares the supervisor's stack and the teardown of all modules."""
+    """Exits the fork after the block, with the status and exit handlers of a normal program.
+
+    It neither unwinds the stack inherited from the supervisor, nor tears down the modules.
+    """
     status = 1
     try:
         yield
@@ -188,7 +206,7 @@ def _exiting(application: Application) -> Generator[None]:
 def _exit(application: Application, status: int) -> NoReturn:
     threads: Any = threading
     try:
-        threads._shutdown()  # waits for those that are no daemons
+        threads._shutdown()  # joins the non-daemon threads
         atexit._run_exitfuncs()  # pyright: ignore[reportPrivateUsage]
         application.flush_files()
         flush_streams()

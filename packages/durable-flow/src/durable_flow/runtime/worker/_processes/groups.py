@@ -17,7 +17,7 @@ def kill_group(group: int) -> None:
     """
     # macOS refuses a group that has only zombies.
     with suppress(ProcessLookupError, PermissionError):
-        os.killpg(group, signal.SIGSTOP)  # so that none forks meanwhile
+        os.killpg(group, signal.SIGSTOP)  # so that no member forks meanwhile
         members = _list_members(group)
         trackers = set(filter(_is_tracker, members))
         if not trackers:

@@ -12,7 +12,8 @@ import json
 import os
 import signal
 
-# Not an argument: whoever searches the process list for the worker must not find the guard.
+# The variable with the worker's command line. As an argument, it would make the guard look like the
+# worker in the process list.
 COMMAND = "_DURABLE_COMMAND"
 
 
@@ -20,7 +21,7 @@ def interpreter_arguments() -> list[str]:
     """Returns the arguments that make Python run this module."""
     if os.path.isfile(__file__):
         return [__file__]
-    # It is in a zip file, which Python can only import from.
+    # This module is in a zip file, from which Python can import it but not run it.
     program = "import sys; sys.path.append(sys.argv[1]); import guard; guard._launch()"
     return ["-c", program, os.path.dirname(__file__)]
 
@@ -35,7 +36,8 @@ def _guard() -> None:
 
 def _launch() -> None:
     command = json.loads(os.environ.pop(COMMAND))
-    # The guard keeps them blocked: systemd sends SIGTERM to every process of a service.
+    # The guard keeps all signals blocked, because systemd sends SIGTERM to every process of a
+    # service.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     if os.fork() == 0:
         _guard()

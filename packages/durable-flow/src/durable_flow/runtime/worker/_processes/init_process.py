@@ -27,10 +27,10 @@ def has_orphans_to_reap() -> bool:
 
 
 def can_fork() -> bool:
-    """Returns whether a fork loses nothing: it would have no other thread, and no subprocess."""
+    """Returns whether a fork loses nothing: this process has no other thread and no subprocess."""
     if threading.active_count() > 1:
         return False
-    with suppress(OSError):  # the threads that Python does not know
+    with suppress(OSError):  # /proc also lists threads that Python did not start
         if len(os.listdir("/proc/self/task")) > 1:
             return False
     if sys.platform == "linux":
@@ -54,13 +54,14 @@ def can_restart() -> bool:
 
 
 def restart_in_child(command: Sequence[str]) -> NoReturn:
-    """Replaces this program, with its threads, by a first process that runs the command."""
-    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # or Linux would drop them
+    """Replaces this program, with its threads, by a minimal init that runs the command."""
+    # Block all signals, since Linux drops those for which process 1 has no handler.
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     os.execv(sys.executable, [sys.executable, "-I", "-S", __file__, *command])
 
 
 def _act_as_init(worker: int) -> NoReturn:
-    """Handles the signals, all of which are blocked, until the worker has ended."""
+    """Forwards signals and reaps orphans until the worker has ended. All signals are blocked."""
     if sys.platform != "linux":
         raise NotImplementedError
     while True:
@@ -68,12 +69,16 @@ def _act_as_init(worker: int) -> NoReturn:
         is_key = received.si_signo in (signal.SIGINT, signal.SIGQUIT)
         if received.si_signo == signal.SIGCHLD:
             _reap(worker)
-        elif not (is_key and received.si_code == _SI_KERNEL):  # the worker has got that itself
+        # A terminal sends Ctrl+C and Ctrl+\ to the worker too, so those are not forwarded.
+        elif not (is_key and received.si_code == _SI_KERNEL):
             os.kill(worker, received.si_signo)
 
 
 def _reap(worker: int) -> None:
-    """Reaps what has ended. The program's exit handlers and buffers belong to the worker."""
+    """Reaps the ended children, and exits if the worker is among them.
+
+    It exits with `os._exit`, because the exit handlers and buffers belong to the worker.
+    """
     while True:
         pid, status = os.waitpid(-1, os.WNOHANG)
         if pid == 0:

@@ -28,13 +28,15 @@ type Stack = list[tuple[str, int, str, str]]  # file, line, function and module
 _STANDARD_ERROR = 2
 _PREFIX = "durable-stacks-"
 _AFTER_DEADLINE = 0.3  # seconds in which a process that is not blocked notices its deadline
-_KEPT = 24 * 3600  # seconds: a worker on another machine may have resumed the workflow
+# Seconds for which an unread file is kept. It stays unread if a worker on another machine has
+# resumed the workflow.
+_KEPT = 24 * 3600
 _FRAME = re.compile(r'^  File "(.*)", line (\d+) in (.*)$', re.MULTILINE)
 _OF_LIBRARY = re.compile(r"/durable_(core|flow)/")
 
 
 class LastStacks:
-    """The file of this process. Without a folder for temporary files there is none."""
+    """Writes this process's stacks to a temporary file, if it can create one."""
 
     def __init__(self, held_workflows: Callable[[], Collection[str]]) -> None:
         self._held_workflows = held_workflows
@@ -43,9 +45,10 @@ class LastStacks:
         self._process = os.getpid()
 
     def write_at(self, deadline: float, overdue: Sequence[Overdue]) -> None:
-        """Has the stacks written just after a moment of `time.monotonic`, and at no other.
+        """Schedules a dump of the stacks just after `deadline`, and cancels any earlier schedule.
 
-        They go to the standard error if no step is to blame, since no process would read them.
+        `deadline` is by `time.monotonic`. The stacks go to the standard error if no step is to
+        blame, since no process would read the file.
         """
         faulthandler.cancel_dump_traceback_later()
         self._overdue = overdue
@@ -56,7 +59,8 @@ class LastStacks:
             with suppress(OSError):
                 file = self._begin_file()
         delay = max(deadline - time.monotonic(), 0) + _AFTER_DEADLINE
-        with suppress(RuntimeError, OverflowError):  # no thread can be started, or it is never
+        # No thread can be started, or the delay is too long to represent.
+        with suppress(RuntimeError, OverflowError):
             faulthandler.dump_traceback_later(delay, file=file)
 
     def _begin_file(self) -> int:
@@ -70,7 +74,7 @@ class LastStacks:
         return self._file
 
     def write_now(self) -> None:
-        """Writes the stacks, in case the store does not take the failure before the exit."""
+        """Writes the stacks now, in case the process exits before the failure is recorded."""
         faulthandler.cancel_dump_traceback_later()
         if self._file is not None and self._overdue:
             faulthandler.dump_traceback(self._file)
@@ -84,7 +88,8 @@ class LastStacks:
 def take_stacks(step: Overdue) -> list[Stack]:
     """Returns the stacks of the step functions that ran in the killed process of a step."""
     for path in _own_files():
-        with suppress(OSError, ValueError):  # its process has removed it, or has no deadline
+        # The file's process has just removed it, or has not written the header.
+        with suppress(OSError, ValueError):
             header, _, dump = path.read_text(errors="replace").partition("\n")
             if _name_of(step) in (names := json.loads(header)):
                 if len(names) == 1:
@@ -110,22 +115,22 @@ def _stack_of_step(thread: str) -> Stack:
 
 
 def _unescape(text: str) -> str:
-    """`faulthandler` writes only ASCII."""
+    """Decodes the escapes with which `faulthandler` writes non-ASCII characters."""
     return re.sub(r"\\(x[0-9a-f]{2}|u[0-9a-f]{4})", lambda found: chr(int(found[1][1:], 16)), text)
 
 
 def _own_files() -> list[Path]:
     found: list[Path] = []
-    with suppress(OSError):  # there is no such folder
+    with suppress(OSError):  # there is no folder for temporary files
         for path in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
-            with suppress(OSError):  # its process has removed it
+            with suppress(OSError):  # the file's process has just removed it
                 if path.lstat().st_uid == os.geteuid():
                     found.append(path)
     return found
 
 
 def _remove_left_files() -> None:
-    """Removes the files of dead processes that have no stacks, or that nobody has come for."""
+    """Removes each file of a dead process that has no stacks, or was unread for a day."""
     for path in _own_files():
         with suppress(OSError, ValueError):
             try:

@@ -13,7 +13,11 @@ _MEGABYTE = 10**6
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The arguments of `run` of the same names. Raises: `Misconfigured`."""
+    """The limits of a worker process, as given to `durable_flow.worker.run`.
+
+    Raises:
+        Misconfigured: A value is out of range.
+    """
 
     max_runs: int | None = None
     max_memory: int | None = None

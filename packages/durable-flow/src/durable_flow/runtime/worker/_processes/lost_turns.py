@@ -11,7 +11,8 @@ from durable_flow.runtime.worker._processes.messages import Held
 from durable_flow.runtime.worker._processes.orphans import Orphans
 from durable_flow.runtime.worker._processes.process import Process
 
-_MAX_ENDING = 10  # turns that one process is asked to end at a time; so many fit into a pipe
+# How many turns one process is asked to end at a time. So many messages fit into a pipe.
+_MAX_ENDING = 10
 _TICK = 0.05  # seconds
 
 
@@ -21,7 +22,7 @@ class _LostTurn(NamedTuple):
 
 
 class LostTurns:
-    """The turns of dead processes, until living ones are asked to end them.
+    """Keeps the turns of dead processes until a living process is asked to release them.
 
     Attributes:
         due_at: When `hand_over` may have something to do, by the monotonic clock.
@@ -57,12 +58,13 @@ class LostTurns:
         if not self._lost:
             return math.inf
         first = self._lost[0]
-        return first.died_at + min(self._delay, first.turn.lease)  # then it is forgotten
+        # Once its lease has expired, a turn needs no takeover and is dropped.
+        return first.died_at + min(self._delay, first.turn.lease)
 
     def _has_orphan(self, processes: Collection[Process], orphans: Orphans) -> bool:
         """Returns whether a subprocess may still do the work of a lost step."""
         left = set(orphans.outside([process.pid for process in processes]))
-        # after a second, those that were killed with their process have ended
+        # Warn only after a second, by which the subprocesses killed with their worker have ended.
         if time.monotonic() >= max(self._first_due_at, self._last_death) + 1:
             for pid in left - self._logged_orphans:
                 log.warning("--takeover-after waits for pid %d, which a step has left running", pid)

@@ -85,13 +85,16 @@ class Overdue:
     key: str
     token: int
     lapses: int
-    at: float  # when it reaches the limit
-    label: str = ""  # of the step's policy
+    at: float  # when the step reaches the limit of `--kill-after`
+    label: str = ""  # the `label` of the step's policy, for the log
 
 
 @dataclass(frozen=True, slots=True)
 class Resumed:
-    """To the supervisor, and from there to all: the `Overdue` messages of a workflow are void."""
+    """To the supervisor, which forwards it to all workers: a process has resumed this workflow.
+
+    The workflow's `Overdue` messages no longer apply.
+    """
 
     workflow: str
 
@@ -118,7 +121,7 @@ class Released:
 
 @dataclass(frozen=True, slots=True)
 class Beat:
-    """To the supervisor, with `--health`: the event loop has turned, by `time.monotonic`."""
+    """To the supervisor, with `--health`: the event loop was responsive at this monotonic time."""
 
     phase: Phase
     at: float
@@ -187,7 +190,8 @@ class Inbox:
 
 def _decode(line: bytes) -> Message:
     fields = json.loads(line)
-    kind = fields.pop("kind", "Report")  # which a process of the last release sends without one
+    # A line without a kind is a `Report`, as an older release sends it.
+    kind = fields.pop("kind", "Report")
     message: Message = _KINDS[kind](**fields)
     return message
 

@@ -33,18 +33,20 @@ class Orphans:
             _set_subreaper(self._was_subreaper)
 
     def reap(self, spared: Collection[int]) -> None:
-        """Reaps the ended children, except children whose status somebody will ask for."""
+        """Reaps the ended children, except those in `spared` and the program's own subprocesses."""
         if sys.platform != "linux":
             return
         with suppress(ChildProcessError):
             while ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
-                if ended.si_pid in spared:  # its SIGCHLD begins another round
+                # The supervisor reaps this one itself. Its SIGCHLD causes another call of `reap`.
+                if ended.si_pid in spared:
                     return
                 if not self._reap_if_orphan(ended.si_pid):
                     break
             else:
                 return
-            # `waitid` would name the same one again, and hide the others
+            # `waitid` would keep returning the child that was not reaped, so check each child by
+            # its id.
             for pid in list_children():
                 if pid not in spared:
                     self._reap_if_orphan(pid)
@@ -59,9 +61,12 @@ class Orphans:
         return found
 
     def _reap_if_orphan(self, pid: int) -> bool:
-        """A program that calls `run` may have subprocesses of its own, and needs their status."""
+        """Reaps an ended child, or returns false if the program has started that child itself.
+
+        A program that calls `run` may have subprocesses of its own, and needs their exit status.
+        """
         with suppress(ChildProcessError, ProcessLookupError):  # another thread has reaped it
-            # No descendant of a worker process is in this session.
+            # Worker processes have their own sessions, so a child in this session is the program's.
             is_of_program = pid in self._of_program or os.getsid(pid) == os.getsid(0)
             if is_of_program and os.getpid() != 1:
                 return False
@@ -70,7 +75,10 @@ class Orphans:
 
 
 def list_children() -> list[int]:
-    """Not from `/proc/self/task/*/children`, which some kernels lack."""
+    """Returns the ids of this process's children.
+
+    It scans /proc, because some kernels lack `/proc/self/task/*/children`.
+    """
     with suppress(OSError):
         return list(filter(_is_child, map(int, filter(str.isdigit, os.listdir("/proc")))))
     return []
@@ -85,7 +93,10 @@ def _is_child(pid: int) -> bool:
 
 
 def _set_subreaper(is_subreaper: bool) -> bool:
-    """Returns the former setting. Where the setting is unavailable, orphans go to process 1."""
+    """Sets whether this process inherits its descendants' orphans, and returns the old setting.
+
+    Where the setting is unavailable, orphans go to process 1.
+    """
     with suppress(ImportError, OSError, AttributeError):
         import ctypes  # a Python may be built without it
 

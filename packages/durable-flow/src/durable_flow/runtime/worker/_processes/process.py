@@ -38,14 +38,14 @@ from durable_flow.runtime.worker._processes.messages import (
 
 
 class Process:
-    """Starts a worker process, and follows the process until `close`.
+    """Starts a worker process, and tracks its state until `close`.
 
     Attributes:
         running_since: When the worker began, by `time.monotonic`, or `None` before then.
-        has_imported: The process has got as far as a standby does.
+        has_imported: The process was started as the standby, and has imported the application.
         error: Why the process cannot run, if reported.
-        kill_at: When the process has had enough time to end.
-        was_killed: The process had not ended by then.
+        kill_at: When the supervisor kills the process, unless it has ended.
+        was_killed: The supervisor has killed the process.
         replace_because: Why the process has asked for a replacement, if at all.
         is_retired: The process takes no more work.
         has_stopped: The worker has ended.
@@ -54,11 +54,11 @@ class Process:
         deadline: When the process should end itself because of `--kill-after`.
         overdue: The steps that are the cause of the deadline.
         announced: The overdue steps that the other processes know of.
-        resumed: What the process has reported for the other processes.
-        turns: With `--takeover-after`, what the process holds, by workflow and token.
-        ending: Likewise, the lost turns that the process has yet to end.
-        beat: With `--health`, the latest one since the event loop began.
-        pipes: The supervisor's ends, which a later fork must close.
+        resumed: The `Resumed` messages that have yet to be forwarded to the other processes.
+        turns: With `--takeover-after`, the turns that the process holds, by workflow and token.
+        ending: The turns of dead processes that this one has yet to end, with the same keys.
+        beat: With `--health`, the latest report that the event loop is responsive.
+        pipes: The supervisor's ends of the pipes, which a later fork must close.
     """
 
     _popen: subprocess.Popen[bytes] | Fork
@@ -118,8 +118,8 @@ class Process:
         return f"{name_of(self.number)} (pid {self.pid})"
 
     def poll(self) -> int | None:
-        """Reads the reports, and returns the exit status, or minus a signal, after the end."""
-        status = self._popen.poll()  # first, so that its last report is in the pipe
+        """Reads the reports, and returns the exit status, minus the signal, or `None` if alive."""
+        status = self._popen.poll()  # before the read, so that no last report is missed
         for message in self.reports.read():
             self._note(message)
         return status
@@ -194,7 +194,7 @@ class Process:
     def kill(self) -> None:
         """Kills the process, with the guard and the subprocesses of the steps."""
         kill_group(self.pid)
-        if isinstance(self._popen, Fork):  # it may not have its own group yet
+        if isinstance(self._popen, Fork):  # a new fork may not have its own group yet
             self._popen.send_signal(signal.SIGKILL)
 
     def close(self) -> None:
@@ -211,7 +211,7 @@ class Process:
 def _execute(command: Command, role: dict[str, str], pipes: list[int]) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
         [sys.executable, "-I", "-S", *guard.interpreter_arguments()],
-        stdin=subprocess.PIPE,  # the guard waits for its end
+        stdin=subprocess.PIPE,  # when this pipe closes, the guard kills the process
         env={**os.environ, **command.environment, **role, guard.COMMAND: json.dumps(command.line)},
         pass_fds=pipes,
         start_new_session=True,  # so that Ctrl+C reaches only the supervisor

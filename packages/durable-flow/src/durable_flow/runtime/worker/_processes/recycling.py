@@ -10,11 +10,13 @@ from durable_flow.runtime.worker._processes.memory import resident_bytes
 from durable_flow.runtime.worker._processes.messages import Channel, WantsReplacement
 from durable_flow.runtime.worker.supervision import Control
 
-_PATIENCE = 10.0  # seconds without work, while the supervisor has too many old processes
+# After asking for a replacement, a process takes no work for so many seconds. Then it resumes,
+# since the supervisor may have too many old processes to replace another.
+_PATIENCE = 10.0
 
 
 class Recycling:
-    """Takes a process from the first run to retirement."""
+    """Checks a worker process's limits, asks for its replacement, and retires it."""
 
     def __init__(
         self, control: Control[Never], channel: Channel, limits: Limits, concurrency: int
@@ -24,7 +26,7 @@ class Recycling:
         self._limits = limits
         self._concurrency = concurrency
         self._has_run = False
-        self._excess: str | None = None  # of memory, from when it was first seen
+        self._excess: str | None = None  # the message that `--max-memory` is exceeded, once it is
         self._has_asked = False
         self._resume_at = math.inf
         self._is_retired = False
@@ -35,7 +37,10 @@ class Recycling:
             log.warning("before any run, %s: every run will cost a process", excess)
 
     def note_run(self) -> None:
-        """Notes that a pass has begun. Before then, a new process would need as much memory."""
+        """Notes that a pass has begun.
+
+        `--max-memory` applies only from then on, since a new process would need as much memory.
+        """
         self._has_run = True
 
     def check(self) -> None:
@@ -58,7 +63,7 @@ class Recycling:
     def _find_reason(self) -> str | None:
         if self._control.is_stalled:
             return "steps past their timeout or budget hold all its slots"
-        # While it is full, a replacement would run more than `--concurrency` allows.
+        # While this process is full, it and its replacement would together exceed `--concurrency`.
         has_free_slot = len(self._control.workflows) < self._concurrency
         if self._control.allowance > 0 or not has_free_slot:
             return None
@@ -78,7 +83,7 @@ class Recycling:
 
     @property
     def has_waited_enough(self) -> bool:
-        """Whether a recycled process has only steps left that have outlasted their budget.
+        """Whether a retired process has only steps left that have outlasted their budget.
 
         A stalled process waits for its threads however long the threads take.
         """

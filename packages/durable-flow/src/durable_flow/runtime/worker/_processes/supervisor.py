@@ -1,4 +1,4 @@
-"""Keeps a number of worker processes running, until a signal or a mistake ends all."""
+"""Keeps a number of worker processes running, until a signal or a fatal error ends them all."""
 
 import itertools
 import logging
@@ -32,12 +32,14 @@ from durable_flow.runtime.worker._shutdown.late_signals import LateSignals
 from durable_flow.runtime.worker.supervision import StopRequests
 
 _BACKOFF = Retry(first=timedelta(seconds=1), most=timedelta(seconds=30))
-_STABLE = 60.0  # seconds of running, after which the backoff starts over
-_MAX_FAILED_STARTS = 3  # in a row, if no other process is running
-_TIME_TO_EXIT = 10.0  # seconds after the grace period; a worker takes up to 5 to requeue
-_MAX_RETIRED = 4  # old processes that are still running, for each slot
-_MAX_KILLED = 50  # steps to announce; so many fit into a pipe
-_LAST_STAGE = 3  # the signal at which a worker cancels everything
+_STABLE = 60.0  # a process that has run for so many seconds resets the restart backoff
+_MAX_FAILED_STARTS = 3  # consecutive failed starts that end the command, if no process is running
+# Seconds that a process gets to exit after the grace period. A worker takes up to 5 to requeue its
+# workflows.
+_TIME_TO_EXIT = 10.0
+_MAX_RETIRED = 4  # replaced processes that may still be running, for each slot
+_MAX_KILLED = 50  # killed steps that a new process is told of; so many fit into a pipe
+_LAST_STAGE = 3  # at the third signal to stop, a worker cancels everything
 _ABANDONED = 3.0  # seconds after which the workflows that a process has abandoned are due
 _MAX_WAIT = 3600.0  # seconds; a selector cannot wait for a year
 
@@ -83,17 +85,17 @@ def supervise(
 
 @dataclass(slots=True)
 class _Slot:
-    """The place of one process, and of the replacements."""
+    """A numbered position of the supervisor, which a process and then its replacements fill."""
 
     number: int
     process: Process | None = None
     start_at: float = 0.0
     has_run: bool = False
-    deaths: int = 0  # in a row, each before `_STABLE`
-    failed_starts: int = 0  # in a row
+    deaths: int = 0  # consecutive processes that died before running for `_STABLE` seconds
+    failed_starts: int = 0  # consecutive processes that ended before their worker began
     uptime: float = 0.0  # seconds that the replaced processes have worked since the last crash
     retired: list[Process] = field(default_factory=list[Process])  # replaced, and still running
-    is_crowded: bool = False  # whether `process` cannot be replaced because of those
+    is_crowded: bool = False  # whether `retired` is too long for `process` to be replaced
     is_done: bool = False  # the burst needs no further process here
 
     @property
@@ -110,7 +112,10 @@ class _Slot:
 
     @property
     def is_serving(self) -> bool:
-        """A planned replacement leaves no gap, or `--max-runs` would hold up every rollout."""
+        """Whether the slot counts as ready for `--health`.
+
+        It stays ready during a planned replacement, or `--max-runs` would hold up every rollout.
+        """
         if self.beat is not None and self.beat.phase != "starting":
             return self.beat.phase == "serving"
         return self.has_run and self.deaths == 0 and not self.is_done
@@ -137,12 +142,12 @@ class _Supervisor:
         self._serials = itertools.count()
         self._has_standby = has_standby
         self._is_burst = is_burst
-        self._death: DurableError | None = None  # of a process in a burst
+        self._death: DurableError | None = None  # set if a process has died during a burst
         self._burst_lasts_until = -math.inf
         self._is_stopping = False
         self._stop_signals = 0
         self._stop_requests = StopRequests()
-        self._killed: list[Overdue] = []  # whose workflows no process has resumed
+        self._killed: list[Overdue] = []  # killed steps whose workflows have not been resumed
         self._error: BaseException | None = None
 
     @property
@@ -159,12 +164,13 @@ class _Supervisor:
 
     @property
     def _vacant(self) -> list[_Slot]:
-        """The slots to fill. The first process starts alone, to migrate and to find mistakes."""
+        """The slots to fill. The first process starts alone, to migrate and to report errors."""
         if self._is_stopping:
             return []
         slots = self._slots if self._has_run else self._slots[:1]
         if self._has_standby and all(slot.is_running for slot in self._slots):
-            slots = [self._standby]  # last, so that it takes no CPU from those that are starting
+            # The standby starts last, so that it takes no CPU from processes that are starting.
+            slots = [self._standby]
         return [slot for slot in slots if slot.process is None and not slot.is_done]
 
     def run(self, signals: int, orphans: Orphans) -> None:
@@ -207,7 +213,10 @@ class _Supervisor:
             selector.select(min(seconds, _MAX_WAIT))
 
     def _report_health(self) -> None:
-        """Leaves out the old processes: one that is blocked has a replacement already."""
+        """Updates `--health` from the current processes.
+
+        Retired ones are left out: one that is blocked has a replacement already.
+        """
         if self._health is None:
             return
         beats = [slot.beat.at for slot in self._slots if slot.beat]
@@ -233,7 +242,8 @@ class _Supervisor:
         return process
 
     def _spawn(self, number: int) -> Process:
-        taken = {process.unique_number for process in self._processes}  # and with it perhaps a port
+        # No two living processes share a number, since the application may derive a port from it.
+        taken = {process.unique_number for process in self._processes}
         candidates = itertools.chain([number or 1], itertools.count(1))
         unique = next(one for one in candidates if one not in taken)
         count = len(self._slots)
@@ -257,7 +267,8 @@ class _Supervisor:
             log.info("%s is ready", process)
             slot.has_run = True
             slot.failed_starts = 0
-            if self._is_stopping:  # a handler of the application may have taken the first one
+            # Repeat the signal: a handler of the application may have swallowed the first one.
+            if self._is_stopping:
                 process.send_signal(signal.SIGTERM)
         is_leaving = process.is_retired or process.is_finishing
         if process.error is not None or (is_leaving and process.has_stopped):
@@ -307,7 +318,8 @@ class _Supervisor:
 
     def _handle_failed_start(self, slot: _Slot, reason: str, *, is_mistake: bool) -> None:
         """Ends the command, unless the cause may pass, as an outage of the store does."""
-        if self._has_run and is_server_full(reason):  # the command's own jobs may fill it
+        # A full database server is temporary: this command's own jobs may be using its connections.
+        if self._has_run and is_server_full(reason):
             self._restart_later(slot, reason)
             return
         slot.failed_starts += 1
@@ -367,7 +379,7 @@ class _Supervisor:
         process.kill()
 
     def _announce_overdue(self, process: Process) -> None:
-        """Tells the processes which steps `--kill-after` ends, before their workflows are free."""
+        """Tells all processes which steps `--kill-after` ends, before their workflows resume."""
         now = time.monotonic()
         steps = [one for one in process.overdue if one.at <= now and one not in process.announced]
         process.announced.update(steps)
@@ -385,7 +397,10 @@ class _Supervisor:
     # Stopping
 
     def _finish_if_idle(self) -> None:
-        """Keeps every process while one works, since that may start children or jobs."""
+        """Ends a burst once all processes are idle.
+
+        No process ends while another works, since that one may start children or jobs.
+        """
         if all(slot.is_done for slot in self._slots):
             self._stop("the burst")
             return
@@ -412,7 +427,8 @@ class _Supervisor:
                 self._stop(signal.Signals(number).name)
             else:
                 self._hurry()
-        elif number == signal.SIGHUP:  # not counted: a terminal that closes may send two
+        # Repeats do not hurry the shutdown, since a terminal that closes may send two.
+        elif number == signal.SIGHUP:
             self._stop("SIGHUP")
         elif number == signal.SIGQUIT:
             self._stop("SIGQUIT")
@@ -420,7 +436,7 @@ class _Supervisor:
                 process.end_within(0)
         elif number in (signal.SIGUSR1, signal.SIGUSR2):
             for process in self._processes:
-                # The others may have no handler yet.
+                # A process that is still importing may have no handler yet, and would be killed.
                 if process.running_since is not None or process.has_imported:
                     process.send_signal(number)
 
@@ -435,7 +451,8 @@ class _Supervisor:
         for process in self._processes:
             process.send_signal(signal.SIGTERM)
             process.end_within(self._grace + _TIME_TO_EXIT)
-        for process in self._standby.processes:  # the application may have a handler for SIGTERM
+        # Kill the standby outright, since the application may handle SIGTERM and keep it alive.
+        for process in self._standby.processes:
             process.end_within(0)
         if self._processes:
             log.info("stopping after %s: running steps have %g s", cause, self._grace)
@@ -448,7 +465,8 @@ class _Supervisor:
         log.info("signal %d: running workflows are requeued now", self._stop_signals)
 
     def _note_end_in_shutdown(self, process: Process, status: int) -> None:
-        # Those signals end a process only before its worker begins, and after it has stopped.
+        # These signals can kill a process only before its worker begins or after it has stopped, so
+        # no work is lost.
         harmless = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, next_stage_signal())
         is_graceful = status == 0 or -status in harmless
         if is_graceful or process.running_since is None:
@@ -473,7 +491,7 @@ def _signals_in_pipe() -> Generator[int]:
     """Yields a pipe that gets one byte for each signal, with the signal's number."""
     numbers = [signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGCHLD]
     numbers += [signal.SIGUSR1, signal.SIGUSR2]
-    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as under `nohup`
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # `nohup` ignores it
         numbers.append(signal.SIGHUP)
     read_end, write_end = os.pipe()
     os.set_blocking(read_end, False)
@@ -491,11 +509,15 @@ def _signals_in_pipe() -> Generator[int]:
 
 
 def _do_nothing(number: int, frame: FrameType | None) -> None:
-    """Python writes to the pipe only for a signal that has a handler."""
+    """Handles a signal, because Python writes to the wakeup pipe only for one with a handler."""
 
 
 def _read_signals(pipe: int) -> list[int]:
-    """Simultaneous signals have no order, and a SIGINT after a SIGTERM would count twice."""
+    """Returns the numbers of the signals that have arrived, sorted so that SIGINT precedes SIGTERM.
+
+    Simultaneous signals have no order, and a SIGINT after a SIGTERM would count as a second request
+    to stop.
+    """
     try:
         return sorted(os.read(pipe, 4096))
     except BlockingIOError:

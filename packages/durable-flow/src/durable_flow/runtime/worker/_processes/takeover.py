@@ -22,7 +22,7 @@ from durable_flow.runtime.worker import Worker
 from durable_flow.runtime.worker._controls import delivery_of, views_of
 from durable_flow.runtime.worker._processes.messages import Channel, Held, Released
 
-_LEFT_OF_LEASE = 2 / 3  # just before a heartbeat
+_LEFT_OF_LEASE = 2 / 3  # the part of a lease that is left just before a heartbeat renews it
 
 
 def check_delay(delay: float, lease: timedelta) -> None:
@@ -47,10 +47,14 @@ class Takeover:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def observe(self, event: Event) -> None:
-        """Reports a turn before the workflow function can kill the process."""
+        """Tells the supervisor of each turn's start and end.
+
+        The start is reported before the workflow function runs, which might kill the process.
+        """
         if isinstance(event, PassBegan) and not event.lapses:
             taken = delivery_of(self._worker, event.workflow, event.token)
-            if taken is None:  # a request that its entity's line has run, and that has ended
+            # An entity's request that ran inside its key's workflow has no turn, and has ended.
+            if taken is None:
                 return
             due = taken.due.isoformat()
             turn = Held(event.workflow, event.token, taken.receipt, taken.attempt, due, self._lease)
@@ -65,14 +69,19 @@ class Takeover:
         task.add_done_callback(self._tasks.discard)
 
     async def _end(self, turn: Held) -> None:
-        """Changes nothing if the turn has ended. [CKP-RELEASE-FREE] [SCH-WAKE-STALE]"""
+        """Releases a dead process's claim, and makes its workflow due as after a lease expiry.
+
+        Changes nothing if the turn has ended. [CKP-RELEASE-FREE] [SCH-WAKE-STALE]
+        """
         store = self._worker.durable
-        due = datetime.fromisoformat(turn.due)  # with "now" it would queue up behind a backlog
+        # Keep the original due time, or the workflow would queue up behind a backlog.
+        due = datetime.fromisoformat(turn.due)
         delivery = Delivery(turn.workflow, turn.receipt, turn.attempt, 0, due)
         try:
             async with asyncio.timeout(turn.lease):
                 await store.checkpointer.release(Pass(turn.workflow, turn.token, due))
-                for view in self._views:  # the receipt is stale in all queues but one
+                # Try each queue: all but the turn's own ignore the receipt.
+                for view in self._views:
                     await view.scheduler.wake_at(delivery, due, attempt=turn.attempt + 1, lapses=1)
         except Exception as error:
             log.warning("%s resumes only when its lease expires: %r", turn.workflow, error)

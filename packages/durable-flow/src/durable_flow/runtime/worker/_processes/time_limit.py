@@ -39,7 +39,7 @@ from durable_flow.runtime.worker.supervision import Control, RunningStep
 
 _ADVICE = "Give each blocking call a timeout. Until then --kill-after replaces the process"
 
-# in the task of a step whose last attempt was killed
+# Set in the task of a step whose last attempt was killed by `--kill-after`.
 _killed: ContextVar[Overdue | None] = ContextVar("durable_killed_step", default=None)
 
 
@@ -119,7 +119,8 @@ class TimeLimit:
         limited = [step for step in self._control.steps if self._limit_of(step) < math.inf]
         first = min(map(self._limit_of, limited), default=math.inf)
         first_thread = min(map(self._limit_of, self._left_threads.steps), default=math.inf)
-        # what blocks the process makes the others late too
+        # With several steps, blame none: whichever one blocks the process makes the others late
+        # too.
         if len(limited) != 1 or first_thread < first:
             return (Deadline(min(first, first_thread) + self._grace),)
         grace = self._grace if self._has_neighbours(limited) else 0
@@ -137,7 +138,7 @@ class KilledSteps:
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
         self._announced: dict[str, list[Overdue]] = {}
-        self._to_fail: dict[tuple[str, int, str], Overdue] = {}  # by workflow, token and key
+        self._to_fail: dict[tuple[str, int, str], Overdue] = {}  # by workflow, token and step name
 
     def add(self, step: Overdue) -> None:
         """Notes a step that the supervisor has announced."""
@@ -151,20 +152,27 @@ class KilledSteps:
         """Decides which steps of a pass fail instead of running."""
         steps = self._announced.pop(began.workflow, [])
         for step in steps:
-            if began.lapses > step.lapses:  # or else the killed pass was acknowledged
+            # Without a new lease expiry, the killed pass has ended its turn itself.
+            if began.lapses > step.lapses:
                 self._to_fail[began.workflow, began.token, step.key] = step
         if steps:
             self._channel.send(Resumed(began.workflow))
 
     def note_record(self, recorded: StepRecorded) -> None:
-        """Spares the next attempt of a step with `count_lost`, whose killed one fails by itself."""
+        """Lets a killed step run again once something is recorded for it.
+
+        A step with `count_lost` records its killed attempt as failed by itself, so its next attempt
+        must not fail too.
+        """
         self._to_fail.pop((recorded.workflow, recorded.token, call_of(recorded.key)), None)
 
     def begin_step(self, began: StepBegan) -> None:
         """Prepares `fail_killed_step`, in the task of the step."""
         killed = self._to_fail.pop((began.workflow, began.token, began.key), None)
         _killed.set(killed)
-        if killed is not None:  # inside the application's contexts, which bind the attempt's user
+        # Raise inside the application's step contexts, so that the error is logged with what they
+        # bind, such as the user.
+        if killed is not None:
             others = [one for one in step_factories.get() if one is not fail_killed_step]
             step_factories.set((*others, fail_killed_step))
 
@@ -181,11 +189,11 @@ def _error_of(step: Overdue) -> TimeoutError:
         f"step {step.key!r} of workflow {step.workflow!r} took longer than its timeout, and "
         "--kill-after has killed its process"
     )
-    mark_killed(error)  # so that its record has no duration
+    mark_killed(error)  # so that the failure is recorded without a duration
     stacks = take_stacks(step)
     if len(stacks) == 1:
         return error.with_traceback(bare_traceback(stacks[0]))
-    for stack in stacks:  # nothing tells which is that of this step
+    for stack in stacks:  # nothing tells which stack is this step's, so add them all
         lines = "".join(traceback.format_tb(bare_traceback(stack))).rstrip()
         error.add_note(f"One of the steps in that process was at:\n{lines}")
     return error

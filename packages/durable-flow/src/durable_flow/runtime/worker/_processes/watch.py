@@ -44,12 +44,16 @@ _AFTER_ABANDON = 0.75  # seconds
 
 
 class Watch:
-    """Runs beside a worker that has begun, and has not taken work yet."""
+    """Checks a worker's limits ten times a second, and follows the supervisor's orders.
+
+    Create it after the worker has begun, and before it takes work.
+    """
 
     def __init__(self, worker: Worker[Never], channel: Channel, limits: Limits) -> None:
         self._worker = worker
-        self._burst = cast("Burst | None", burst_of(worker))  # as the command has set it
-        self._is_idle = False  # as the supervisor knows it
+        # The command passes only a `Burst` to `work_in_burst`.
+        self._burst = cast("Burst | None", burst_of(worker))
+        self._is_idle = False  # as last reported to the supervisor
         self._channel = channel
         self._control = Control(worker)
         self._recycling = Recycling(self._control, channel, limits, worker.limit)
@@ -66,7 +70,7 @@ class Watch:
         self._task.add_done_callback(partial(_stop_if_failed, worker))
 
     def observe(self, event: Event) -> None:
-        """Takes the worker's events, where the next tick would be too late."""
+        """Handles the worker's events that cannot wait for the next periodic check."""
         if self._takeover:
             self._takeover.observe(event)
         match event:
@@ -88,7 +92,10 @@ class Watch:
                 pass
 
     def check_when_slot_is_free(self) -> None:
-        """Spares a replacement the wait for a tick. A pass has its slot until its task ends."""
+        """Checks the limits as soon as the current pass's task has ended and freed its slot.
+
+        That spares a replacement the wait for the next periodic check.
+        """
         if task := asyncio.current_task():
             task.add_done_callback(lambda _: self._recycling.check())
 
@@ -132,7 +139,10 @@ class Watch:
         _exit_after_abandon(self._abandoned_at)
 
     async def wait_if_stalled(self) -> None:
-        """Keeps a stalled process for the threads that its async steps have left, as for others."""
+        """Keeps a stalled process alive while threads that its async steps left behind hang.
+
+        It waits in the same way for the threads of plain steps.
+        """
         if not self._recycling.has_stalled or self._abandoned_at is not None:
             return
         is_shutdown = left_threads_of(self._worker).grace.ends < math.inf
@@ -142,7 +152,7 @@ class Watch:
             await sleep(_TICK)
 
     def close(self) -> None:
-        """Ends with the worker."""
+        """Stops checking, and tells the supervisor that the worker has ended."""
         if self._abandoned_at is not None:
             _exit_after_abandon(self._abandoned_at)
         self._task.cancel()

@@ -14,7 +14,7 @@ from datetime import timedelta
 
 from durable_flow.runtime.worker._shutdown.interrupted_attempts import InterruptedAttempts
 
-_EARLY_PART = 0.2  # of the grace period, in which short workflows may still finish
+_EARLY_PART = 0.2  # the part of the grace period in which new steps may still begin
 _MARGIN = 2  # a step may take so many times as long as the slowest one before it
 _POLL = 0.01  # seconds between two checks whether the other steps of a pass have ended
 
@@ -26,10 +26,12 @@ class Grace:
         self._length = length.total_seconds()
         self.ends: float = math.inf  # by `time.monotonic`
         self._last_begin = math.inf
-        self.is_retiring = False  # then only the first steps of a pass begin [RUN-WORK-RETIRE]
+        # While the worker retires, a pass begins no further step once one has ended.
+        # [RUN-WORK-RETIRE]
+        self.is_retiring = False
 
     def start(self) -> None:
-        """Starts the period: steps may begin early in the period."""
+        """Starts the grace period. New steps may begin only in its first fifth."""
         now = time.monotonic()
         self.ends = now + self._length
         self._last_begin = min(self._last_begin, now + self._length * _EARLY_PART)
@@ -72,11 +74,11 @@ class PassShutdown:
         self._slowest = max(self._slowest, time.monotonic() - began)
 
     def would_excuse(self, step: str, error: BaseException) -> bool:
-        """Returns the result that `excuse` would have now."""
+        """Returns what `excuse` would return now, and records nothing."""
         return self._interrupted.would_excuse(step, error)
 
     async def excuse(self, step: str, error: BaseException) -> bool:
-        """Returns whether a failed attempt is left to the next worker."""
+        """Returns whether a failed attempt is requeued, because a signal may be the cause."""
         return await self._interrupted.excuse(step, error)
 
     def admits(self, within: timedelta | None) -> bool:
@@ -87,7 +89,7 @@ class PassShutdown:
         return self._grace.covers(expected)
 
     async def stop(self) -> None:
-        """Holds a step until the pass is cancelled, which is when the running steps have ended."""
+        """Blocks a step that may not begin. The pass is requeued once no other step runs."""
         loop = asyncio.get_running_loop()
         self._stopped += 1
         if self._timer is None:
@@ -98,7 +100,8 @@ class PassShutdown:
             self._stopped -= 1
 
     def _hand_back_when_idle(self) -> None:
-        if not self._stopped:  # the workflow cancelled those steps, and may end without another
+        # The workflow has cancelled the blocked steps, and may finish without beginning another.
+        if not self._stopped:
             self._timer = None
         elif self._is_busy():
             self._timer = asyncio.get_running_loop().call_later(_POLL, self._hand_back_when_idle)

@@ -7,7 +7,7 @@ import threading
 from contextlib import suppress
 from typing import NoReturn
 
-EXIT_HANDLERS = 2.5  # seconds that they get at most
+EXIT_HANDLERS = 2.5  # seconds that the `atexit` handlers get at most
 
 
 def exit_now(status: int, *, within: float = EXIT_HANDLERS) -> NoReturn:
@@ -26,7 +26,8 @@ def exit_now(status: int, *, within: float = EXIT_HANDLERS) -> NoReturn:
 
 def _run_exit_handlers() -> None:
     flush_streams()
-    # It would wait for the subprocesses of a hung step, and keep the others from running.
+    # The exit handler of `multiprocessing` would wait for the subprocesses of a hung step, and keep
+    # the other handlers from running.
     if joins := getattr(sys.modules.get("multiprocessing.util"), "_exit_function", None):
         atexit.unregister(joins)
     atexit._run_exitfuncs()  # pyright: ignore[reportPrivateUsage]

@@ -13,11 +13,13 @@ from durable_flow.runtime.worker._shutdown.running import label_of
 from durable_flow.runtime.worker.supervision import RunningStep
 
 _POLL = 0.05  # seconds
-_IN_REPLACED_PROCESS = 5.0  # seconds that they get; the supervisor kills the process after ten
+# Seconds that hung threads get in a process that is being replaced. The supervisor kills the
+# process after ten.
+_IN_REPLACED_PROCESS = 5.0
 
 
 def hung_at(step: RunningStep) -> float:
-    """Returns from when on a step should have ended."""
+    """Returns when a step should have ended: at its timeout, or when it was cancelled."""
     return min(step.timeout_at, step.cancelled_at)
 
 

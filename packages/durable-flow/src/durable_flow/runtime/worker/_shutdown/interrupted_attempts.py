@@ -31,7 +31,8 @@ from durable_flow.runtime.worker._settings import WorkerSettings
 _SIGNAL_DELAY = 1.0
 # seconds for which a step's thread waits for an event loop that is blocked
 _LOOP_DELAY = 10.0
-# of a program that such a signal has ended: as `subprocess` reports that, and as a shell does
+# The exit statuses of a program that SIGTERM or SIGINT has ended, as `subprocess` and as a shell
+# report them.
 _EXIT_STATUSES = (-SIGTERM, -SIGINT, 128 + SIGTERM, 128 + SIGINT)
 
 
@@ -45,22 +46,26 @@ class StopSignal:
         self.has_come = asyncio.Event()
 
     async def expect(self, error: BaseException) -> None:
-        """Gives the signal time to come, if the error says that a subprocess has had one."""
+        """Waits briefly for a signal to stop, if the error shows that one killed a subprocess."""
         if self._is_handled and _is_of_stopped_program(error):
             with suppress(TimeoutError):
                 async with asyncio.timeout(_SIGNAL_DELAY):
                     await self.has_come.wait()
 
     def expect_in_thread(self, error: BaseException) -> None:
-        """Waits for `expect` in the event loop, which first handles a signal that is pending."""
+        """Runs `expect` from a step's thread, so that the event loop handles a pending signal."""
         if self._is_handled and threading.current_thread() is not self._loop_thread:
-            with suppress(TimeoutError, CancelledError, RuntimeError):  # a blocked or ended loop
+            # The event loop may be blocked, or have ended.
+            with suppress(TimeoutError, CancelledError, RuntimeError):
                 expecting = asyncio.run_coroutine_threadsafe(self.expect(error), self._event_loop)
                 expecting.result(_SIGNAL_DELAY + _LOOP_DELAY)
 
 
 class InterruptedAttempts:
-    """Decides for the failed attempts of one pass. See `test_worker_stop_signal.py`."""
+    """Decides which failed attempts of one pass do not count, as a signal may have caused them.
+
+    See `test_worker_stop_signal.py`.
+    """
 
     def __init__(
         self,
@@ -98,7 +103,10 @@ class InterruptedAttempts:
         return True
 
     def _marker_of(self, step: str) -> str:
-        """Returns a key for the current attempt, with a prefix that every release passes over."""
+        """Returns the key that notes that the current attempt was excused.
+
+        Every release ignores keys with this prefix.
+        """
         return f"{keys.BEGAN}stop:{history.attempt_count(self._records, step)}:{step}"
 
 

@@ -54,7 +54,7 @@ class _ExecutorCall:
     is_in_default_pool: bool
     is_unawaited: bool = False
     is_reported: bool = False
-    pool: ThreadPoolExecutor | None = None  # which it occupies, if that is the default one
+    pool: ThreadPoolExecutor | None = None  # the pool that it runs in, if the loop's default
     is_made_up_for: bool = False
 
     @property
@@ -68,8 +68,8 @@ class _ExecutorCall:
     def is_abandoned(self) -> bool:
         """Returns whether the call has to stop at `checkpoint` or `raise_if_cancelled`.
 
-        Not if it is shielded, or its step has succeeded without it. And a step that still runs may
-        be waiting for the call's last checkpoint.
+        It need not stop if it is shielded, or if its step has succeeded without it. Nor does it
+        while the step still runs, since that may be waiting for the call's last checkpoint.
         """
         attempt = self.attempt
         has_failed = attempt.has_raised or attempt.is_to_stop
@@ -84,11 +84,13 @@ class _ExecutorCall:
             _grown.add(pool)
             self.is_made_up_for = True
             pool._max_workers += 1
-        # The pool may count a thread as idle that is not, and would then start none.
+        # Reset the pool's count of idle threads. It may be too high, and then the pool would start
+        # no new thread.
         idle: threading.Semaphore | None = getattr(pool, "_idle_semaphore", None)
         while idle is not None and idle.acquire(blocking=False):
             pass
-        # Only `submit` starts a thread, and calls may be queued already.
+        # Submit a dummy call, because only `submit` starts a thread and calls may be queued
+        # already.
         call_in_background(partial(pool.submit, int), partial(log.debug, "no other thread: %r"))
 
     def leave_pool(self) -> None:
@@ -117,7 +119,7 @@ class LeftThreads:
         function: Callable[..., object],
         *args: object,
     ) -> asyncio.Future[object]:
-        """Stands for `loop.run_in_executor`."""
+        """Wraps `loop.run_in_executor`, and tracks the call if a step makes it."""
         call = _call_of_step(executor)
         if call is None:
             return run_in_executor(executor, function, *args)
@@ -135,7 +137,10 @@ class LeftThreads:
         /,
         *args: object,
     ) -> object:
-        """Runs in the thread, which `thread_of` recognizes by `context`."""
+        """Runs the function in the executor's thread.
+
+        `context` looks unused, but `thread_of` reads it from this frame to recognize the thread.
+        """
         if call.is_in_default_pool:
             call.pool = _pool_of_this_thread()
         self._running[call] = None
@@ -166,7 +171,7 @@ class LeftThreads:
         ]
 
     def check(self) -> None:
-        """Makes up for the threads that are left, and logs each attempt with a hung one once."""
+        """Replaces the threads left behind, and logs each attempt with a hung one once."""
         left = [call for call in self._running.copy() if call.is_left]
         reported = {call.attempt for call in left if call.is_reported}
         for call in left:
@@ -186,7 +191,7 @@ class LeftThreads:
 
 
 def _call_of_step(executor: Executor | None) -> _ExecutorCall | None:
-    """Returns `None` unless a running step function asks for a thread."""
+    """Returns an object to track a call to an executor, if a running step function makes it."""
     if executor is not None and (executor is step_threads.get() or not _has_threads(executor)):
         return None
     step = calling_step("run_in_executor") if isinstance(scope.get(), str) else None
@@ -200,7 +205,7 @@ def _call_of_step(executor: Executor | None) -> _ExecutorCall | None:
 
 
 def _has_threads(executor: Executor) -> bool:
-    """Other executors pickle their calls."""
+    """Returns whether an executor runs its calls in threads. Other executors pickle them."""
     interpreters = getattr(concurrent.futures, "InterpreterPoolExecutor", None) or ()
     return isinstance(executor, ThreadPoolExecutor) and not isinstance(executor, interpreters)
 
@@ -220,7 +225,10 @@ def _note_if_cancelled(call: _ExecutorCall, future: asyncio.Future[object]) -> N
 
 
 def _pool_of_this_thread() -> ThreadPoolExecutor | None:
-    """Reads the thread's first argument, because uvloop does not show its default executor."""
+    """Returns the `ThreadPoolExecutor` that the current thread belongs to, if any.
+
+    It reads the thread's first argument, because uvloop does not expose its default executor.
+    """
     with suppress(AttributeError, IndexError):
         first: object = vars(threading.current_thread()).get("_args", ())[0]
         pool: object = first() if isinstance(first, weakref.ref) else None  # pyright: ignore[reportUnknownVariableType]

@@ -22,11 +22,13 @@ from types import FrameType
 from durable_flow.runtime._functions.scope import scope
 from durable_flow.runtime.events import log
 
-_handled: list[Signals] = []  # once for each handler that is installed
-_masks: dict[int, set[int | Signals]] = {}  # of the threads that are forking, from before that
+_handled: list[Signals] = []  # the signals with a handler of the worker, once for each handler
+# The signal mask that each forking thread had before `_block_before_fork`, by thread id.
+_masks: dict[int, set[int | Signals]] = {}
 
 _SAME_REQUEST = 1.0  # seconds
-_FORWARDED = ("SIGTERM", "SIGINT", "SIGHUP")  # by launchers; by name, as Windows lacks one
+# The signals that launchers forward. They are names, because Windows has no SIGHUP.
+_FORWARDED = ("SIGTERM", "SIGINT", "SIGHUP")
 
 
 class StopRequests:
@@ -97,7 +99,9 @@ def call_on_signals(call: Callable[[], object], signals: Sequence[Signals]) -> G
     requests = StopRequests()
 
     def handle(number: int, _frame: FrameType | None) -> None:
-        if requests.count(number):  # here: a blocked loop would get two requests together
+        # Count here, and not in the event loop: after being blocked, the loop would see two
+        # separate requests at the same moment, and take them for one.
+        if requests.count(number):
             loop.call_soon_threadsafe(call)
 
     with _install_handler(handle, signals):
@@ -121,7 +125,7 @@ def _install_handler(
 
 
 def reset_in_forks(signals: Sequence[Signals]) -> None:
-    """Extends RUN-WORK-FORK to handlers that the caller installs for the rest of the process."""
+    """Makes forks reset these signals, whose handlers the caller installs. [RUN-WORK-FORK]"""
     _handled.extend(signals)
 
 
@@ -132,14 +136,17 @@ def _is_main_thread() -> bool:
 def _signals_to_reset() -> set[Signals]:
     """Returns the signals whose handlers a fork by the calling thread must not pass on."""
     numbers = set(_handled)
-    if isinstance(scope.get(), str):  # the key of a step
+    if isinstance(scope.get(), str):  # a step is forking: `scope` holds its name
         ending = (signal.SIGTERM, signal.SIGINT)
         numbers.update(number for number in ending if callable(signal.getsignal(number)))
     return numbers
 
 
 def _block_before_fork() -> None:
-    """Python drops a signal that reaches the child before the child's hooks have run."""
+    """Blocks the signals whose handlers the child will reset.
+
+    Python drops a signal that reaches the child before the child's fork hooks have run.
+    """
     if numbers := _signals_to_reset():
         _masks[threading.get_ident()] = signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
 

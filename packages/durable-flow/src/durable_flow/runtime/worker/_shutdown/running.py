@@ -31,7 +31,7 @@ class RunningStep(Value):
     token: int
     """The token of the step's pass."""
     lapses: int
-    """As in `PassBegan`."""
+    """How many of the workflow's leases had expired in a row before this pass."""
     timeout_at: float
     """When the step's `timeout` expires."""
     cancelled_at: float

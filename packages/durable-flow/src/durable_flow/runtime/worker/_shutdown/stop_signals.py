@@ -36,5 +36,5 @@ def end_at_early_signal() -> None:
 def _exit(number: int, frame: FrameType | None) -> None:
     if os.getpid() == 1:
         exit_now(128 + number)  # not `SystemExit`, which an import of the application may catch
-    signal.signal(number, signal.SIG_DFL)  # this is a fork
+    signal.signal(number, signal.SIG_DFL)  # a fork of process 1 gets the default action
     signal.raise_signal(number)

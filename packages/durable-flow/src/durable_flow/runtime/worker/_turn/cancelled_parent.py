@@ -30,7 +30,7 @@ _LATEST_LOOK = timedelta(minutes=10)
 
 
 async def await_cancelled_parent(records: Records, durable: Durable) -> Pause | None:
-    """Returns a pause if a cancellation from above has come before the end of a child's timer."""
+    """Returns a pause if an ancestor was cancelled before this child's timer ended."""
     if keys.PARENT not in records or keys.CANCEL in records:
         return None
     if (ancestor := await _awaited_ancestor(records, durable)) is None:
@@ -62,7 +62,8 @@ async def _awaited_ancestor(records: Records, durable: Durable) -> str | None:
     written = await claim.insist(None, partial(records.checkpointer.history, workflow))
     if after_progress(min(arrivals.values()), written, claim.holder.token) >= last_end:
         return None
-    for ancestor, arrival in arrivals.items():  # the nearest one passes the cancellation on
+    # Wait for the nearest ancestor that has not ended, since it passes the cancellation on.
+    for ancestor, arrival in arrivals.items():
         if await claim.insist(None, partial(durable.result, ancestor)) is None:
             has_spared = partial(_has_spared, durable, ancestor, arrival, claim.holder.at)
             return None if await claim.insist(None, has_spared) else ancestor
@@ -72,10 +73,12 @@ async def _awaited_ancestor(records: Records, durable: Durable) -> str | None:
 async def _has_spared(
     durable: Durable, ancestor: str, arrival: datetime, loaded_at: datetime
 ) -> bool:
-    """Returns whether an ancestor ran after its cancellation, and before the child was loaded.
+    """Returns whether an ancestor has handled its cancellation, and left this child running.
 
-    Some histories have no note of a spared child. The child and its parent would then wait for each
-    other. Test: `test_a_child_goes_on_if_its_parent_has_spared_it_without_a_note`.
+    That is so if it ran after the cancellation and before the child was loaded, and waits for a
+    child. Some histories have no record that a child was spared. Without this check, the child and
+    its parent would wait for each other.
+    Test: `test_a_child_goes_on_if_its_parent_has_spared_it_without_a_note`.
     """
     listed = await status(durable, ancestor) if offers(durable, Catalog) else None
     if listed is None or listed.moved is None or listed.state not in ("waiting", "sleeping"):

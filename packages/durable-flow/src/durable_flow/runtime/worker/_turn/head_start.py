@@ -1,4 +1,4 @@
-"""Decides whether a turn begins without a pass. [RUN-HEAD-START]"""
+"""Decides whether a new job's function is called directly, without a pass. [RUN-HEAD-START]"""
 
 from durable_core.contract import Delivery, Durable
 from durable_core.keys import INPUT, PARENT, STARTED
@@ -14,8 +14,8 @@ _OF_START = frozenset({INPUT, STARTED, PARENT})
 def head_start_for(
     function: object, records: Records, delivery: Delivery, durable: Durable
 ) -> HeadStart | None:
-    """Returns a head start for a new job that needs nothing of a pass before its function."""
-    # of the class, because a wrapper may have copied the attributes of a job
+    """Returns a `HeadStart`, which calls a new job's function without a pass, if that is safe."""
+    # Look this up on the class, because a wrapper may have copied the attributes of a job.
     allows = getattr(type(function), "_allows_head_start", None)
     if allows is None or not _is_new(records, delivery) or not allows(function):
         return None
@@ -26,7 +26,7 @@ def head_start_for(
 
 
 def _is_new(records: Records, delivery: Delivery) -> bool:
-    """Returns whether nothing has happened since the start, and its options ask for no pass."""
+    """Returns whether the workflow has never run, and no start option requires a pass."""
     if delivery.attempt > 1 or delivery.lapses or INPUT not in records:
         return False
     if len(records) == 1:

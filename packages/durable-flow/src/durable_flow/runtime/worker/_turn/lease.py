@@ -1,4 +1,4 @@
-"""Keeps a turn by renewals at the store, and shows operators the long steps. [RUN-WORK]"""
+"""Renews a turn's lease at the store, and shows operators the long-running steps. [RUN-WORK]"""
 
 import time
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ from durable_flow.runtime.worker._loop.outage import Outage
 from durable_flow.runtime.worker._settings import WorkerSettings, heartbeat_interval
 from durable_flow.runtime.worker._shutdown.running import RunningStep
 
-_LONG = 1.5  # seconds
+_LONG = 1.5  # seconds after which a running step is shown to operators
 _STOPPING = 1.0  # seconds after its timeout in which a step may end by itself
 _MAX_STEPS = 20
 
@@ -27,7 +27,7 @@ class Renewal(Enum):
 
 
 class RunningSteps:
-    """Samples the steps of one pass at each tick of the heartbeat. A step itself does nothing.
+    """Samples which steps of a pass run at each tick of the heartbeat, at no cost to a step.
 
     `claimed_at` is the start of the pass by the store's clock, and `claimed` by the monotonic
     clock.
@@ -105,7 +105,7 @@ class Lease:
         return self.is_unconfirmed and self.claim.window_left <= 0
 
     def continue_as(self, later: Lease) -> None:
-        """Holds a later turn of the same workflow from now on. [RUN-WORK-OVERRUN]"""
+        """Takes over the lease of a later delivery of the same workflow. [RUN-WORK-OVERRUN]"""
         self.turn = later.turn
         self.claim._write_under(later.claim)  # pyright: ignore[reportPrivateUsage]
         self.is_unconfirmed = False
@@ -127,7 +127,8 @@ class Lease:
             self.next_renewal = min(self.next_renewal, retry_at)
             return Renewal.STORE_UNAVAILABLE
         self._outage.note_success("renew")
-        if renewed is None or token != self.turn.holder.token:  # `continue_as` came in between
+        # The token differs if `continue_as` has replaced the turn during this renewal.
+        if renewed is None or token != self.turn.holder.token:
             return Renewal.LOST
         self.turn = renewed
         self.is_unconfirmed = False

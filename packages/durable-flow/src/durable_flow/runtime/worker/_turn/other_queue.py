@@ -25,7 +25,8 @@ async def refuse_other_queue(records: Records) -> Fail | None:
     queue = missed_queue(records, records.signals.of(NEXT_CONTEXT))
     if queue is None or any(key.startswith(REVIVED) for key in records):
         return None
-    if NEEDS_REVIVE not in records:  # only then does `revive` leave its request
+    # `revive` records its request, which the check above looks for, only if this marker exists.
+    if NEEDS_REVIVE not in records:
         await records.note(NEEDS_REVIVE, True)
     workflow = records.workflow
     reason = (

@@ -24,16 +24,19 @@ from durable_flow.runtime.events import log
 REMEDY = "give a long step timeout= (or a longer within=), or the worker a longer budget"
 REMEDY_WITHOUT_STEP = "use run.sleep for a long asyncio timer, or give the worker a longer budget"
 
-# What clients and children write, and what does not change the path of a replay.
+# Records that do not show that another pass has made progress: clients and children write them, or
+# they do not affect a replay.
 _HARMLESS = (keys.INBOX, keys.ENDED, keys.CANCEL, keys.BEGAN, keys.CHECKPOINT, keys.ENDING)
 
 
 class Verdict(Enum):
-    """The fate of the later turn."""
+    """What to do with a new turn while steps of an earlier pass of its workflow still run."""
 
-    RUN = auto()  # it would not begin any of the running steps
-    REQUEUE = auto()  # it might, and the earlier pass is out of date
-    HAND_OVER = auto()  # nothing has happened since, so the earlier pass may record under it
+    RUN = auto()  # the new turn would not begin any of the running steps again
+    REQUEUE = auto()  # the new turn might, and the earlier pass is out of date
+    # Nothing has happened since, so the earlier pass may record its results under the new turn's
+    # claim.
+    HAND_OVER = auto()
 
 
 def judge(
@@ -43,7 +46,10 @@ def judge(
     stored: Mapping[str, object],
     later: Delivery,
 ) -> Verdict:
-    """Compares the records of the pass of the running `steps` with the later turn's."""
+    """Returns what to do with a later turn, while `steps` of an earlier pass still run.
+
+    `known` are the earlier pass's records, and `stored` those that the later turn has loaded.
+    """
     is_open = [step not in stored and history.failure_key(stored, step) is None for step in steps]
     if not any(is_open) or not _is_same_iteration(known, stored):
         return Verdict.RUN
@@ -55,7 +61,12 @@ def judge(
 
 
 def _may_have_lost_crossing(steps: Sequence[str], known: Records) -> bool:
-    """Only the earlier claim had the stamp that proves a crossing. [RUN-CROSSING-OVERRUN]"""
+    """Returns whether a running step wrote to another workflow, and that write may be lost.
+
+    Only a write under the earlier claim could check that the store still has it.
+
+    Clauses: [RUN-CROSSING-OVERRUN]
+    """
     return not known.crossing_steps.isdisjoint(steps) and offers(known.checkpointer, Footed)
 
 
@@ -70,13 +81,16 @@ def _is_same_iteration(known: Records, stored: Mapping[str, object]) -> bool:
 
 
 def _is_replaced(known: Records, stored: Mapping[str, object], key: str) -> bool:
-    """Returns whether another record has the key of a lost one. [CKP-FOOTING]"""
+    """Returns whether the store lost a record, and has another under its key. [CKP-FOOTING]"""
     value = known[key]
     return is_json(value) and not is_same_value(value, stored[key])
 
 
 def _is_progress(key: str) -> bool:
-    """Returns whether only another pass can have written a record. A plain key may be an answer."""
+    """Returns whether only another pass can have written the record with this key.
+
+    A key without a reserved prefix does not count, because it may be a client's answer.
+    """
     return keys.is_reserved(key) and not key.startswith(_HARMLESS)
 
 
@@ -102,7 +116,8 @@ def log_still_running(workflow: str, names: str, *, is_budget_spent: bool) -> No
             names,
             REMEDY,
         )
-    else:  # however short the step is: it may only be waiting to record its result
+    # Do not blame the step's duration: even a short step may still be waiting to record its result.
+    else:
         log.warning(
             "%s: this worker has lost its lease, as when the store was unavailable or the process "
             "was blocked, and %s still runs here. This worker does not begin it again before it "

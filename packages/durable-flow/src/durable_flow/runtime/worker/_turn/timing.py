@@ -21,7 +21,7 @@ from durable_flow.runtime.worker._endings.decisions import Decision, Fail, Pause
 
 
 async def apply_start_options(records: Records) -> Pause | None:
-    """Gives the records the deadline. Returns a pause if the workflow must not begin yet."""
+    """Sets `records.deadline`, and returns a pause if the start delay is not over yet."""
     if keys.CANCEL in records:
         return None
     signals = records.signals.of(NEXT_CONTEXT) if records.has_signals else []
@@ -42,11 +42,14 @@ async def apply_start_options(records: Records) -> Pause | None:
 
 
 async def _started_at(records: Records) -> datetime:
-    """Returns and notes the time of the start, because `history` reads every record."""
+    """Returns when the workflow was started.
+
+    The time is saved in a record of its own, because `history` has to read every record to find it.
+    """
     if keys.STARTED_AT not in records:
         workflow = records.workflow
         history = await records.claim.insist(None, lambda: records.checkpointer.history(workflow))
-        written = history.get(keys.STARTED)  # it is missing if the workflow was just deleted
+        written = history.get(keys.STARTED)  # missing if the workflow was just deleted
         started = records.claim.now() if written is None else written.at
         await records.note(keys.STARTED_AT, started.isoformat())
     return moment_at(records, keys.STARTED_AT)

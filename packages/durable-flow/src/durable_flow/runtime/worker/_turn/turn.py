@@ -102,15 +102,16 @@ from durable_flow.runtime.worker._turn.lease import Lease, Renewal, overdue_wait
 from durable_flow.runtime.worker._turn.timing import not_before, wake_by_deadline
 from durable_flow.runtime.worker._turn.wait_lists import leaving_early
 
-_MAX_REFUSALS = 3  # of one decision, by a store that is available
-# for a worker with another version of the function to take a cancelled workflow that fails here
+_MAX_REFUSALS = 3  # how often an available store may refuse one decision before it is replaced
+# For so many attempts, a cancelled workflow that fails here is retried, so that a worker with
+# another version of its function can take it.
 _CANCEL_ATTEMPTS = 5
 _SHUTDOWN_TIMEOUT = 5.0  # seconds for an acknowledgement, once the worker is to end immediately
 _STOPPING = 1.0  # seconds that a turn waits for the cancelled steps of an earlier one
 
 
 class Shutdown(Protocol):
-    """A turn's view of the worker: its shutdown, and its load."""
+    """What a turn needs to know of the worker's loop: its shutdown, and how busy it is."""
 
     grace: Grace
     stop_signal: StopSignal
@@ -183,12 +184,13 @@ class ActiveTurn[E]:
         self._head: HeadStart | None = None
         self._pass: WorkerPass | None = None
         self._loss: _Loss | None = None
-        self._warned_of: float | None = None  # the start of the last step whose budget ran short
+        # the start time of the last step that got a budget warning
+        self._warned_of: float | None = None
         self._is_overrun_logged = False
         self._is_abandoned = False  # no further attempt is made to send the decision
         self._store_error = ""  # why the decision could not be sent, for the log
         self._discarded: list[str] = []  # the unread answers that `Again` removes
-        self._traces: dict[str, str] = {}  # of the steps that failed in this pass, and are retried
+        self._traces: dict[str, str] = {}  # tracebacks of this pass's failed step attempts, by step
 
     @property
     def _turn(self) -> Turn:
@@ -196,7 +198,7 @@ class ActiveTurn[E]:
 
     @property
     def _active(self) -> WorkerPass | HeadStart | None:
-        """What has the steps of the turn, once the workflow function has been called."""
+        """The pass or `HeadStart` that runs the steps, once the workflow function was called."""
         if self._head is not None and (self._pass is None or self._head.has_attempt):
             return self._head
         return self._pass
@@ -222,7 +224,8 @@ class ActiveTurn[E]:
         except Cancelled as cancelled:
             decision = Finish.cancelled(cancelled.reason)
         except KeyboardInterrupt as interrupt:
-            # it is meant for whoever runs the loop, and says nothing about this workflow
+            # The interrupt is meant for whoever runs the event loop, and is no failure of this
+            # workflow.
             decision = HandBack("the worker was interrupted")
             asyncio.get_running_loop().call_soon(self._shutdown.fail, interrupt)
         except BaseException as error:
@@ -232,20 +235,24 @@ class ActiveTurn[E]:
             return
         self._crash_loops.release(self.holder)
         if self._records is not None:
-            if delay := self._shutdown.requeue.again_in:  # an abandoned thread runs so long
+            # After `Loop.abandon`, the workflow must not be due before this process, with its
+            # threads, has ended.
+            if delay := self._shutdown.requeue.again_in:
                 decision = not_before(decision, delay, self._records.claim.now())
             decision = wake_by_deadline(decision, self._records)
         if self._pass is not None and self._pass.is_kept:
             await self._acknowledge_kept(self._pass, decision)
         else:
             await self.acknowledge(decision)
-        del decision  # the traceback of its error has this frame
+        del decision  # breaks a cycle: its error's traceback refers to this frame
         self._break_cycles()
 
     def _break_cycles(self) -> None:
-        """Frees the records and a failure's variables, which would wait for the collector."""
+        """Breaks reference cycles, so that the records and a failure's variables are freed now."""
         if isinstance(self.decision, Fail) and self.decision.error is not None:
-            free_variables([self.decision.error])  # only now: Sentry reads them from the log
+            # Not before the failure is logged, because Sentry reads the variables from the log
+            # record.
+            free_variables([self.decision.error])
             self.decision = replace(self.decision, error=None)
         self._pass = self._head = None
         self._records = None
@@ -332,18 +339,19 @@ class ActiveTurn[E]:
             self._stop_at_boundary()
 
     def _stop_at_boundary(self) -> None:
-        # a second cancellation would cut off spared steps
+        # If the shutdown has already cancelled the pass, a second cancellation would cut off the
+        # `at_most_once` steps that it has spared.
         if self.decision is None and not self._shutdown.is_ending:
             self.stop(spare=True)
 
     # The lease
 
     def needs_renewal(self, now: float) -> bool:
-        """Returns whether a heartbeat is due, or would bring the store news."""
+        """Returns whether a heartbeat is due, or the waits shown to operators have changed."""
         return self._unpublished_waits() is not None or self.lease.next_renewal <= now
 
     def _unpublished_waits(self) -> tuple[Wait, ...] | None:
-        """Returns the open questions and slow steps, if a heartbeat is to publish."""
+        """Returns the open waits for values and the slow steps, if the store's list is outdated."""
         waits: tuple[Wait, ...] = ()
         if (active := self._active) is not None and self.decision is None:
             running = self.lease.running_steps.sample(
@@ -351,7 +359,9 @@ class ActiveTurn[E]:
             )
             if (questions := active.open_questions) is not None:
                 waits = questions + running
-            else:  # only the overdue steps are known
+            # The open waits are unknown now, so keep those last published and update only the
+            # overdue steps.
+            else:
                 waits = tuple(one for one in self.lease.published_waits if one.type != OVERDUE_STEP)
             waits += overdue_waits(self.list_steps(), self._turn)
         if waits == self.lease.published_waits or self.lease.is_unconfirmed:
@@ -363,9 +373,10 @@ class ActiveTurn[E]:
         waits = self._unpublished_waits()
         is_handed_over = self._loss is not None and self.decision is None and self.lease.claim.spent
         if is_handed_over and waits is None:
-            return True  # it expires, so that others may take the workflow
+            return True  # let the lease expire, so that other workers may take the workflow
         renewal = await self.lease.renew(waits, extend_budget=self.decision is None)
-        # an acknowledgement in flight notices the loss itself, or has just released the claim
+        # Once there is a decision, sending it notices a lost claim by itself. It may also just have
+        # released the claim, which looks like a loss.
         if renewal is Renewal.LOST and self.decision is None:
             self.abandon()
         return renewal is not Renewal.STORE_UNAVAILABLE
@@ -411,7 +422,7 @@ class ActiveTurn[E]:
     async def _give_way(
         self, earlier: Sequence[ActiveTurn[E]], records: Mapping[str, object]
     ) -> overrun.Verdict:
-        """Ends the earlier passes, and returns the verdict on their running steps."""
+        """Ends this workflow's earlier passes, and decides what their running steps mean here."""
         for turn in earlier:
             verdict = turn._supersede(self.lease, records)
             if verdict is overrun.Verdict.REQUEUE and turn.task is not None:
@@ -424,7 +435,11 @@ class ActiveTurn[E]:
         return overrun.Verdict.RUN
 
     def _supersede(self, later: Lease, records: Mapping[str, object]) -> overrun.Verdict:
-        """Ends the pass for a later turn, and takes the turn over if the steps may use it."""
+        """Ends this pass because of a later delivery of its workflow, and returns the verdict.
+
+        With `HAND_OVER`, this turn takes the later lease, so that its steps can record their
+        results.
+        """
         steps = self._running_steps
         if not steps or self._records is None:
             return overrun.Verdict.RUN
@@ -476,7 +491,8 @@ class ActiveTurn[E]:
             raise
         except Exception as error:  # the workflow did not run, so it is not to blame
             return _after_failed_load(self.workflow, error)
-        if self._shutdown.is_ending:  # a store's driver may swallow a cancellation in those calls
+        # A database driver may have swallowed the shutdown's cancellation during the calls above.
+        if self._shutdown.is_ending:
             raise asyncio.CancelledError
         known = Records(checkpointer, self.lease.claim, records, step_observer(self._settings))
         self._adopt(known)
@@ -503,7 +519,8 @@ class ActiveTurn[E]:
         store = self._settings.durable
         if not self._features and not may_run_again(records) and finishes_with(store):
             head.finish = partial(store.finish_with, self._turn)
-        run = Run(cast("ActivePass[E]", head))  # it has all that the function of a job uses
+        # A `HeadStart` has every member of a pass that a job's function uses.
+        run = Run(cast("ActivePass[E]", head))
         try:
             try:
                 self._connect(records, head.policies)
@@ -512,7 +529,7 @@ class ActiveTurn[E]:
             finally:
                 await head.close()
         except asyncio.CancelledError, Fenced:
-            # a shutdown or a heartbeat has come while the outcome was on its way
+            # A shutdown or a lost claim changes nothing if the outcome was stored in the meantime.
             if not head.is_finished:
                 raise
             return FINISHED
@@ -540,7 +557,7 @@ class ActiveTurn[E]:
         return await self._decide(active, result)
 
     def _note_caution(self, refusal: Fail, records: Records[E]) -> None:
-        with suppress(NotParsed):  # a caution must not replace the reason
+        with suppress(NotParsed):  # an unreadable record must not replace the failure's reason
             if fails_with_lost_attempt(records, refusal.reason, noted_steps(records)):
                 self._failures.caution = LOST_CAUTION
 
@@ -549,10 +566,11 @@ class ActiveTurn[E]:
         active.records.claim.continue_as(self.lease.claim)
         self.lease.claim = active.records.claim
         self._features += pick_by_history(self.view, active.records.loaded)
-        self._adopt(cast("Records[E]", active.records))  # this worker has made the pass
+        # The cast holds, because this worker made the cached pass on the same store.
+        self._adopt(cast("Records[E]", active.records))
         self._features += pick_by_name(self.view, active.records)
         self._begin_pass(active)
-        if self._shutdown.is_ending:  # as in `_execute`
+        if self._shutdown.is_ending:  # a database driver may have swallowed the cancellation
             raise asyncio.CancelledError
         return await self._decide(active, await active.go_on(news))
 
@@ -622,7 +640,7 @@ class ActiveTurn[E]:
     def _decide_after_loss(self, lost: Fenced) -> Decision:
         """Decides for a pass that has lost the claim. [RUN-STEP-BUDGET] [DUR-HAND-BACK]"""
         loss = self._loss
-        if loss is None:  # a write found out, and not the heartbeat
+        if loss is None:  # a refused write noticed the loss before the heartbeat did
             loss = _Loss(self.lease.claim.spent, () if lost.key is None else (lost.key,))
         at_work = f"with {self._names_of(loss.running_steps)} in flight"
         log.warning("%s: this worker lost the workflow, %s", self.workflow, at_work)
@@ -638,7 +656,8 @@ class ActiveTurn[E]:
         # the store is available, and refuses what the pass writes
         if lost.reason is not None and not self.lease.is_unconfirmed:
             return self._retries.decide(str(lost))
-        # the turn that was handed over would have run now
+        # If this turn has taken over a later delivery, that delivery was due already, so requeue
+        # without a delay.
         is_handed_over = self._turn.holder.token != self.holder.token
         return replace(CLAIM_LOST, again_in=timedelta(0)) if is_handed_over else CLAIM_LOST
 
@@ -652,8 +671,9 @@ class ActiveTurn[E]:
         """
         self.decision = decision
         if isinstance(decision, HandBack) and has_loop_crashed():
-            # A step may be the cause: so this has to count as a lease expiry, or the workflow would
-            # end one worker after the other. [RUN-WORK-SUSPECT]
+            # A step may have crashed the event loop. Let the lease expire, so that this counts
+            # towards the workflow's crashes. A requeue would let it end one worker after the other.
+            # [RUN-WORK-SUSPECT]
             self._is_abandoned = True
         if self._shutdown.is_ending:
             self.stop()
@@ -687,7 +707,9 @@ class ActiveTurn[E]:
         while self.decision is not None and not self._is_abandoned:
             try:
                 async with asyncio.timeout(self._settings.lease.total_seconds()):
-                    if not isinstance(self.decision, HandBack):  # or the replay may be unfinished
+                    # Not for a requeue: the replay may not have reached the steps that still wait
+                    # for a limit.
+                    if not isinstance(self.decision, HandBack):
                         await self.leave_wait_lists()
                     self.decision = await finalizer.prepare(self.decision)
                     for feature in finalizer.features:
@@ -697,8 +719,8 @@ class ActiveTurn[E]:
                     await send_decision(self._settings.durable, self._turn, self.decision)
                 return self.decision
             except asyncio.CancelledError:
-                # It is meant for the pass. To send again is safe, and to stop would let the lease
-                # expire.
+                # The cancellation was meant for the pass. Sending again is safe, whereas stopping
+                # would let the lease expire.
                 continue
             except (Exception, Fenced) as raised:
                 error = raised
@@ -711,8 +733,10 @@ class ActiveTurn[E]:
                 refusals = _MAX_REFUSALS
             else:
                 failures += 1
-                with suppress(asyncio.CancelledError):  # as above
-                    if await self.renew():  # so the store is available, and only refuses this
+                with suppress(asyncio.CancelledError):  # it was meant for the pass
+                    # If a heartbeat succeeds, the store is available and refuses only this
+                    # decision.
+                    if await self.renew():
                         refusals += 1
                     await sleep(self._outage.delay(failures))
             if refusals >= _MAX_REFUSALS:
@@ -743,7 +767,8 @@ class ActiveTurn[E]:
         elif isinstance(accepted, Finish):
             log_discarded(self.workflow, self._discarded)
             if accepted.ending == "cancelled" and self._pass is not None:
-                self._pass.log_cancelled_signals()  # only now is it known that no run follows
+                # Log these only now, when it is certain that no further run will read them.
+                self._pass.log_cancelled_signals()
         else:
             self._failures.records = self._records
             report_decision(self._settings, self._turn.delivery, accepted, self._failures)

@@ -18,7 +18,7 @@ _DELAYS = (0.002, 0.01, 0.05, 0.2)  # seconds; after these the worker's regular 
 async def leaving_early(
     may_leave: Callable[[], bool], leave: Callable[[], Awaitable[None]]
 ) -> AsyncGenerator[None]:
-    """Leaves the lists as soon as `may_leave` says so, early in the pass that the block runs."""
+    """Polls `may_leave` a few times early in the block, and calls `leave` once it is true."""
     is_leaving = False
 
     async def watch() -> None:
