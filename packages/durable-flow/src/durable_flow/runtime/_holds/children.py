@@ -32,11 +32,13 @@ from durable_flow.runtime._holds.records import (
 from durable_flow.runtime._holds.slots import slots_of
 from durable_flow.runtime.history._children import noted_children
 
-_BEQUEST = f"{keys.GROUP}/bequest/"  # how its id begins, which is among `OWN_WORKFLOWS`
+# The id prefix of the records that name the children for which a slot stays taken. It is among
+# `OWN_WORKFLOWS`.
+_BEQUEST = f"{keys.GROUP}/bequest/"
 
 
 class _Child(Enum):
-    """What a child and its descendants mean for a slot."""
+    """Whether a child or its descendants keep a holder's slot taken, or wait for that limit."""
 
     NEEDS_NOTHING = auto()
     KEEPS_IT = auto()
@@ -44,7 +46,7 @@ class _Child(Enum):
 
 
 def open_children(records: history.History) -> list[str]:
-    """Returns the children that may still run, or may have left their own running."""
+    """Returns the children that may still run, or whose own children may."""
     noted = noted_children(records)
     return [child for child in noted if not _has_ended_with_family(records, keys.ENDED + child)]
 
@@ -80,12 +82,12 @@ async def is_still_held(
 
 
 async def is_still_held_after_failure(store: Durable, limit: str, slot: KeptSlot) -> bool:
-    """Is `is_still_held` for the children in the holder's history."""
+    """Returns whether a child of a failed holder keeps the holder's slot taken."""
     return await is_still_held(store, limit, slot, await children_in_store(store, slot.workflow))
 
 
 async def kept_for(store: Durable, limit: str, slot: KeptSlot) -> list[str]:
-    """Returns the children for which a slot stays taken: none while its holder lives."""
+    """Returns the children that keep a slot taken after its holder has failed or ended."""
     children = await _read_bequest(store, limit, slot)
     if not children and await has_failed(store, slot.workflow):
         children = await children_in_store(store, slot.workflow)
@@ -106,7 +108,7 @@ async def _judge(store: Durable, limit: str, slot: KeptSlot, child: str) -> _Chi
         if not is_alive or not _is_under(records, limit, slot):
             return _Child.NEEDS_NOTHING
         is_waiting = await waits_for(store, child, records, limit)
-    except NotParsed:  # which must not keep a slot taken indefinitely
+    except NotParsed:  # an unreadable child must not keep a slot taken indefinitely
         return _Child.NEEDS_NOTHING
     for grandchild in open_children(records):
         below = await _judge(store, limit, slot, grandchild)
@@ -141,13 +143,16 @@ async def has_failed(store: Durable, workflow: str) -> bool:
         return False
 
 
-# Bequests
+# Bequests: lists of the children that keep a slot taken after its holder is gone
 
 
 async def bequeath(
     store: Durable, workflow: str, holds: Sequence[Held], *parts: history.History
 ) -> None:
-    """Notes the children of a holder, before a deletion or an outcome."""
+    """Saves, under a separate id for each slot, the children that may keep the slot taken.
+
+    Call this before the holder is deleted or gets its outcome.
+    """
     if holds and (children := [child for part in parts for child in open_children(part)]):
         for held in holds:
             for slot in await slots_of(store, workflow, held):
@@ -155,7 +160,7 @@ async def bequeath(
 
 
 async def close_bequest(store: Durable, limit: str, slot: KeptSlot) -> bool:
-    """Deletes the bequest of a slot, if there is one. Returns `False` while a child keeps it."""
+    """Deletes the saved list of a slot's children. Returns `False` while one keeps the slot."""
     if children := await _read_bequest(store, limit, slot):
         if await is_still_held(store, limit, slot, children):
             return False
@@ -166,11 +171,12 @@ async def close_bequest(store: Durable, limit: str, slot: KeptSlot) -> bool:
 async def _read_bequest(store: Durable, limit: str, slot: KeptSlot) -> list[str]:
     """Returns the children to which a holder that has ended or is deleted has left a slot."""
     records = await store.checkpointer.load(_bequest_id(limit, slot))
-    return cast("list[str]", records.get(BEQUEATHED, []))  # as `bequeath` has written it
+    return cast("list[str]", records.get(BEQUEATHED, []))  # `bequeath` writes a list of ids.
 
 
 def _bequest_id(limit: str, slot: KeptSlot) -> str:
-    import hashlib  # costs more than the rest of the client, and few programs need it
+    # Imported here: it takes longer than the rest of the client, and few programs need it.
+    import hashlib
 
     identity = "\n".join([limit, slot.workflow, slot.step, str(slot.token)])
     return _BEQUEST + hashlib.sha256(identity.encode()).hexdigest()[:32]

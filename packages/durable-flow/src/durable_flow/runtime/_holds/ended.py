@@ -25,11 +25,14 @@ from durable_flow.runtime._holds.slots import slots_of, wake_next
 from durable_flow.runtime.history import History
 
 _BRIEF_CLAIM = timedelta(seconds=10)
-_MOST_CHECKED = 100  # holders, by one waiter at a time
+_MOST_CHECKED = 100  # how many holders a waiter checks at a time
 
 
 async def free_if_ended(store: Durable, workflow: str, holds: Sequence[Held]) -> None:
-    """Frees the slots of a workflow if it is deleted or has failed, and none of a later one."""
+    """Frees a workflow's slots if it has ended, has failed or is deleted.
+
+    Slots that a later run of the same id has taken stay.
+    """
     for held in reversed(holds):  # the innermost first, as `free_all` does
         if await _drop_abandoned(store, held.limit, await slots_of(store, workflow, held)):
             former = Pass(workflow, held.token, await store.scheduler.now())
@@ -37,7 +40,7 @@ async def free_if_ended(store: Durable, workflow: str, holds: Sequence[Held]) ->
 
 
 async def free_above(store: Durable, child: str, records: History, *, has_ended: bool) -> None:
-    """Frees the slots that were kept only for a child which has ended, or which waits for them."""
+    """Frees the slots that ended ancestors kept for a child, once it ends or waits for them."""
     with suppress(NotParsed):
         for holder, held in holds_above(records):
             if has_ended or await waits_for(store, child, records, held.limit):
@@ -52,12 +55,12 @@ async def free_abandoned(store: object, waiter: Pass, wanted: Slot) -> None:
         waiter: The pass that waits.
         wanted: The slot of a concurrency limit that it waits for.
     """
-    durable = cast("Durable", store)  # only a whole store is given to a pass
+    durable = cast("Durable", store)  # A pass always gets a whole store, and never a joined client.
     if not offers(store, KeptSlots):
         return
     slots = list(await store.kept(wanted.name))
     if len(slots) > _MOST_CHECKED:
-        from random import sample  # few processes need the module
+        from random import sample  # imported here, because few processes need it
 
         slots = sample(slots, _MOST_CHECKED)
     dropped = await _drop_abandoned(durable, wanted.name, slots)
@@ -68,7 +71,7 @@ async def free_abandoned(store: object, waiter: Pass, wanted: Slot) -> None:
 
 
 async def _drop_abandoned(store: Durable, limit: str, slots: Sequence[KeptSlot]) -> list[KeptSlot]:
-    """Drops the slots that neither a holder nor its children account for, and returns them."""
+    """Drops the slots that neither their holder nor its children need, and returns them."""
     return [
         slot
         for slot in slots
@@ -77,9 +80,13 @@ async def _drop_abandoned(store: Durable, limit: str, slots: Sequence[KeptSlot])
 
 
 async def _drop_if_ended(store: Durable, limit: str, slot: KeptSlot) -> bool:
-    """The slot was read before the history, and a marker precedes its slot."""
+    """Drops a slot whose hold is over, and returns whether it did.
+
+    A hold is recorded before its slot is taken, and the slot was read before the history. So a
+    missing record means that the hold is over, and not that it is yet to come.
+    """
     markers = (keys.OUTCOME, keys.HOLD + slot.step, keys.LEFT + slot.step)
-    with suppress(NotParsed):  # this process lacks the key of its codec
+    with suppress(NotParsed):  # this process's codec cannot read the holder's records
         if _has_ended(await load_at_least(store.checkpointer, slot.workflow, markers), slot):
             return await close_bequest(store, limit, slot) and await _drop(store, limit, slot)
     return False
@@ -97,7 +104,10 @@ def _has_ended(records: Mapping[str, object], slot: KeptSlot) -> bool:
 
 
 async def _drop_if_failed(store: Durable, limit: str, slot: KeptSlot) -> bool:
-    """Drops the slot of a failed workflow under a claim, so no revived pass relies on the slot."""
+    """Drops the slot of a failed workflow, and returns whether it did.
+
+    It claims the workflow meanwhile, so that a revived pass cannot rely on the slot.
+    """
     if not await has_failed(store, slot.workflow) or await is_still_held_after_failure(
         store, limit, slot
     ):

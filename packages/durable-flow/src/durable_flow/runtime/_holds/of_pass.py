@@ -1,7 +1,7 @@
 """The slots of `run.hold` in one pass: their markers, and the requests to the store.
 
-It needs only the note hook. `durable_flow.runtime._holds.slots` says what a block and a hold
-are.
+This module needs only the `Notes` of the pass. `durable_flow.runtime._holds.slots` says what a
+block and a hold are.
 """
 
 from functools import partial
@@ -22,7 +22,7 @@ from durable_flow.runtime.hooks.note import Notes
 
 
 class HoldSlots:
-    """Keeps the markers of a workflow's holds in step with their slots."""
+    """Records when a workflow's holds begin and end, and frees their slots in the store."""
 
     def __init__(self, notes: Notes) -> None:
         self._notes = notes
@@ -58,7 +58,9 @@ class HoldSlots:
         """Frees the slot of a hold, and records the release."""
         claim = self._notes.claim
         free = partial(slots.free, claim.store, claim.holder, held, stays_in_line=stays_in_line)
-        if claim.window_left <= 0 or claim.spent:  # another pass may be inside the block
+        # The claim may have expired, so confirm it first: another pass may be inside the block, and
+        # need the slot.
+        if claim.window_left <= 0 or claim.spent:
             await claim.ready(self._notes.checkpointer, held.key, None)
         await claim.insist(None, free)
         await self._notes.note(keys.LEFT + held.name, None)

@@ -1,4 +1,4 @@
-"""How the slots that a workflow keeps are noted, and the wait lists of its steps. [RUN-HOLD-ENDS]
+"""The records of the slots that a workflow holds, and of its steps' wait lists. [RUN-HOLD-ENDS]
 
 A *hold* lasts from `life:hold:<name>`, which precedes the request for a slot, until
 `life:left:<name>`. A fork copies neither. `durable_flow.runtime._holds.slots` frees the slots.
@@ -17,10 +17,10 @@ from durable_core.engines.values import is_dict
 from durable_core.errors import NotParsed
 
 BEQUEATHED = "life:bequest"
-"""The one record of a bequest: the children that keep a slot taken. [RUN-HOLD-CHILDREN]"""
+"""The key of the list of children that keep an ended holder's slot taken. [RUN-HOLD-CHILDREN]"""
 
 _FOREVER = timedelta(days=36_500)
-_ABOVE = "holds"  # in the note of a child's start
+_ABOVE = "holds"  # the field of a child's start record that lists its ancestors' holds
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,16 +77,17 @@ def held_in(records: History, name: str) -> Held | None:
     """Returns the hold of that name, unless it has no marker or was freed."""
     if keys.HOLD + name not in records or keys.LEFT + name in records:
         return None
-    limit, most, token, *_ = cast("tuple[str, int, int]", records[keys.HOLD + name])  # as noted
+    # `hold_record` writes these three values.
+    limit, most, token, *_ = cast("tuple[str, int, int]", records[keys.HOLD + name])
     return Held(name, limit, most, token)
 
 
 def open_holds(records: History, among: Iterable[str]) -> list[Held]:
-    """Returns the holds that some keys are the markers of, and that were not freed."""
+    """Returns the holds that begin at any of the keys `among`, and have not been freed."""
     found: list[Held] = []
     for key in among:
         if key.startswith(keys.HOLD):
-            with suppress(NotParsed):  # it must not keep the workflow from ending
+            with suppress(NotParsed):  # an unreadable hold must not keep the workflow from ending
                 if (held := held_in(records, key.removeprefix(keys.HOLD))) is not None:
                     found.append(held)
     return found
@@ -96,14 +97,18 @@ def holds_above(records: History) -> list[tuple[str, Held]]:
     """Returns the holds inside which a child or an ancestor was started, with their workflows."""
     if keys.STARTED not in records or not is_dict(note := records[keys.STARTED]):
         return []
-    noted = cast("list[tuple[str, str, str, int, int]]", note.get(_ABOVE, []))  # as below
+    # `note_for_child` writes this form.
+    noted = cast("list[tuple[str, str, str, int, int]]", note.get(_ABOVE, []))
     return [
         (workflow, Held(name, limit, most, token)) for workflow, name, limit, most, token in noted
     ]
 
 
 def note_for_child(workflow: str, records: History, around: Sequence[Held]) -> dict[str, object]:
-    """Returns what `holds_above` reads in the start of a child that is called inside some holds."""
+    """Returns the fields for a child's start record that name the holds around the child.
+
+    `holds_above` reads them.
+    """
     above = [*holds_above(records), *((workflow, held) for held in around)]
     return {_ABOVE: [[holder, *astuple(held)] for holder, held in above]} if above else {}
 
@@ -112,4 +117,4 @@ def noted_lists(records: History) -> set[str]:
     """Returns the wait lists in which the steps of a workflow have last waited."""
     count = count_numbered(records, keys.WAIT_LISTS)
     names = records[f"{keys.WAIT_LISTS}{count}"] if count else ()
-    return set(cast("list[str]", names))  # as `Limits` has written it
+    return set(cast("list[str]", names))  # `Limits` writes a list of names

@@ -38,7 +38,8 @@ async def free(store: object, holder: Pass, held: Held, *, stays_in_line: bool) 
     if not offers(store, KeptSlots):
         return
     for slot in await slots_of(store, holder.workflow, held):
-        if held.token <= slot.token <= holder.token:  # an older one may be kept for children
+        # Drop only this hold's slots: an older one may be kept for the children of an earlier run.
+        if held.token <= slot.token <= holder.token:
             await store.drop(held.limit, slot)
     if not stays_in_line:
         await leave_line(store, holder.workflow, held)
@@ -53,5 +54,5 @@ async def leave_line(store: object, workflow: str, held: Held) -> None:
 
 async def wake_next(store: object, holder: Pass, slot: Slot) -> None:
     """Wakes the waiters for whom a slot is free."""
-    if offers(store, WaitList):  # without one the waiters poll
+    if offers(store, WaitList):  # without a wait list, the waiters poll
         await store.vacate(holder, [slot], _PATIENCE)

@@ -17,12 +17,12 @@ __all__ = [  # noqa: RUF022 - by subject
     "pairs_in",  # yields the ids and the inputs that `start_many` was given
     # A start that is repeated with another input
     "log_other_inputs",  # logs that the workflows keep their first input
-    "logging_later",  # leaves that to the caller, who may raise instead
+    "logging_later",  # suppresses that log, so that the caller may raise instead
     "begun_again",  # returns the workflows that no longer have their first input
     # Messages and results
     "deliver",  # adds a message to an inbox
     "send_to_engine",  # writes a reserved key into an unfinished workflow, and wakes it
     "blaming",  # names the caller's value if the store refuses the record around it
-    "end_of_call",  # returns the kept end of the run that has served a message with `start=`
-    "unparsed",  # has `result` return the stored value as it is
+    "end_of_call",  # returns how the run for a message with `start=` has ended
+    "unparsed",  # a parser that makes `result` return the stored value as it is
 ]

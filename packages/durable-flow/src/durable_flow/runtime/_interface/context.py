@@ -1,4 +1,4 @@
-"""The context that a start takes along: a small dict, such as the id of a request."""
+"""The context that a new workflow inherits: a small dict, such as the id of a request."""
 
 lazy from durable_flow.runtime._operations.carrying import (
     Capture,
@@ -10,13 +10,13 @@ lazy from durable_flow.runtime._operations.carrying import (
 lazy from durable_flow.runtime.history._context import context_at, with_context
 
 __all__ = [  # noqa: RUF022 - by subject
-    # Where it comes from
+    # Where the context comes from
     "context_for",  # returns the context for a workflow that is started here and now
     "current_capture",  # returns the function that `context_for` would call
-    "Capture",  # the type of that function
-    "carried_block",  # a context variable with the function of the enclosing block
+    "Capture",  # the type of a function that returns a context
+    "carried_block",  # a context variable with the `Capture` of the enclosing block
     "context_within",  # returns the context of a block in a workflow function
-    # How it is stored
-    "with_context",  # adds it to the note of a start, or to a message
-    "context_at",  # reads it from such a record
+    # How the context is stored
+    "with_context",  # adds the context to the record of a start, or to a message
+    "context_at",  # reads the context from a start's record or a message
 ]

@@ -41,44 +41,44 @@ lazy from durable_flow.runtime.history.reader._streaks import (
 
 __all__ = [  # noqa: RUF022 - by subject
     "Inspection",  # a `Reader` that also knows attempts, retries, lost workers and the start
-    # What its members return
+    # What the members of `Inspection` return
     "InspectedCall",  # one call
     "Try",  # one attempt of a call
-    "Interrupted",  # an attempt that has no end
+    "Interrupted",  # an attempt that was cut off before its end
     "Beginning",  # the version with which a run has begun
     "HoldUp",  # what keeps a cancelled workflow from ending
     "Refusal",  # why a plain retry must not repeat a failure
     # Single records
     "answer_keys",  # returns the keys that clients have written
     "end_key",  # returns the key under which a child reports its end
-    "read_child_result",  # reads the result in that record
-    "is_of_cancellation",  # returns whether a record is a `cancel`, or says where it has landed
+    "read_child_result",  # reads a child's result from the record of its end
+    "is_of_cancellation",  # returns whether a record is a `cancel`, or its delivery
     "is_empty_read",  # returns whether a read has found no message
     "is_of_other_codec",  # returns whether a client with another codec has written a history
     "first_attempt_key",  # returns a key by which a store finds the calls that have failed
     "count_unread",  # returns how many messages a workflow has not read
     # The failures of a step with no success between, from the end of a history
-    "open_streaks",  # yields those of each step that is still retried
-    "Streak",  # one of them
-    "unreadable_streak",  # returns the error for one that another codec has written
+    "open_streaks",  # yields these failures for each step that is still retried
+    "Streak",  # the consecutive failures of one step
+    "unreadable_streak",  # returns the error for a failure that another codec wrote
     # The ids of children
     "has_default_id",  # returns whether the engine has derived an id from the parent's
     "is_item",  # returns whether `run.children` has started a workflow for one item
-    "is_group",  # returns whether it has started it for a group of items
-    "batch_of",  # returns the name that the calls for such items share
-    # What a listing shows
+    "is_group",  # returns whether a workflow runs a group of the items of `run.children`
+    "batch_of",  # returns the name that the calls of one `run.children` share
+    # What a store's list of workflows shows
     "held_at",  # returns the call at which changed code has held a workflow, if any
-    "HeldAt",  # its result
-    "MOST_WAITS",  # from how many waits on a listing may leave some out
-    "NEEDS_LATER_RELEASE",  # how the reason begins if only a later release can go on
-    "NOT_RETRIED",  # how a reason says that a retry has to be forced
+    "HeldAt",  # the result of `held_at`
+    "MOST_WAITS",  # a status with this many waits may have left out others
+    "NEEDS_LATER_RELEASE",  # begins the reason if a workflow needs a later release
+    "NOT_RETRIED",  # the words in a reason that say that a retry has to be forced
     "step_in_trace",  # returns the step that a stored traceback names
-    "trace_without_step",  # returns the traceback without the lines about that step
+    "trace_without_step",  # returns a traceback without the lines that name its step
     "in_words_of_jobs",  # rewords a stored message about the step of a job
     "has_version",  # returns whether a worker has a version of a workflow function
     "split_mark",  # returns which queues share a worker's slots, and its plain profile
     # Forks
     "records_of_fork",  # returns the records that a fork before a call begins with
-    "LayerMarkers",  # tells it the markers of sagas
-    "steps_of_unknown_side",  # returns the steps that may lie before or behind a wait
+    "LayerMarkers",  # the key prefixes of sagas, for `records_of_fork`
+    "steps_of_unknown_side",  # returns the steps that may have run before or after a wait
 ]

@@ -15,12 +15,12 @@ __all__ = [  # noqa: RUF022 - by subject
     "hold_key",  # returns the key of the record with which a hold begins
     "noted_lists",  # returns the wait lists in which the workflow's steps have waited
     # At the end of a workflow
-    "free_all",  # frees its slots, except those that its children keep
-    "holds_kept_by_children",  # returns those
-    "bequeath",  # notes for which children they stay taken
-    "free_if_ended",  # frees them later, unless the workflow runs again
+    "free_all",  # frees the workflow's slots, except those that its children keep
+    "holds_kept_by_children",  # returns the holds whose slots its children keep
+    "bequeath",  # saves the list of the children that keep the slots taken
+    "free_if_ended",  # frees the slots later, unless the workflow runs again
     "free_above",  # frees the slots that its ancestors have kept for it
     # A `Limit` of 0, at which the worker retries without using up an attempt
-    "mark_closed_limit",  # marks the exception
+    "mark_closed_limit",  # marks an exception as caused by a limit of 0
     "is_of_closed_limit",  # returns whether an exception has that mark
 ]

@@ -15,17 +15,17 @@ lazy from durable_flow.runtime.history._calls import (
 lazy from durable_flow.runtime.history._records import LAST_END
 
 __all__ = [  # noqa: RUF022 - by subject
-    "calls_in",  # returns the keys of the calls in an inbox
-    "start_of",  # returns the input with which one of them would begin a run
+    "calls_in",  # returns the keys of the messages with `start=` in an inbox
+    "start_of",  # returns the input with which a message would begin a run
     # Cancellations
     "last_cancelled",  # returns the last message that a `cancel` covers
-    "cancel_marks",  # returns the marks that further cancellations have left
-    # An id whose calls may share a run, and each get the result of their own run
-    "WAITING_PREFIX",  # how the key in such an id begins
-    "has_waiting_key",  # returns whether an id is of that kind
-    "JOINED",  # the name of the read by which calls join the run
-    "JOINED_READ",  # the key of its record
+    "cancel_marks",  # returns the inbox entries that repeated calls of `cancel` have left
+    # A job with a `waiting_key`: several calls may share a run, and each gets its own run's result
+    "WAITING_PREFIX",  # the prefix of the key in such a job's id
+    "has_waiting_key",  # returns whether an id is that of a job with a `waiting_key`
+    "JOINED",  # the name of the inbox read that lets waiting calls share the run
+    "JOINED_READ",  # the record key of the read `JOINED`
     "last_joined",  # returns the last call that shares the run
     "waiting_calls",  # returns the calls for which a failed run is followed by another
-    "LAST_END",  # the signal that keeps the end of the run before
+    "LAST_END",  # the key of the signal that holds how the previous run ended
 ]

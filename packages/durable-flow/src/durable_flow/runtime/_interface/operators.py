@@ -18,14 +18,14 @@ lazy from durable_flow.runtime.history._revivals import REVIVED
 
 __all__ = [  # noqa: RUF022 - by subject
     # Starts and signals
-    "start_by_hand",  # starts a workflow with a typed input, which is checked for typos
-    "BY_HAND",  # the field that says the same of a message
+    "start_by_hand",  # starts a workflow with an operator's input, to be checked for typos
+    "BY_HAND",  # the field that marks a start or a message as typed by an operator
     "check_type",  # refuses a value that does not fit the type of a wait
     # Retries
-    "note_revival",  # leaves the request that tells a retry from a crash
+    "note_revival",  # records a retry, so that a worker can tell it from a crash
     "wake_request_key",  # returns the key that asks for a pass during a backoff
-    "request_force",  # lets the next retry repeat a call that another has followed
-    "force_held",  # lets a workflow go on that changed code has held
+    "request_force",  # lets the next retry repeat a failed call that another has followed
+    "force_held",  # lets a workflow go on whose code no longer fits its history
     "dismiss_command",  # returns the command line that ends a failed cancellation
     # Children
     "deciding_parent",  # returns the parent that has to retry a failed child
@@ -33,8 +33,8 @@ __all__ = [  # noqa: RUF022 - by subject
     "repeat_report",  # reports the end of a child to its parent again
     "kept_for",  # returns the children for which a slot of a limit stays taken
     # The keys of requests, for the log of raw records
-    "REVIVED",  # a retry
-    "GIVE_UP",  # to give up a step
-    "DISMISSED",  # to end as cancelled without the cleanup
-    "NOTICE",  # the end of an awaited workflow
+    "REVIVED",  # the key prefix of a request to retry
+    "GIVE_UP",  # the key prefix of a request to give up a step
+    "DISMISSED",  # the key of a request to end as cancelled without the cleanup
+    "NOTICE",  # the key prefix under which the end of an awaited workflow arrives
 ]

@@ -12,16 +12,16 @@ lazy from durable_flow.runtime.run._run import trusted_hooks
 
 __all__ = [  # noqa: RUF022 - by subject
     "trusted_hooks",  # returns the hooks of a run, without the checks of `hooks_of`
-    "turns_of",  # returns its turn hook, with the members that only flow uses
+    "turns_of",  # returns a run's turn hook, with the members that only flow uses
     "finish_own_imports",  # performs flow's lazy imports, so that no pass has to
     # Versions of a workflow function
     "version_of",  # returns the `version=` of a function
     "combine",  # returns one function for two versions of a workflow
     "as_first_version",  # returns a function that records no version, for test tools
     # A workflow function in another thread
-    "Relay",  # what the pass has to know of such a thread
+    "Relay",  # what a pass has to know of the thread that runs its workflow function
     "Ended",  # raised in a task that still uses a pass that is over
-    "Obstacle",  # why the worker's cache cannot keep that workflow
+    "Obstacle",  # why the worker's cache cannot keep a workflow that runs in a thread
     "share_with_thread",  # tells the pass that a thread will complete a future
     "frames_of_thread",  # returns the stack of another thread
     # Exceptions

@@ -1,4 +1,4 @@
-"""A feature's part in the turns of a worker. `durable_flow._registered` says where each begins."""
+"""What a feature needs to take part in a worker's turns. See `durable_flow._registered`."""
 
 lazy from durable_flow.runtime.worker._endings.decisions import (
     Decision,
@@ -16,19 +16,19 @@ lazy from durable_flow.runtime.worker._settings import WorkerSettings, WorkflowF
 
 __all__ = [  # noqa: RUF022 - by subject
     "Registration",  # tells the worker which turns a feature takes part in
-    "WorkflowFunction",  # what it returns for an id of its own
-    "Chore",  # work that it does while a step runs
+    "WorkflowFunction",  # what a feature returns to run the ids that belong to it
+    "Chore",  # a feature's background work while a step runs
     "WorkerSettings",  # the options of the worker
-    "Feature",  # the base class of its part in one turn
-    # What it sees of the turn
+    "Feature",  # the base class of a feature's part in one turn
+    # What a feature sees of the turn
     "TurnView",  # the worker, the claim and the pass
     "TurnNotes",  # the records
-    "DirectTurn",  # what it needs to do the workflow's work without a pass
+    "DirectTurn",  # lets a feature do the workflow's work without a pass
     # How a turn ends
-    "Decision",  # any of the following
-    "Finish",  # with an outcome, or with the next iteration
-    "Fail",  # with a failure, which may be retried
-    "Pause",  # with a wait
-    "Paused",  # with a wait that the store already has
-    "HandBack",  # without a result, for another turn
+    "Decision",  # the union of the classes below
+    "Finish",  # the workflow has an outcome, or continues as new
+    "Fail",  # the attempt has failed, and may be retried
+    "Pause",  # the workflow waits
+    "Paused",  # the workflow waits, and that is already stored
+    "HandBack",  # the workflow is requeued, and the attempt does not count
 ]

@@ -28,12 +28,12 @@ __all__ = [  # noqa: RUF022 - by subject
     # Fields that a class would lose
     "stored_keys",  # returns the key under which each field of a class is stored
     "dropped_keys",  # returns the keys of a dict that a class has not read
-    "describe_narrowing",  # words what an instance loses if it is read as its base class
-    "refuse_or_defer",  # raises such a refusal, unless it is inside `deferring_refusals`
-    "deferring_refusals",  # collects the refusals of a call that may be a replay
+    "describe_narrowing",  # describes what an instance loses if it is read as its base class
+    "refuse_or_defer",  # raises for lost fields, unless inside `deferring_refusals`
+    "deferring_refusals",  # collects those errors during a call that may be a replay
     # Mistyped fields
     "unknown_fields",  # yields each dict in a value that has keys which are no fields
-    "Unknown",  # one such dict
+    "Unknown",  # a dict with keys that are no fields of its class
     "attributes_by_key",  # returns the fields of a class by their stored keys
     "closest",  # returns the field for which a name may be a typo
     "refuse_typos",  # raises `NotParsed` for a typo in a stored value

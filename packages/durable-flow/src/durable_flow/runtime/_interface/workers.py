@@ -7,7 +7,7 @@ lazy from durable_flow.runtime.worker._shutdown.stop_signals import end_at_early
 __all__ = [  # noqa: RUF022 - by subject
     "queue_of_pass",  # a context variable with the queue of the running pass
     "is_postponed",  # returns whether a listed workflow waits for a worker with its function
-    # The process
-    "is_child",  # returns whether a supervisor has started it
-    "end_at_early_signal",  # lets a signal end it before the worker has started
+    # The worker's process
+    "is_child",  # returns whether a supervisor has started this process
+    "end_at_early_signal",  # lets a signal end process 1 before the worker has started
 ]

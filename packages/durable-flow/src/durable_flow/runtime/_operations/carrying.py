@@ -1,4 +1,4 @@
-"""The attempt that is running, and the context that a start takes along.
+"""Tracks the running step attempt, and the context that a new workflow inherits at its start.
 
 `durable_flow.context` has the public names, and `durable_flow.runtime.history._context` the stored
 form.
@@ -11,7 +11,7 @@ from durable_core.engines.stores import context_sources
 from durable_flow.runtime.history._context import Carried
 
 type Capture = Callable[[str], Carried]
-"""Returns the context for the workflow with an id, or raises if that cannot be stored."""
+"""Returns the context to store for a workflow id, or raises if that cannot be stored."""
 
 
 class Attempting:
@@ -37,14 +37,15 @@ class Attempting:
 
 attempting: ContextVar[Attempting | None] = ContextVar("durable_attempting", default=None)
 
-# with the attempt in which the block was entered
+# The innermost block that sets a context for starts, and the step attempt in which that block was
+# entered.
 carried_block: ContextVar[tuple[Capture, Attempting | None] | None] = ContextVar(
     "durable_carrying", default=None
 )
 
 
 def current_capture() -> Capture | None:
-    """Returns the source of a start's context: the block around it, or else the running step."""
+    """Returns where a start gets its context: the enclosing block, or else the running step."""
     attempt = attempting.get()
     if (block := carried_block.get()) is not None and block[1] is attempt:
         return block[0]

@@ -1,4 +1,4 @@
-"""What a log line says before it offers a retry."""
+"""Finds out whether a retry could do harm, and has the warnings that the log shows then."""
 
 from collections.abc import Collection
 from contextlib import suppress
@@ -30,17 +30,21 @@ def is_lost_attempt(reason: str) -> bool:
 
 
 def fails_with_lost_attempt(records: History, reason: str, failed: Collection[str]) -> bool:
-    """Returns whether a `failed` call has lost an attempt, or another was cut off beside them."""
+    """Returns whether a failure involves a lost attempt, which may have taken effect.
+
+    That is an attempt of one of the `failed` calls, or of another step that was cut off beside
+    them.
+    """
     try:
         return is_lost_attempt(reason) or _has_lost_attempt(records, failed)
-    except NotParsed:  # a caution must not keep the workflow from failing
+    except NotParsed:  # an unreadable record must not keep the workflow from failing
         return False
 
 
 def may_have_been_acted_on(records: History, failed: Collection[str]) -> bool:
-    """Returns whether the workflow or a relative may have gone on from these failed calls."""
+    """Returns whether the workflow, its parent or a child may have reacted to these failures."""
     has_failed_child = any(keys.CHILD + call in records for call in failed)
-    with suppress(NotParsed):  # as above
+    with suppress(NotParsed):  # an unreadable record must not keep the workflow from failing
         if any(has_step_after(records, call) for call in failed):
             return True
     return keys.PARENT in records or has_failed_child

@@ -1,7 +1,7 @@
-"""Whether the signal of a `finish_on` precedes each cancellation.
+"""Decides whether the signal of a saga's `finish_on` came before every cancellation.
 
 The worker and the sender both ask, and have to agree. So only the order of the stored records and
-the store's timestamps count, and not when either of them looks.
+the store's timestamps count, and not when either of them checks.
 """
 
 from collections.abc import Collection, Mapping
@@ -43,7 +43,7 @@ async def is_deciding(store: Durable, workflow: str, wait: str) -> bool:
 async def why_too_late(store: Durable, workflow: str, wait: str, *, is_sent: bool) -> str:
     """Returns why the answer to a `finish_on` does not count, or `""` if it does.
 
-    Without `is_sent`, that may also be an answer which is about to be stored.
+    If `is_sent` is false and no answer is stored, it judges an answer that would be stored now.
     """
     written = await store.checkpointer.history(workflow)
     records = {key: one.value for key, one in written.items()}

@@ -1,4 +1,4 @@
-"""Takes the details of a failure to a store, and back. [RUN-DETAILS]"""
+"""Reads the recorded details of a failure, and attaches them to its `Failed`. [RUN-DETAILS]"""
 
 from durable_core.contract import Durable, Failed, RecordSearch, offers
 from durable_core.engines.failures import (
@@ -13,7 +13,7 @@ from durable_flow.runtime.history._sagas import SIGNS, ending_of_sagas
 
 
 async def with_noted_details[T](durable: Durable, workflow: str, ended: T) -> T | Failed:
-    """Adds the details to the end of a failed workflow. Without any, this reads one key."""
+    """Attaches the recorded details to a `Failed`. If there are none, it reads only one key."""
     if not isinstance(ended, Failed) or ended.cancelled or details_of(ended) is not None:
         return ended
     checkpointer = durable.checkpointer
@@ -21,7 +21,7 @@ async def with_noted_details[T](durable: Durable, workflow: str, ended: T) -> T 
     try:
         if first in await load_at_least(checkpointer, workflow, [first]):
             return as_noted(await checkpointer.load(workflow), ended)
-    except NotParsed:  # the reason is readable without the workflow's codec
+    except NotParsed:  # Without the workflow's codec, the caller still gets the failure's reason.
         if offers(checkpointer, RecordSearch) and await checkpointer.having(first, [workflow]):
             return with_undecoded_details(ended, workflow)
     return ended
@@ -34,6 +34,7 @@ async def with_noted_saga(durable: Durable, workflow: str, failed: Failed) -> Fa
         excerpt = await load_at_least(checkpointer, workflow, SIGNS)
         if any(sign in excerpt for sign in SIGNS):
             return with_saga(failed, ending_of_sagas(await checkpointer.load(workflow)))
-    except NotParsed as undecoded:  # the reason is readable without the workflow's codec
+    # Without the workflow's codec, the caller still gets the failure's reason.
+    except NotParsed as undecoded:
         return with_saga(failed, undecoded.with_traceback(None))
     return failed

@@ -1,4 +1,4 @@
-"""Keeps our own wrappers out of the path in a `NotEncodable`."""
+"""Makes a `NotEncodable` name the path in the caller's value, without our wrapper around it."""
 
 from collections.abc import Generator, Mapping
 
@@ -9,7 +9,7 @@ from durable_core.frozen import contextmanager
 
 @contextmanager
 def blaming(store: object, workflow: str, given: Mapping[str, object]) -> Generator[None]:
-    """Surrounds the write of an envelope. If that is refused, so is the caller's value in it.
+    """If the write of a wrapped value raises `NotEncodable`, raises that for the bare value.
 
     Args:
         store: The store, checkpointer or joined client that is written to.
@@ -17,7 +17,7 @@ def blaming(store: object, workflow: str, given: Mapping[str, object]) -> Genera
     """
     try:
         yield
-    except TooLarge:  # which has no path
+    except TooLarge:  # a kind of `NotEncodable` that names no path
         raise
     except NotEncodable:
         if (coding := coding_of(store)) is not None:

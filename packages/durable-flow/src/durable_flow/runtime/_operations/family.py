@@ -38,15 +38,16 @@ from durable_flow.runtime.history._children import (
 PARENT_ENDED = "the workflow that started it has ended"
 PARENT_BEGAN_AGAIN = "the workflow that started it has continued as new"
 PARENT_DELETED = "the workflow that started it was deleted"
-# a notice that nobody reads, so it may reach a later run of the parent
+# The key of a record that only wakes a parent. Nobody reads it, so it does no harm in a later run
+# of the parent.
 _WAKEUP = f"{NOTICE}wakeup"
 
 
 async def report_end(durable: Durable, parent: str, child: str, end: object) -> Recorded | None:
     """Sends a child's end to its parent, and returns the parent's record if that is a failure.
 
-    The first end stays. A revived parent asks the store for a later one, and so needs `wake_parent`
-    once the store has that.
+    The parent keeps the first end that it gets. A revived parent asks the store for a later end, so
+    call `wake_parent` once that is stored.
     """
     try:
         recorded = await durable.arrive(parent, keys.ENDED + child, end, asked=True)
@@ -56,7 +57,10 @@ async def report_end(durable: Durable, parent: str, child: str, end: object) -> 
 
 
 async def repeat_report(durable: Durable, parent: str, child: str) -> bool:
-    """Reports a child's end as its worker did, and returns whether it has one. [RUN-CHILD-LOST]"""
+    """Reports a child's end to its parent again, and returns whether the child has ended.
+
+    Clauses: [RUN-CHILD-LOST]
+    """
     ended = Sealer.of(durable).reveal(await durable.result(child))
     if ended is None:
         return False
@@ -77,7 +81,7 @@ async def is_ending(durable: Durable, parent: str) -> bool:
 
 
 async def has_parent_ended(durable: Durable, parent: str, child: history.History) -> bool:
-    """Is `has_left_child` for a parent that has yet to be read."""
+    """Loads a parent's records, and returns whether it has ended without this child."""
     records = await load_at_least(durable.checkpointer, parent, [keys.OUTCOME, keys.LIFE])
     return has_left_child(records, child)
 
@@ -104,11 +108,11 @@ async def cancel_children_of(
 ) -> bool:
     """Cancels the children that have not ended, and returns whether there are any. [RUN-CHILD]
 
-    Without `verify`, each `child:` record is known to name a child, and is no step's result in data
-    format 1. So is one whose start was noted. [RUN-OLD-KEYS]
+    In data format 1, a `child:` record may be a step's result instead. So with `verify`, a workflow
+    is cancelled only if its start was noted, or its own records name this parent. [RUN-OLD-KEYS]
 
-    The children of the calls whose names are `spared` go on, and do not count. `is_final` is as
-    for `cancel_child`.
+    The children of the calls whose names are `spared` go on, and do not count. `is_final` is as for
+    `cancel_child`.
     """
     recorded = history.children(records)
     are_running = False
@@ -123,7 +127,7 @@ async def cancel_children_of(
         elif history.child_failure_kind(records[end]) == "Failed":
             was_revived = history.next_attempt_due(records, key) is not None
             must_end = was_revived or keys.CANCEL in records
-            # it reports its end only once, so nobody can wait for a second one
+            # A child reports its end only once, so one that has failed does not count as running.
             await _leave_failed_child(
                 durable, str(child), workflow, reason, must_end=must_end, is_final=is_final
             )
@@ -136,7 +140,8 @@ async def cancel_children_of(
 def has_open_children(records: history.History) -> bool:
     """Returns whether `cancel_children_of` may act: a child has not ended, or has failed."""
     children = (*history.children(records).values(), *noted_children(records))
-    ends = dict.fromkeys([f"{keys.ENDED}{child}" for child in children])  # most are named twice
+    # Remove duplicates: most children are in both lists.
+    ends = dict.fromkeys([f"{keys.ENDED}{child}" for child in children])
     return any(
         end not in records or history.child_failure_kind(records[end]) == "Failed" for end in ends
     )
@@ -145,7 +150,10 @@ def has_open_children(records: history.History) -> bool:
 def _unrecorded_starts(
     workflow: str, records: history.History, recorded: dict[str, object]
 ) -> dict[str, list[object]]:
-    """Returns the `parent:` records of the children that were noted and have no `child:` record."""
+    """Returns the children whose start was begun and never recorded as done.
+
+    Each comes with the `parent:` record that its start would write.
+    """
     known = set(map(str, recorded.values()))
     life = records[keys.LIFE] if keys.LIFE in records else None
     return {
@@ -164,14 +172,15 @@ async def cancel_if_started(durable: Durable, child: str, link: object, reason: 
     if starting_link(child, records) != link or keys.OUTCOME in records or is_left_over(records):
         return False
     if keys.INPUT not in records:
-        # it has no queue yet, and a cancellation would wake it where no worker may know it
+        # Without an input the child has no queue yet. A cancellation would wake it in one where no
+        # worker may know it, so delete it instead.
         await durable.delete(child)
         return False
     return await cancel_child(durable, child, reason)
 
 
 async def is_disowned(durable: Durable, child: str) -> bool:
-    """Returns whether a child's input has arrived alone, after its link was deleted or lost."""
+    """Returns whether a child has an input, but its link to the parent was deleted or lost."""
     records = await durable.checkpointer.load(child)
     return keys.INPUT in records and starting_link(child, records) is None
 
@@ -197,13 +206,13 @@ async def _leave_failed_child(
 ) -> None:
     """Cancels what still runs of a child that has reported a failure.
 
-    The child itself runs if somebody has revived the child. Otherwise the child stays failed,
-    unless `must_end`, and nothing will wait for the child's own children any more.
+    The child itself is cancelled if somebody has revived it, or with `must_end`. Otherwise it stays
+    failed, and only its own children are cancelled, since nothing will wait for them any more.
     """
     records = await _records_of_child(durable, child, parent)
     if records is None or keys.OUTCOME in records:
         return
-    # it reports a failure before the store has it
+    # A child reports its failure to the parent before the store has it, so check both.
     has_reported = history.reported_failure(records) is not None
     if not must_end and (has_reported or isinstance(await durable.result(child), Failed)):
         await cancel_children_of(durable, child, records, reason, is_final=is_final)
@@ -214,11 +223,11 @@ async def _leave_failed_child(
 async def _records_of_child(durable: Durable, child: object, parent: str) -> history.History | None:
     """Returns the records of a child, or `None` if it has another parent or cannot be read."""
     try:
-        keys.check_workflow(cast("str", child))  # which refuses anything else
+        keys.check_workflow(cast("str", child))  # raises for anything but a valid id
     except TypeError, ValueError:
         return None
     try:
         records = await durable.checkpointer.load(str(child))
-    except NotParsed:  # which must not keep its parent from ending
+    except NotParsed:  # an unreadable child must not keep its parent from ending
         return None
     return records if history.parent_of(records) == parent else None

@@ -2,7 +2,8 @@
 
 import re
 
-# libpq has no SQLSTATE for a connection that is refused. The last is PgBouncer's.
+# Matched by text, because libpq has no SQLSTATE for a refused connection. The last phrase is
+# PgBouncer's.
 _SERVER_IS_FULL = re.compile(
     "too many clients|too many connections|connection slots are reserved|max_client_conn",
     re.IGNORECASE,

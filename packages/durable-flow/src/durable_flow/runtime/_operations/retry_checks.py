@@ -46,21 +46,30 @@ async def check_retry(store: Durable, workflow: str) -> None:
 
 
 async def request_force(store: Durable, workflow: str) -> None:
-    """Lets the next retry run a failed call that another has followed. Call this before that."""
+    """Records that the next retry is forced, even if another step has followed the failure.
+
+    Call it before that retry.
+    """
     if can_read(store) and isinstance(await store.result(workflow), Failed):
-        with suppress(NotParsed):  # a client with another codec still retries it
+        with suppress(NotParsed):  # a client with another codec still gets a plain retry
             await _record_force(store, workflow)
 
 
 async def force_held(store: Durable, workflow: str) -> bool:
-    """Lets a held workflow go on without the calls ahead, and returns whether it was held so."""
+    """Lets a held workflow go on without the recorded calls that its code no longer makes.
+
+    Returns whether the workflow was held for that reason.
+    """
     if not can_read(store) or not await _may_be_held(store, workflow):
         return False
     return await _record_force(store, workflow)
 
 
 async def _may_be_held(store: Durable, workflow: str) -> bool:
-    """A store without a catalog cannot tell, so the caller's word counts."""
+    """Returns whether a workflow is held in a way that `force` overrides.
+
+    A store without a catalog cannot tell, so there any workflow that has not ended counts.
+    """
     if not offers(store, Catalog):
         return await store.result(workflow) is None
     listed = await listed_in(store, workflow)
@@ -69,13 +78,16 @@ async def _may_be_held(store: Durable, workflow: str) -> bool:
 
 
 async def _record_force(store: Durable, workflow: str) -> bool:
-    """Returns whether the workflow exists. A client with another codec gets `NotParsed`."""
+    """Records the request to force, and returns whether the workflow exists.
+
+    A client with another codec than the workflow's gets `NotParsed`, and writes nothing.
+    """
     dict(await store.checkpointer.load(workflow))  # decodes each record
     return await send_to_engine(store, workflow, *force_request())
 
 
 def deciding_parent(records: history.History) -> str | None:
-    """Returns the parent of a child, unless that child has only its cleanup left."""
+    """Returns the parent to retry in place of a child, or `None` if the child is cancelled."""
     return None if keys.CANCEL in records else history.parent_of(records)
 
 

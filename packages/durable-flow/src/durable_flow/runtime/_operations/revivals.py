@@ -1,4 +1,6 @@
-"""Tells `revive` from `cancel` and from a crash, which also lead to a turn of a failed workflow.
+"""Records a request to `revive`, so that a worker can tell a retry from `cancel` or a crash.
+
+All three lead to a turn of a failed workflow.
 
 [RUN-RETRY-CRASH] A worker that dies before it has recorded anything does not use up a retry, also
     of a child, of a job with a failure handler, or of a step with `count_lost`. That does not hold
@@ -35,14 +37,19 @@ async def needs_revive(checkpointer: Checkpointer, workflow: str) -> bool:
     """Returns whether a workflow has ever failed with a call that only `revive` runs again."""
     with suppress(NotParsed):  # a client with another codec must not write to this history
         records = await load_at_least(checkpointer, workflow, [NEEDS_REVIVE])
-        return records.get(NEEDS_REVIVE) is True  # that codec may read another value instead
+        # Only `True` counts: another codec may decode the record as a different value.
+        return records.get(NEEDS_REVIVE) is True
     return False
 
 
 async def why_needs_revive(
     checkpointer: Checkpointer, workflow: str
 ) -> Literal["counted", "waited"] | None:
-    """Returns the cause, if any: a step with `count_lost`, or only a failure that has waited."""
+    """Returns why only `revive` runs a workflow's failed call again, or `None`.
+
+    "counted" means a step with `count_lost`, here or in a child. "waited" means any other such
+    failure.
+    """
     try:
         records = await checkpointer.load(workflow)
     except NotParsed:
@@ -73,7 +80,10 @@ async def _does_feature_delay_retry(checkpointer: Checkpointer, workflow: str) -
 
 
 def _is_failure_kept_after_crash(records: Mapping[str, object]) -> bool:
-    """Each value has to have its shape, because a client with another codec must not write."""
+    """Returns whether a worker would repeat the last failure after a crash, if not revived.
+
+    Each value must have its expected shape, because a client with another codec must not write.
+    """
     note = records.get(last_note_key(records))
     has_noted_steps = is_list(note) and bool(note)
     is_reported = history.reported_failure(records) is not None or open_bad_end(records) is not None
@@ -81,10 +91,11 @@ def _is_failure_kept_after_crash(records: Mapping[str, object]) -> bool:
 
 
 async def note_revival(durable: Durable, workflow: str, at: datetime | None = None) -> None:
-    """Leaves a request in a workflow that needs one. Call this before making it due.
+    """Records a request to retry, if the workflow needs one. Call this before making it due.
 
-    A parent needs the time of its revival, since its child may yet fail at a counted step. One that
-    passes its own revival on gives the time of that as `at`. [RUN-REVIVED-ONCE]
+    A parent needs the time of its revival, since its child may yet fail at a step with
+    `count_lost`. A parent that passes its own revival on to a child gives the time of that revival
+    as `at`. [RUN-REVIVED-ONCE]
     """
     if not can_read(durable):
         return

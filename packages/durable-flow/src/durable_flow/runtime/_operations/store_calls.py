@@ -16,7 +16,7 @@ from durable_core.errors import Misconfigured, NotAsked
 async def revive_failed(durable: Durable, workflow: str) -> bool:
     """Makes a failed workflow due, and returns whether it had failed.
 
-    Without DUR-REVIVE the store sees only its own queue.
+    A store without its own `revive` sees only the failures in its own queue. [DUR-REVIVE]
     """
     if prefers(durable, Reviver, to="scheduler"):
         return await durable.revive(workflow)
@@ -29,7 +29,7 @@ async def revive_failed(durable: Durable, workflow: str) -> bool:
 async def send_to_engine(
     durable: Durable, workflow: str, key: str, value: object, ahead: timedelta = timedelta(0)
 ) -> bool:
-    """Sends a record to a workflow's engine, unless it has finished.
+    """Writes a record under a reserved key and wakes the workflow, unless it has finished.
 
     Returns whether the workflow exists. [DUR-ARRIVE-ENGINE]
     """
@@ -41,7 +41,7 @@ async def send_to_engine(
 
 
 def streams_of(checkpointer: object) -> Streams:
-    """Returns the half of a store that has streams. Raises: `Misconfigured` when it has none."""
+    """Returns a checkpointer as `Streams`, or raises `Misconfigured` if it has no streams."""
     if not offers(checkpointer, Streams):
         raise Misconfigured(
             f"{type(checkpointer).__name__} has no streams, so `tell` and `told` cannot be used "

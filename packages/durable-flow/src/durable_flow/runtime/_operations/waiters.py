@@ -39,10 +39,10 @@ _PATIENCE = 10.0  # seconds for one call
 
 
 class Waiter(Value):
-    """Who waits for the end of a workflow.
+    """A workflow that waits for the end of another one.
 
     Attributes:
-        awaited: The id of that workflow.
+        awaited: The id of the workflow that it waits for.
         workflow: The id of the waiter.
         queue: The `waking_queue` of the waiter's store.
         notice: The key under which the waiter gets the end.
@@ -74,12 +74,15 @@ def waking_queue(durable: Durable) -> str:
 
 
 def waiters_in(records: History, workflow: str) -> list[tuple[Signal, Waiter]]:
-    """Returns who waits for a workflow. A stored fork may have those of its source too."""
+    """Returns the workflows that wait for this one, each with the signal that says so.
+
+    A stored fork may also have the signals of its source's waiters, which are left out.
+    """
     return waiters_among(signals_in(records), workflow)
 
 
 def waiters_among(signals: Iterable[Signal], workflow: str) -> list[tuple[Signal, Waiter]]:
-    """Is `waiters_in` for some of a workflow's signals."""
+    """Returns the waiters for a workflow that these signals register."""
     found: list[tuple[Signal, Waiter]] = []
     for signal in signals:
         waiter = _read_waiter(signal.value) if signal.key == keys.WAITER else None
@@ -109,7 +112,7 @@ def signals_to_keep(records: History, workflow: str, now: datetime) -> list[Sign
 
 
 def with_saga_of(records: History, ended: Finished[object] | Failed) -> Finished[object] | Failed:
-    """Returns the end of a workflow for its waiters: a failure or a cancellation has its `saga`."""
+    """Returns a workflow's end for its waiters, with `saga` set if it failed or was cancelled."""
     failed = history.read_outcome(ended.value) if isinstance(ended, Finished) else ended
     return with_saga(failed, ending_of_sagas(records)) if isinstance(failed, Failed) else ended
 
@@ -131,10 +134,10 @@ async def notify(
     ended: Finished[object] | Failed,
     sender: Sender | None = None,
 ) -> None:
-    """Sends an end to some waiters, for a client or else for the pass `sender`.
+    """Sends a workflow's end to some waiters, on behalf of the pass `sender` if there is one.
 
-    This function raises nothing, and gives up on a store that does not reply: a waiter also looks
-    by itself.
+    This function raises nothing, and gives up on a store that does not reply: a waiter also polls
+    for the end by itself.
     """
     waiters = dict.fromkeys(recipients)
     if not waiters:
@@ -177,7 +180,9 @@ async def _is_run_over(durable: Durable, holder: Pass) -> bool:
 
         await batch.send(store, key, message, start=None)  # just after the last batch has ended
 
-    That fences the pass and removes the signals, so the waiters would get the next run's result.
+    Such a new start fences the pass and removes the waiters' signals. Unless they are notified now,
+    they would get the next run's result.
+
     Clauses: [RUN-CROSSING-NOTICE]
     """
     history = await durable.checkpointer.history(holder.workflow)

@@ -54,10 +54,12 @@ from durable_flow.runtime.history.signals import Signal
 from durable_flow.runtime.history.starts import start_note
 
 _OF_CHILDREN = (keys.STARTING, keys.CHILD)
-# its records until it has a result
+# The prefixes of the records that a job has, beside its input, until it has a result.
 _OF_JOB = (keys.LIFE, keys.AGAIN, keys.BEGAN, keys.INBOX, JOINED_READ)
-_MOST_OF_JOB = 100  # records that are read
-_SAME_COMMIT = timedelta(milliseconds=50)  # by so much the times of an input and its wakeup differ
+_MOST_OF_JOB = 100  # how many records are read to tell whether a workflow is a job
+# The timestamps of an input and of its wakeup may differ by this much, although one commit wrote
+# both.
+_SAME_COMMIT = timedelta(milliseconds=50)
 _ZERO = timedelta(0)
 
 
@@ -103,7 +105,8 @@ async def cancel(
     refuse_real_store(client)
     workflow = as_name(workflow)
     check_switch(f"dismiss= for {workflow!r}", dismiss)
-    if give_up != "":  # first, or a worker could take the request for a plain one
+    # Write this before the cancellation, or a worker could handle that without `give_up`.
+    if give_up != "":
         await _give_up(client, workflow, as_name(give_up), reason)
     if dismiss:
         keys.check_workflow(workflow)
@@ -113,24 +116,28 @@ async def cancel(
     try:
         stored = await client.arrive(workflow, keys.CANCEL, reason, asked=True, ahead=ahead)
     except NotAsked:
-        if is_marked or give_up or dismiss:  # a worker has acted on that already
+        # A worker may have acted on the writes above, and ended the workflow already.
+        if is_marked or give_up or dismiss:
             return
         raise
-    if stored.value == OVERDUE and not is_marked:  # a worker may have just noticed the deadline
+    # A worker may have cancelled the workflow for its deadline just now, after the check above.
+    if stored.value == OVERDUE and not is_marked:
         await _mark_later_calls(client, workflow, reason)
     if prefers(client, Reviver, to="scheduler"):
         await client.revive(workflow)
     elif can_schedule(client):
-        # a joined client without `revive` can only leave the request
+        # A joined client without `revive` takes neither branch, and only leaves the request.
         await wake_failed(client, workflow)
 
 
 async def _back_to_its_place(client: Client, workflow: str) -> timedelta:
-    """Returns the `ahead` that gives a job in a delay or a backoff the place of its start.
+    """Returns the `ahead` that queues a delayed or retrying job as of its original start.
 
-    Otherwise its `on_failure` would wait for all that was enqueued since. [RUN-WORK-HANDLER-FIRST]
+    Otherwise the cancelled job's `on_failure` would wait for all that was enqueued since.
+
+    Clauses: [RUN-WORK-HANDLER-FIRST]
     """
-    with suppress(NotParsed):  # as in `_has_later_calls`
+    with suppress(NotParsed):  # a history that this client cannot read can still be cancelled
         if (age := await _age_if_it_has_lost_its_place(client, workflow)) > _ZERO:
             records = await last_records(client, workflow, _MOST_OF_JOB)
             if all(key == keys.INPUT or key.startswith(_OF_JOB) for key in records):
@@ -146,9 +153,11 @@ async def _age_if_it_has_lost_its_place(client: Client, workflow: str) -> timede
     if listed is None or listed.first is None or listed.due is None:
         return _ZERO
     may_be_job = listed.moved is None or any(wait.key == JOB_STEP for wait in listed.waiting)
-    if not may_be_job or listed.due - listed.first < _SAME_COMMIT:  # so that no result is read
+    # Rule out what the catalog can, so that the results of a workflow's steps are not loaded.
+    if not may_be_job or listed.due - listed.first < _SAME_COMMIT:
         return _ZERO
-    return await cast("Durable", client).scheduler.now() - listed.first  # a catalog has one
+    # A client with a catalog is a whole store, and so has a scheduler.
+    return await cast("Durable", client).scheduler.now() - listed.first
 
 
 async def _give_up(client: Client, workflow: str, step: str, reason: object) -> None:
@@ -160,8 +169,10 @@ async def _give_up(client: Client, workflow: str, step: str, reason: object) -> 
 
 
 async def _qualify(client: Client, workflow: str, key: str, value: object, reason: object) -> None:
-    """Leaves a request that belongs to the cancellation which follows."""
-    if not isinstance(reason, str):  # the request would stay, and take effect at a later `cancel`
+    """Records an option of `cancel`, such as `dismiss`, ahead of the cancellation itself."""
+    # Check the reason before the write. Otherwise the option would stay recorded when `cancel`
+    # raises, and take effect at a later `cancel`.
+    if not isinstance(reason, str):
         raise TypeError(
             f"the reason to cancel workflow {workflow!r} must be a str, not {type(reason).__name__}"
         )
@@ -172,9 +183,13 @@ async def _qualify(client: Client, workflow: str, key: str, value: object, reaso
 
 
 async def _mark_later_calls(client: Client, workflow: str, reason: str) -> bool:
-    """Leaves a mark if an earlier cancellation does not cover all calls. [RUN-SEND-CANCEL]
+    """Makes a repeated `cancel` also cover the messages with `start=` sent since the first.
 
-    The mark comes before the request, since a restart may remove the earlier request at any moment.
+    A workflow has only one cancellation record, so this puts a mark into its inbox, and returns
+    whether it did. The mark is written before the request, since a restart may remove the earlier
+    request at any moment.
+
+    Clauses: [RUN-SEND-CANCEL]
     """
     if not await _has_later_calls(client, workflow):
         return False
@@ -191,13 +206,15 @@ async def _mark_later_calls(client: Client, workflow: str, reason: str) -> bool:
 async def _has_later_calls(client: Client, workflow: str) -> bool:
     """Returns whether a workflow is cancelled, and has got a message with `start=` since."""
     keys.check_workflow(workflow)
-    excerpts = excerpts_of(getattr(client, "checkpointer", None))  # a joined client has none
+    # A joined client has no checkpointer.
+    excerpts = excerpts_of(getattr(client, "checkpointer", None))
     with suppress(NotParsed):  # a history that this client cannot read can still be cancelled
         if excerpts is None or await excerpts.excerpt(
             workflow, [keys.CANCEL], mentioning=[CANCEL_MARK]
         ):
             records = await last_records(client, workflow)
-            # A deadline is recorded late, and so may stand behind calls that it does not cover.
+            # A worker records a deadline's cancellation late, so that record may follow messages
+            # which it does not cover.
             covered = "" if is_cancelled_only_by_deadline(records) else last_cancelled(records)
             return covered is not None and bool(calls_in(records, covered))
     return False
@@ -243,7 +260,8 @@ async def delete[E](durable: Durable[E], workflow: str, /) -> int:
         await durable.refuse_callers_lock(workflow)
     had_failed = parent and await _report_deletion(durable, workflow, parent)
     if keys.OUTCOME in records:
-        if waiters_in(records, workflow):  # its worker may have died before it notified them
+        # The workflow's worker may have died before it notified the waiters.
+        if waiters_in(records, workflow):
             with suppress(NotParsed):
                 ended = with_saga_of(records, Finished(records[keys.OUTCOME]))
                 await notify_waiters(durable, workflow, records, ended)

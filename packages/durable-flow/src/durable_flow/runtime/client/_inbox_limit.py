@@ -20,8 +20,10 @@ from durable_flow.runtime._operations.size_limits import (
 )
 from durable_flow.runtime.history.signals import signals_in
 
-_ALL = 2**31 - 1  # records
-_FEW = 32  # records among which the last read of a workflow that keeps up usually is
+_ALL = 2**31 - 1  # a count of records that stands for all of them
+# How many of the latest records are read first. They usually include the last read of a workflow
+# that keeps up with its inbox.
+_FEW = 32
 
 
 async def check_room_for_message(client: object, workflow: str) -> None:
@@ -60,7 +62,7 @@ async def _signals_and_answers(client: object, workflow: str) -> Mapping[str, ob
     inbox = await excerpts.excerpt(workflow, [keys.LIFE], mentioning=texts_of(None))
     waits = {signal.key for signal in signals_in(inbox)}
     wanted = [keys.LIFE, *(keys.UNTIL + wait for wait in waits)]
-    number = 2  # of the waits for each signal
+    number = 2  # how many waits under each signal's key are loaded; it grows as needed
     while True:
         names = [name for key in waits for name in islice(wait_names(key), number)]
         records = await excerpts.excerpt(workflow, wanted + names, mentioning=texts_of(None))

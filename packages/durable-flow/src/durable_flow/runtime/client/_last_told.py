@@ -72,7 +72,7 @@ async def _find_last(streams: Streams, workflow: str, step: str) -> Published[ob
     [RUN-LAST-TOLD] `last_told` returns the latest entry that counts, also after `Again`, a failure
         and the end. If `parse` refuses the entry, no older entry is returned instead.
     """
-    checkpointer = streams  # which the next line narrows
+    checkpointer = streams  # a second name, so that `offers` does not narrow `streams`
     if offers(checkpointer, StreamEnd):
         last = await checkpointer.last_number(workflow)
         if not last:
@@ -85,7 +85,7 @@ async def _find_last(streams: Streams, workflow: str, step: str) -> Published[ob
 async def _last_after(
     streams: Streams, workflow: str, step: str, after: int
 ) -> Published[object] | None:
-    """Reads to the end of the stream, and returns the last entry of the steps that count."""
+    """Returns the last entry after number `after` whose step name begins with `step`."""
     found = None
     while True:
         page = await streams.published(workflow, after=after, limit=_PAGE)

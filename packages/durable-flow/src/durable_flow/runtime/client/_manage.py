@@ -141,7 +141,11 @@ async def revive[E](durable: Durable[E], workflow: str, /, *, force: bool = Fals
 
 
 async def wake_failed[E](durable: Durable[E], workflow: str) -> bool:
-    """Is `revive` for a cancellation, which gives a step with `count_lost` no new attempts."""
+    """Makes a failed workflow due, and returns whether it had failed.
+
+    `cancel` calls this in place of `revive`, which would also give a step with `count_lost` new
+    attempts.
+    """
     if await revive_failed(durable, workflow):
         return True
     if (found := await find_failed_elsewhere(durable, workflow)) is not None:

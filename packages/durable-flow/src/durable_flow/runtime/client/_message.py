@@ -43,7 +43,7 @@ from durable_flow.runtime.history.signals import is_signal
 from durable_flow.runtime.history.starts import StartOptions
 
 _TIMEOUT = timedelta(seconds=30)
-_RECHECK = 2.0  # seconds between two checks for a delete, which no store announces
+_RECHECK = 2.0  # seconds between two checks for a deletion, of which no store notifies
 
 
 async def send(
@@ -222,7 +222,7 @@ async def deliver(
         reason = "a dict with the key 'durable:signal' or 'durable:signals' is reserved for signals"
         raise NotEncodable(reason, workflow, keys.INBOX)
     if options.get("deadline") is not None:
-        # a run that begins for an unread message would have the deadline of the run before it
+        # A run that begins for an unread message would inherit the deadline of the run before it.
         raise TypeError(
             f"the message to workflow {workflow!r} was given deadline=, which cannot apply to "
             "each run that a message starts: give run.receive() a timeout"
@@ -233,7 +233,8 @@ async def deliver(
         now = await time_for(client, options)
         start = describe_start(workflow, envelope.start, options, by_message=True, now=now)
         starter = starter_of(client, "start= with a message")
-        if start.queue and not marks:  # an entity's line, which has marks, never changes queues
+        # With `start`, only an entity passes `marks`, and its workflows never change queues.
+        if start.queue and not marks:
             await _check_queue(client, workflow, start.queue)
         context = context_for(workflow)
         note = with_context(start.note, context)
@@ -265,7 +266,7 @@ async def _check_queue(client: Client, workflow: str, queue: str) -> None:
         return
     try:
         records = await load_at_least(client.checkpointer, workflow, [keys.CANCEL, keys.OUTCOME])
-    except NotParsed:  # a sender need not be able to read
+    except NotParsed:  # a sender's codec need not be able to read the records
         return
     if keys.CANCEL not in records or keys.OUTCOME in records:
         return
@@ -303,7 +304,7 @@ async def _wait_for_reply[E](
         if reply is not None:
             return reply
         end = await _end_of(durable, workflow)
-        # it may have replied just before its end
+        # The workflow may have replied just before its end, so check once more.
         if (reply := await durable.result(reply_id)) is not None:
             return reply
         if earlier is not None and (reply := await earlier()) is not None:
@@ -321,9 +322,10 @@ async def _recorded_reply[E](
     replied, refused = reply_key(entry), keys.REFUSED + entry
     try:
         records = await load_at_least(durable.checkpointer, workflow, [entry, replied, refused])
-    except NotParsed:  # without `Excerpts`, of any record
+    except NotParsed:  # a store without `Excerpts` decodes all records, and any may fail
         return None
-    # After a delete, the next workflow of this id has another caller's request under that key.
+    # After a deletion, a new workflow with this id may have another caller's request under the same
+    # key.
     if open_envelope(records.get(entry)).request != request:
         return None
     if refused in records:
@@ -344,14 +346,17 @@ async def _watch[E](
         ended.cancel()
         await asyncio.wait((replied, ended))
     if not ended.cancelled():
-        ended.result()  # which raises what went wrong there
+        ended.result()  # raises the task's error, if any
     return None if replied.cancelled() else replied.result()
 
 
 async def _outcome_within[E](
     durable: Durable[E], workflow: str, wait: timedelta
 ) -> Finished[object] | Failed | None:
-    """Is `result` without parsing, which would drop the metadata of a typed value."""
+    """Waits up to `wait` for a workflow's outcome, and returns it as stored.
+
+    Parsing it, as `result` does, would drop the metadata of a typed value.
+    """
     if (ended := await durable.result(workflow)) is not None:
         return ended
     await durable.watch(workflow, wait)

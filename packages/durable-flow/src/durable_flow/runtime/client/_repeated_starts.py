@@ -26,12 +26,15 @@ from durable_flow.runtime.history._backoffs import REPEATED, backoff_key
 from durable_flow.runtime.history._records import has_begun_again
 from durable_flow.runtime.history.starts import start_note
 
-_ALL = 2**31 - 1  # records
+_ALL = 2**31 - 1  # a count of records that stands for all of them
 
 
 async def must_move_ahead(client: Client, workflow: str, ahead: timedelta) -> bool:
-    """Returns whether a workflow may wait in a queue, where `start_many` leaves it. [STA-ONCE]"""
-    if not offers(client, Starter):  # its starts are `arrive`, which moves the workflow
+    """Returns whether a start with `ahead` must also move an existing workflow forward.
+
+    `start_many` leaves a workflow that is already queued where it is. [STA-ONCE]
+    """
+    if not offers(client, Starter):  # such a store starts with `arrive`, which moves it anyway
         return False
     if not offers(client, Catalog):
         return not await _has_priority(client, workflow, ahead)
@@ -46,21 +49,31 @@ async def must_move_ahead(client: Client, workflow: str, ahead: timedelta) -> bo
 
 
 async def _is_surely_new(client: object, workflow: str) -> bool:
-    """Costs less than a status. A method that a wrapper only forwards would bypass the wrapper."""
+    """Returns whether a check that is cheaper than `status` shows that the id is unused.
+
+    The check must be a method of the client's own class: one that a wrapper only forwards would
+    bypass the wrapper.
+    """
     if not (hasattr(type(client), "is_listed") and offers(client, ExistenceCheck)):
         return False
     return not await client.is_listed(workflow)
 
 
 async def _has_priority(client: Client, workflow: str, ahead: timedelta) -> bool:
-    """A joined client cannot see a backoff, but that a move would gain nothing. [STA-AHEAD]"""
+    """Returns whether a workflow was started at least this far ahead. [STA-AHEAD]
+
+    A joined client cannot see a backoff, but this shows it that a move would gain nothing.
+    """
     if not offers(client, JoinedReader):
         return False
     return start_note(await client.last_records(workflow, _ALL)).ahead >= ahead
 
 
 async def note_repeats(client: Client, workflows: Sequence[str]) -> None:
-    """Marks the workflows that have been failing, before a call that may be a repeat wakes them."""
+    """Records in each failing workflow that a repeated start or signal may be waking it.
+
+    The worker then does not count that early retry as an attempt.
+    """
     if not can_read(client):
         return
     with suppress(Exception):  # the call matters more than the count of attempts

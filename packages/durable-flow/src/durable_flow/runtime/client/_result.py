@@ -42,11 +42,15 @@ from durable_flow.runtime.history._records import LAST_END
 
 _ZERO = timedelta(0)
 _MINUTE = timedelta(minutes=1)
-_RECHECK = 2.0  # seconds between two checks for what a store does not announce
-_RECHECK_RUN = 0.5  # seconds; nor does it announce the end of a run that another one follows
-_FEW_READERS = 50  # of streams; each further group of this size adds `_RECHECK` to their interval
-_SLOWEST = 30  # times `_RECHECK`
-_readers: WeakSet[object] = WeakSet()  # a task of each open `told` in this process
+_RECHECK = 2.0  # seconds between two checks for changes of which a store does not notify
+# Seconds between two checks for the end of a run that another run follows, of which a store does
+# not notify either.
+_RECHECK_RUN = 0.5
+# Each time this many more streams are being read, their checks become `_RECHECK` seconds further
+# apart.
+_FEW_READERS = 50
+_SLOWEST = 30  # that interval grows to at most so many times `_RECHECK`
+_readers: WeakSet[object] = WeakSet()  # one task for each open `told` in this process
 
 
 @overload
@@ -109,15 +113,19 @@ async def result[E](
 
 
 def unparsed(value: object) -> object:
-    """Stands for no parser: `result` then keeps a value's metadata, and reads no saga."""
+    """A parser that tells `result` to keep a value's metadata, and not to read saga records."""
     return value
 
 
 async def _watch_result[E](
     durable: Durable[E], workflow: str, parse: Parser[object], wait: timedelta, call: str | None
 ) -> Finished[object] | Failed | None:
-    """Waits for the end of a workflow or, with `call`, of a run of a `waiting_key`."""
-    store = durable  # which the next line narrows
+    """Waits for the end of a workflow.
+
+    For a job with a `waiting_key`, `call` is the key of a message, and it waits for the run that
+    handles that message.
+    """
+    store = durable  # a second name, so that `offers` does not narrow `durable`
     if wait and offers(store, Watchable):
         with store.watching(workflow) as watcher:
             return await _wait_for_result(durable, watcher, workflow, parse, wait, call)
@@ -143,7 +151,7 @@ async def _wait_for_result[E](
         is_stale = False
         if call is not None and isinstance(ended, Failed):
             is_stale = call in waiting_calls(await durable.checkpointer.load(workflow))
-            # Only a failure that is read now is surely of a run that has this call.
+            # Read the result again: the failure above may belong to a run from before this call's.
             ended = None if is_stale else await watcher.result(workflow)
         if isinstance(ended, Failed) and wait and not has_waited:
             log.warning(
@@ -178,7 +186,10 @@ async def _wait_for_result[E](
 async def end_of_call[E](
     durable: Durable[E], workflow: str, call: str
 ) -> Finished[object] | Failed | None:
-    """Returns the end that a job with a `waiting_key` keeps during its next run, if it is a call's.
+    """Returns how the run for a call ended, while a job with a `waiting_key` runs again.
+
+    Such a job keeps its last run's end in its records. Returns `None` if that run was not the
+    call's.
 
     Clauses: [RUN-JOB-WAITING-KEY-RESULT]
     """
@@ -249,7 +260,7 @@ async def told[E](
             try:
                 awaited = (reading,) if has_ended else (reading, ending)
                 while not await _wait_for_any(awaited):
-                    exists = await _exists(durable, workflow)  # no store announces a delete
+                    exists = await _exists(durable, workflow)  # no store notifies of a deletion
                     if was_seen and not exists:
                         return
                     was_seen = exists
@@ -261,7 +272,7 @@ async def told[E](
                 after = entry.number
                 was_seen = True
             if has_ended and not entries:
-                ending.result()  # which raises what went wrong there
+                ending.result()  # raises the task's error, if any
                 return
     finally:
         ending.cancel()

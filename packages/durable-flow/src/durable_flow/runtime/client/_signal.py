@@ -83,7 +83,7 @@ from durable_flow.runtime.history.signals import Signal, signals_in
 from durable_flow.runtime.history.starts import start_note
 
 _MAX_PROBLEMS = 5
-_PAUSES = (0.01, 0.03, 0.1, 0.3, 1.0, 1.0)  # seconds between looks at a wait that is timing out
+_PAUSES = (0.01, 0.03, 0.1, 0.3, 1.0, 1.0)  # seconds between checks of a wait that is timing out
 
 
 async def signal(
@@ -137,12 +137,14 @@ async def signal(
     keys.check_once(once)
     listed = await status(client, workflow) if offers(client, Catalog) else None
     value = as_sent(client, value)
-    key = signal_of(key)  # the caller may have the name from a list of the open waits
+    # The caller may have taken the name from a list of open waits, where a repeated wait has a
+    # suffix.
+    key = signal_of(key)
     awaited = _open_wait(listed, key)
     _check_answer(listed, awaited or key, value)
     await _note_if_failing(client, workflow, listed)
     if once is None and awaited is not None and await _needs_answer(client, listed, awaited):
-        with suppress(NotAsked):  # it has moved on since
+        with suppress(NotAsked):  # the workflow has stopped waiting since the status was read
             recorded = await client.arrive(workflow, awaited, value, asked=True)
             recorded = first_by_value(client, value, recorded)
             if recorded.first:
@@ -236,7 +238,7 @@ async def _check_before_write(client: Client, workflow: str, key: str, wait: str
 
 
 async def _check_after_write(client: Client, workflow: str, key: str, wait: str) -> None:
-    """Refuses an answer to a `finish_on` that a cancellation has overtaken on its way."""
+    """Refuses an answer to a `finish_on` if a cancellation was stored just before it."""
     if not can_read(client) or not await is_deciding(client, workflow, wait):
         return
     if why := await why_too_late(client, workflow, wait, is_sent=True):
@@ -258,8 +260,15 @@ async def _refusal_as_late(store: Durable, workflow: str, key: str, why: str) ->
 
 
 async def _note_if_failing(client: Client, workflow: str, listed: Listed | None) -> None:
-    """Makes a repeat an arrival, although it adds no record for the worker. [RUN-WORK-ARRIVAL]"""
-    if listed is None:  # as without a catalog; a load would break RUN-SIGNAL-COST
+    """Tells a failing workflow's worker that this signal may be what wakes the workflow.
+
+    A repeated signal adds no record, so the early retry would otherwise use up an attempt.
+
+    Clauses: [RUN-WORK-ARRIVAL]
+    """
+    # Without a status, as without a catalog, go on only if the store can search for a record.
+    # Loading the history would cost too much. [RUN-SIGNAL-COST]
+    if listed is None:
         may_fail = can_read(client) and prefers(client.checkpointer, RecordSearch, to="load")
     else:
         may_fail = listed.state != "failed" and (listed.attempt or 1) > 1
@@ -270,10 +279,11 @@ async def _note_if_failing(client: Client, workflow: str, listed: Listed | None)
 async def _answer_latest(
     client: Client, workflow: str, key: str, value: object, recorded: Recorded
 ) -> tuple[str, Recorded]:
-    """Answers the latest wait under a key, and names it. `recorded` is the answer of the first.
+    """Answers the latest of several waits under one key, and returns its name and answer.
 
-    A joined client cannot list the open waits. But the store returns the record of each wait that
-    has ended, and refuses the first wait that has not begun. [RUN-AWAIT-AGAIN]
+    `recorded` is the answer of the first of them. A joined client cannot list the open waits. But
+    the store returns the record of each wait that has ended, and refuses the first wait that has
+    not begun. [RUN-AWAIT-AGAIN]
     """
     latest = key
     with suppress(NotAsked, Misconfigured):
@@ -317,10 +327,10 @@ def _deadline_of(listed: Listed | None, name: str | None) -> datetime | None:
 async def _judge_against_default(
     durable: Durable, workflow: str, name: str, value: object
 ) -> Recorded | None:
-    """Returns how an overdue wait has ended, or `None` if a worker has yet to look at the inbox.
+    """Returns how an overdue wait has ended, or `None` if no worker has decided that yet.
 
-    To write the answer too would decide at once. But the workflow may have read the signal and
-    returned `Again` by then, and would get the value twice. [RUN-SIGNAL-DEFAULT]
+    Writing the answer directly would decide it immediately. But by then the workflow may have read
+    the signal and returned `Again`, and would get the value twice. [RUN-SIGNAL-DEFAULT]
     """
     for pause in _PAUSES:
         listed = await status(durable, workflow) if offers(durable, Catalog) else None
@@ -383,12 +393,14 @@ async def _keep_signal(
             if key in records and not is_for_next_run:
                 signals = signals_in(records)
                 return await keep_late(durable, workflow, key, value, records, signals, awaited)
-            # Repeats get the same id, and so do rivals that come at the same moment: the store then
-            # keeps one of them.
+            # Repeats of a value get the same message id, and so do different values that are sent
+            # concurrently. The store then keeps only one of them.
             earlier, cancellation = _values_since_cancel(records, key)
             number = position_of(stored, earlier)
             message_id = signal_id(key, records.get(keys.LIFE), number, *cancellation)
-            has_id = is_for_next_run and number == 0  # or the restart may take it for a repeat
+            # Mark the next run's first signal as having an id, or the restart may drop it as a
+            # repeat of the cancelled run's answer.
+            has_id = is_for_next_run and number == 0
             is_repeat = number < len(earlier)
 
     if awaited is None and not is_repeat:
@@ -515,15 +527,16 @@ def _plain_answer(workflow: str, key: str, value: object) -> object:
         return without_metadata(plain(value))
     except NotEncodable as refused:
         raise NotEncodable(refused.reason, workflow, key) from None
-    except Exception as refused:  # of a model's serializer
+    except Exception as refused:  # raised by a model's serializer
         reason, cause = redacted(refused, value), safe_cause(refused, value)
-    # outside the handler: the error that was caught may quote the value
+    # Raise outside the handler, because the caught error may quote the value and must not be
+    # chained.
     raise NotEncodable(reason, workflow, key) from cause
 
 
 def _has_type(given: object, wanted: str) -> bool:
     forms = {"", type(given).__name__}
-    if type(given) is int:  # many write 1 for 1.0, and JavaScript always does
+    if type(given) is int:  # people write 1 for 1.0, and JavaScript always does
         forms |= {"float", f"{given}.0"}
     choices = wanted.split("|")
     return not forms.isdisjoint(choices) or as_choice(given) in choices

@@ -40,7 +40,7 @@ _ZERO = timedelta(0)
 _CHUNK = 500  # starts in one call to the store
 
 _in_start_many: ContextVar[tuple[object, ...]] = ContextVar("durable_in_start_many", default=())
-"""The stores whose `start_many` the current code runs in."""
+"""The stores whose `start_many` is among the callers of the current code."""
 
 _logged_later: ContextVar[frozenset[str]] = ContextVar("durable_logged_later", default=frozenset())
 
@@ -109,7 +109,7 @@ async def start(
 async def start_by_hand(
     client: Client, workflow: str, value: object, /, **options: Unpack[StartOptions]
 ) -> Recorded:
-    """Starts a workflow with an input that an operator has typed, and says so in the note."""
+    """Starts a workflow, and records that an operator has typed its input."""
     refuse_real_store(client)
     described = describe_start(workflow, value, options, now=await time_for(client, options))
     marked = replace(described, note={**with_context(described.note, {}), BY_HAND: True})
@@ -134,7 +134,7 @@ async def _call_start_many(starter: Starter, starts: Sequence[Start]) -> Sequenc
     finally:
         try:
             _in_start_many.reset(token)
-        except ValueError:  # the garbage collector closes a coroutine in another context
+        except ValueError:  # the garbage collector may close a coroutine in another context
             pass
 
 
@@ -186,7 +186,8 @@ async def start_many(
         describe_start(workflow, value, options, now=now) for workflow, value in pairs_in(inputs)
     ]
     context: Carried = context_for(starts[0].workflow) if starts else {}
-    # a `Starter` checks one chunk itself, and a joined client need not show its codec
+    # Check up front that all inputs can be encoded, so that a bad one starts nothing. A `Starter`
+    # does that itself for a single chunk, and a joined client may not expose its codec.
     is_one_call = len(starts) <= _CHUNK and hasattr(client, "start_many")
     checkpointer = cast("Checkpointer", getattr(client, "checkpointer", client))
     if not is_one_call and hasattr(checkpointer, "roundtrip"):
@@ -242,7 +243,7 @@ async def _write_starts(
     if needs_starter or (not is_reentered and prefers(client, Starter, to="arrive")):
         return await _call_start_many(starter_of(client, " and ".join(needs_starter)), starts)
     if context:
-        await _supply_notes(cast("Durable", client), starts)  # it has a checkpointer
+        await _supply_notes(cast("Durable", client), starts)  # a client that can read is a store
     await note_repeats(client, [one.workflow for one in starts])
     return [
         await client.arrive(one.workflow, keys.INPUT, one.value, ahead=one.ahead) for one in starts
@@ -250,15 +251,19 @@ async def _write_starts(
 
 
 def _must_show_codec(client: Client) -> bool:
-    """Returns whether the default codec would read an input without an error, and wrongly.
+    """Returns whether the default codec would silently misread what this store's codec writes.
 
-    Then a start records a note, whose form is known, even without options. [RUN-CODEC-NOTE]
+    If so, every start also writes `life:start`, whose known form lets a reader notice a
+    wrong codec. [RUN-CODEC-NOTE]
     """
     return Sealer.of(client).looks_like_json
 
 
 async def _supply_notes(store: Durable, starts: Sequence[Start]) -> None:
-    """Writes the notes of new workflows. An existing workflow must not get a context in mid-run."""
+    """Writes the start's record, with its context, for each workflow that is new.
+
+    An existing workflow must not get a context in the middle of its run.
+    """
     for one in starts:
         if keys.INPUT not in await store.checkpointer.load(one.workflow):
             as_stored(store.checkpointer, one.workflow, keys.INPUT, one.value)
@@ -267,21 +272,25 @@ async def _supply_notes(store: Durable, starts: Sequence[Start]) -> None:
 
 @contextmanager
 def logging_later(workflows: Iterable[str]) -> Generator[None]:
-    """Leaves it to the caller to log another input of these workflows, or to raise instead."""
+    """Suppresses the warning that these workflows already have another input.
+
+    The caller logs that itself, or raises instead.
+    """
     token = _logged_later.set(frozenset(workflows))
     try:
         yield
     finally:
-        with suppress(ValueError):  # the garbage collector closes a coroutine in another context
+        with suppress(ValueError):  # the garbage collector may close a coroutine in another context
             _logged_later.reset(token)
 
 
 async def log_other_inputs(client: Client, workflows: Sequence[str]) -> None:
-    """Logs the workflows that keep another input than the given one.
+    """Warns that these workflows were started before with another input, which they keep.
 
         await start(store, "counter/1", 0)  # at every boot; it has returned `Again(5)` since
 
-    The first input is gone then, and may well have been the same, so this is not logged.
+    After `Again` the first input is gone, and may well have been the same, so that case is not
+    logged.
     Test: `test_a_repeated_start_is_not_blamed_for_the_input_of_again`.
     """
     workflows = [one for one in workflows if one not in _logged_later.get()]
@@ -301,7 +310,7 @@ async def log_other_inputs(client: Client, workflows: Sequence[str]) -> None:
 
 async def _continued_among(client: Client, workflows: Sequence[str]) -> set[str] | None:
     """Returns the workflows that have continued as new, or `None` if the client cannot read."""
-    with suppress(Exception):  # the start has succeeded, whatever becomes of its warning
+    with suppress(Exception):  # the start has succeeded, and must not fail over a warning
         if can_read(client):
             return await begun_again(client.checkpointer, workflows)
     return None

@@ -1,4 +1,4 @@
-"""Tells a caller what to write for a word that only `runs(status=)` or `--state` takes."""
+"""Explains what to write if `workflows(state=)` gets a word that only `runs(status=)` takes."""
 
 from collections.abc import Generator
 from contextlib import contextmanager
@@ -15,7 +15,10 @@ _INSTEAD = {
 
 @contextmanager
 def advising_on(state: object) -> Generator[None]:
-    """Adds the advice to a store's refusal. A third-party store may accept such a word."""
+    """Adds advice to the `ValueError` with which a store refuses a state such as "open".
+
+    The state is not checked beforehand, because a third-party store may accept it.
+    """
     try:
         yield
     except ValueError as refusal:
