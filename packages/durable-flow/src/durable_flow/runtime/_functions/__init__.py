@@ -1,4 +1,4 @@
-"""Calls the application's workflow functions and step functions. It knows no pass.
+"""Calls the application's workflow functions and step functions, independently of any pass.
 
 [RUN-BODY] A workflow function takes only the run, and returns an awaitable. A function that takes
     the input as a parameter, or is not async and makes the run's calls, is refused with an error

@@ -1,8 +1,8 @@
-"""What the signatures of `Run` share with the engine, which an import of `Run` does not load."""
+"""Names that both `Run` and the engine use, kept here so that `Run` need not load the engine."""
 
 from collections.abc import Awaitable, Callable
 
 type AsyncStepFunction[*Ts, T] = Callable[[*Ts], Awaitable[T]]
 type StepFunction[*Ts] = Callable[[*Ts], object]  # async or plain
 
-NOTHING = object()  # `None` is a value like any other
+NOTHING = object()  # stands for a missing argument, since `None` is a valid value

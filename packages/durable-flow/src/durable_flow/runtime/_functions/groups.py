@@ -26,7 +26,7 @@ from durable_flow.runtime._marks import take_step_of_group
 
 
 def explain_give_up(error: BaseException) -> str:
-    """Returns what the log says if a `GiveUp` out of a group is behind a failure, or "".
+    """Returns a hint for the log if a `GiveUp` from an exception group caused a failure, or "".
 
         try:
             await run.step("ship", ship, retry=Retry())  # raises `GiveUp` in a `TaskGroup`

@@ -1,8 +1,8 @@
 """Finds out whether the event loop may call an executor's `submit` itself. [RUN-WORK-PACED]
 
-It may if that neither starts a thread nor waits for another call that does. This saves each plain
-step the way through a third thread. It relies on a private attribute of `ThreadPoolExecutor`, and
-is only slower without it: see `test_idle_threads.py`.
+It may if `submit` neither starts a thread nor waits for another call that does. This saves each
+non-async step a detour through a background thread. It relies on a private attribute of
+`ThreadPoolExecutor`, and is only slower without it: see `test_idle_threads.py`.
 """
 
 import os
@@ -12,7 +12,8 @@ from contextlib import suppress
 
 from durable_core.backend.threads import submit_in_background
 
-_submitting: set[object] = set()  # the calls whose `submit` has yet to return, in the background
+# The owners of the calls whose `submit` is still running in the background.
+_submitting: set[object] = set()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_submitting.clear)
 
@@ -32,7 +33,8 @@ def submit_to_new_thread[T](
     pool: ThreadPoolExecutor, call: Callable[[], T], owner: object = None
 ) -> Future[T]:
     """Submits a call in the background, where it may start a thread. `owner` is its task."""
-    # In a list, to be dropped once: the call may outlast its owner, or the owner's next call.
+    # A list, so that `end_wait` removes the owner only once: the call may outlast its owner, or
+    # overlap with the owner's next call.
     waiting = [object() if owner is None else owner]
 
     def end_wait() -> None:
@@ -47,5 +49,6 @@ def submit_to_new_thread[T](
 
     _submitting.update(waiting)
     future = submit_in_background(submit)
-    future.add_done_callback(lambda _: end_wait())  # if it is cancelled before
+    # The future may be cancelled before `submit` has run, and the wait must end then too.
+    future.add_done_callback(lambda _: end_wait())
     return future

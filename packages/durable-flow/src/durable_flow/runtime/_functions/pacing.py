@@ -19,20 +19,23 @@ from collections import deque
 from contextvars import Context, ContextVar
 from typing import NamedTuple, Self
 
-_ALWAYS = 4  # steps that may run whatever the delay
-_PORTION = 4  # steps that begin after a probe without a delay, or after a light step
-# Steps that may run after a light step and a probe without a delay. Quick steps that begin together
-# also share their writes. Should all of these compute, the delay is about `_OVERCROWDED`.
+_ALWAYS = 4  # how many steps may always run, however late the event loop is
+# A probe is a timer that measures how late the event loop is. A light step uses little CPU time.
+# This many steps begin after a probe without a delay, or after a light step.
+_PORTION = 4
+# How many steps may run after a light step and a probe without a delay. Quick steps that begin
+# together also share their writes. If all of them use the CPU, the delay is about `_OVERCROWDED`.
 _AFTER_LIGHT_STEP = 16
-_SAMPLES = 8  # one probe may be lucky
-# seconds
+_SAMPLES = 8  # how many probes are considered, since a single one may be on time by chance
+# The following durations are in seconds.
 _PROBE = 0.001
-_NOTICEABLE = 0.004  # a thread gives the GIL up after 0.005
+_NOTICEABLE = 0.004  # just below the 0.005 after which a thread gives up the GIL
 _CROWDED = 0.05
-_OVERCROWDED = 0.3  # at which not even the end of a light step lets others begin
+_OVERCROWDED = 0.3  # at this delay, even the end of a light step lets no portion begin
 _LIGHT = 0.05  # the most CPU time of a light step
 _LEAST_PATIENCE = 2.0
-_PATIENCE_PER_DELAY = 20  # the longer the delays, the longer until one more step begins
+# When crowded, one more step begins after this many times the worst delay.
+_PATIENCE_PER_DELAY = 20
 
 
 class _Clocks(NamedTuple):
@@ -45,14 +48,14 @@ class _Clocks(NamedTuple):
         return cls(time.perf_counter(), time.thread_time(), time.process_time())
 
     def delay_since(self, earlier: Self) -> float:
-        """Returns the time that has passed, or 0 unless other threads took the time."""
+        """Returns the seconds since `earlier`, if other threads were using the CPU, and else 0."""
         own_cpu = self.own_cpu - earlier.own_cpu
         other_cpu = self.all_cpu - earlier.all_cpu - own_cpu
         return self.wall - earlier.wall if other_cpu > max(2 * own_cpu, _PROBE) else 0.0
 
 
 class Pacer:
-    """Lets the plain steps of one worker begin. Each is known by any object."""
+    """Decides when the non-async steps of one worker may begin. Any object can identify a step."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -66,12 +69,14 @@ class Pacer:
 
     async def admit(self, step: object) -> bool:
         """Returns when the step may begin, and whether it had to wait. `leave` has to follow."""
-        if threading.get_ident() != self._thread:  # a step runs a pass of its own, with `resume`
+        # This is another thread's event loop, as when a step runs a pass of its own with `resume`.
+        if threading.get_ident() != self._thread:
             return False
         if len(self._running) < _ALWAYS and not self._waiting:
             self._running.add(step)
             self._last_admission = time.perf_counter()
-            self._has_light_step_ended = False  # it says nothing about a burst that begins now
+            # An earlier light step says nothing about a burst of steps that begins now.
+            self._has_light_step_ended = False
             return False
         admission = self._waiting[step] = self._loop.create_future()
         self._start_probe()
@@ -87,7 +92,7 @@ class Pacer:
         self._admit_next(_ALWAYS - len(self._running))
 
     def note_cpu_time(self, seconds: float) -> None:
-        """Notes what a step function has used, which has just ended. Its thread calls this."""
+        """Notes the CPU time of a step function that has just ended. Its thread calls this."""
         if seconds < _LIGHT:
             self._has_light_step_ended = True
 

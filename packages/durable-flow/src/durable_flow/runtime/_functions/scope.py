@@ -4,11 +4,11 @@ from contextvars import ContextVar
 from weakref import ref
 
 scope: ContextVar[object] = ContextVar("durable_scope", default=None)
-"""Where code runs: the mark of a pass in its branches, and the name of the call inside a call."""
+"""Where code runs: the pass's marker object in a workflow function, and a call's name in a call."""
 
 running: ContextVar[ref[object] | None] = ContextVar("durable_run", default=None)
-"""Is set in a workflow function and in its steps, and `None` elsewhere.
+"""The current run in a workflow function and in its steps, and `None` elsewhere.
 
-It holds a weak reference to the run, because a task that a step function leaves behind, as a
-connection pool does, keeps it forever.
+It is a weak reference, because a task that a step function leaves behind, as a connection pool
+does, keeps the variable forever.
 """

@@ -12,13 +12,15 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 from durable_flow.runtime._operations.carrying import attempting
 
-_Event = dict[str, dict[str, list[dict[str, dict[str, str] | None]]]]  # the part that is read
+# The part of a Sentry event that this module reads.
+_Event = dict[str, dict[str, list[dict[str, dict[str, str] | None]]]]
 
 
 def sentry_scope() -> Callable[[], AbstractContextManager[object]] | None:
     """Returns a factory of separate isolation scopes, once Sentry is set up."""
     sentry = sys.modules.get("sentry_sdk")
-    if sentry is None or not getattr(sentry, "is_initialized", bool)():  # from version 2
+    # The SDK has `is_initialized` from version 2.
+    if sentry is None or not getattr(sentry, "is_initialized", bool)():
         return None
     factory: Callable[[], AbstractContextManager[object]] = sentry.isolation_scope
     return factory
@@ -31,7 +33,8 @@ def scope_of_turn(workflow: str) -> AbstractContextManager[None]:
 
 @contextmanager
 def _new_scope(workflow: str) -> Generator[None]:
-    with sys.modules["sentry_sdk"].isolation_scope() as scope:  # it copies the current scope too
+    # `isolation_scope` also copies the current scope, so the changes below stay in this block.
+    with sys.modules["sentry_sdk"].isolation_scope() as scope:
         name = workflow.partition("/")[0]
         scope.clear_breadcrumbs()
         scope.set_new_propagation_context()
@@ -40,7 +43,7 @@ def _new_scope(workflow: str) -> Generator[None]:
         scope.set_tag("durable_workflow", workflow)
         scope.add_error_processor(_drop_report_of_task)
         # A span or a trace that surrounds the worker would take precedence. No public call removes
-        # the latter, and a new trace here would hide that of a later `continue_trace`.
+        # such a trace, and a new trace here would hide that of a later `continue_trace`.
         current = scope.get_current_scope()
         current.span = current._propagation_context = current._transaction = None
         yield
@@ -53,7 +56,8 @@ def _drop_report_of_task(event: _Event, _exception: object) -> _Event | None:
     may hide. Unlike an event processor, this runs before Sentry notes the exception as reported.
     """
     attempt = attempting.get()
-    if attempt is not None and attempt.has_ended:  # the task is left over, as that of a pool is
+    # The task has outlived its step, as a connection pool's does, so nobody else handles its error.
+    if attempt is not None and attempt.has_ended:
         return event
     exceptions = event.get("exception", {}).get("values", [])
     mechanisms = [exception.get("mechanism") or {} for exception in exceptions]

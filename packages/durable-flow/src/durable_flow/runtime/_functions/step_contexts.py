@@ -27,12 +27,12 @@ type Factory = Callable[[], AbstractContextManager[object]]
 
 step_factories: ContextVar[tuple[Factory, ...]] = ContextVar("durable_step_contexts", default=())
 innermost_factories: list[Callable[[tuple[Factory, ...]], AbstractContextManager[object]]] = []
-"""What `durable-flow` enters inside the step contexts of an attempt. Each receives those."""
+"""Context managers that flow enters inside an attempt's step contexts, given their factories."""
 start_checks: list[Callable[[Collection[object]], None]] = []
-"""With these `durable-flow` refuses a worker whose workflow functions lack a step context."""
+"""Checks that run when a worker starts, and refuse workflow functions that lack a step context."""
 # the key of the step whose context managers are open, so that its `in_thread` calls share them
 _entered_for: ContextVar[object] = ContextVar("durable_step_contexts_entered", default=None)
-_INTERNAL = "__durable_internal__"  # an attribute of a step function
+_INTERNAL = "__durable_internal__"  # the attribute that `internal_step` sets on a function
 
 
 @contextmanager
@@ -77,7 +77,7 @@ def check_factory(given: object) -> Factory:
             f"the step context {shortened(given)} returns nothing that `with` can enter: write a "
             "plain def under @contextmanager, also for async steps"
         )
-    return cast("Factory", given)  # as far as a signature shows
+    return cast("Factory", given)  # checked above, as far as a signature allows
 
 
 def _is_factory(given: object) -> bool:
@@ -88,7 +88,7 @@ def _is_factory(given: object) -> bool:
     except TypeError:
         return False
     except ValueError:
-        pass  # it is built in, and has no signature
+        pass  # a built-in may have no signature
     return True
 
 
@@ -108,7 +108,9 @@ def is_internal_step(function: object) -> bool:
 
 
 def due_contexts() -> tuple[Factory, ...]:
-    """Returns the factories for the current step: none outside a step, or once entered.
+    """Returns the step contexts that the current step has yet to enter; none outside a step.
+
+    It adds a new context of Flask, and a new scope of Sentry, if those are in use:
 
         await run.each("save", save, rows)  # under a worker that began in `app.app_context()`
 
@@ -144,7 +146,8 @@ def call_in_contexts[T](function: Callable[[], T]) -> T:
         with entered(factories):
             return function()
     except BaseException as error:
-        bound_at(error)  # the step's task cannot see the variables of this thread
+        # Save this thread's context variables for the log, since the step's task cannot see them.
+        bound_at(error)
         raise
 
 
@@ -168,7 +171,8 @@ def entered(factories: tuple[Factory, ...]) -> Generator[None]:
     """
     with ExitStack() as stack:
         for factory in factories:
-            # a stack of its own, so that the next manager also sees a frozen exception
+            # Each manager gets its own `Transparent` stack, so that the next manager also sees an
+            # exception whose class is frozen.
             own = stack.enter_context(Transparent(ExitStack()))
             own.enter_context(factory())
             stack.push(_before_exit)
@@ -178,7 +182,7 @@ def entered(factories: tuple[Factory, ...]) -> Generator[None]:
             yield
         except BaseException as error:
             stack.__exit__(type(error), error, error.__traceback__)
-            raise  # also if one suppressed it: the step has no result
+            raise  # even if a manager has suppressed the error, since the step has no result
 
 
 def _before_exit(_type: object, error: BaseException | None, _traceback: object) -> None:
@@ -187,10 +191,10 @@ def _before_exit(_type: object, error: BaseException | None, _traceback: object)
 
 
 def bound_at(error: BaseException) -> Context:
-    """Returns the context variables that the attempt had when this was first asked for an error.
+    """Saves the attempt's context variables at the first call for an error, and returns them.
 
-    The worker logs a failure with these variables, after the step's context managers have reset the
-    variables.
+    The worker logs a failure with these variables, after the step's context managers have reset
+    them.
     """
     attempt = attempting.get()
     if attempt is None:
@@ -201,7 +205,7 @@ def bound_at(error: BaseException) -> Context:
 
 
 def bound_for(member: BaseException, group: BaseException) -> None:
-    """Lets `bound_at` return the variables of a group for one of its members."""
+    """Makes `bound_at` return an exception group's context variables for one of its members."""
     if (attempt := attempting.get()) is not None:
         attempt.raised = member, bound_at(group)
 

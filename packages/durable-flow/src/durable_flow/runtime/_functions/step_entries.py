@@ -17,12 +17,13 @@ from durable_core.contract import GuestPublisher, Pass
 from durable_flow.runtime._functions.streams import Stream
 
 _PAUSE = 0.01  # seconds
-# A batch that takes longer may be waiting for a lock that the step itself holds.
+# How long `gather` waits for a batch that is being sent. One that takes longer may be waiting for a
+# lock that the step itself holds.
 _MOST_PAUSES = 100
 
 
 class StepEntries:
-    """The entries that one attempt of such a step publishes.
+    """The stream entries that one attempt of a transactional step publishes.
 
     Args:
         stream: The stream of the pass.
@@ -37,7 +38,7 @@ class StepEntries:
         self._taken: list[object] = []
 
     def withhold(self) -> None:
-        """Leaves the entries from now on to the step's transaction."""
+        """Stops the background publishing of this step's entries, in favor of its transaction."""
         self._stream.withhold(self._name)
 
     async def publish_in(self, guest: GuestPublisher, connection: object, holder: Pass) -> None:
@@ -61,5 +62,5 @@ class StepEntries:
                 await sleep(_PAUSE)
 
     def end(self, *, has_committed: bool) -> None:
-        """Leaves to the stream whatever the transaction has not published."""
+        """Resumes background publishing, with the taken entries if there was no commit."""
         self._stream.release(self._name, [] if has_committed else self._taken)

@@ -26,7 +26,7 @@ _LINGER = 0.1  # seconds that a thread waits for the next call
 # Seconds after which a thread returns to the executor in any case. Only there does it learn that
 # the process is exiting.
 _LONGEST_STAY = 1.0
-# as by `run_in_executor`
+# `run_in_executor` converts these exceptions in the same way.
 _CONVERTED: dict[type[BaseException], type[BaseException]] = {
     concurrent.futures.CancelledError: asyncio.CancelledError,
     concurrent.futures.InvalidStateError: asyncio.InvalidStateError,
@@ -70,8 +70,8 @@ class StepThreads(ThreadPoolExecutor):
         self._loop = asyncio.get_running_loop()
         self._counting = threading.Lock()
         self._serving = 0  # calls of `_serve` that are submitted, and have not ended
-        self._lingering = 0  # those of them that will look into `_calls` before they end
-        # No `Queue`, which Ctrl-C can leave locked.
+        self._lingering = 0  # how many of those wait for another call from `_calls`
+        # A deque and a lock, because Ctrl-C can leave a `queue.Queue` locked.
         self._calls: deque[_ThreadCall] = deque()
         self._wakeup = threading.Lock()  # released by `_wake_a_thread`
         self._ended: deque[_ThreadCall] = deque()
@@ -88,10 +88,12 @@ class StepThreads(ThreadPoolExecutor):
                 self._serving += 1
         if not has_lingering_thread:
             self._submit_first(call)
-        return cast("asyncio.Future[R]", call.future)  # it gets what the function returns
+        return cast("asyncio.Future[R]", call.future)  # `settle` sets the function's result
 
     def _submit_first(self, call: _ThreadCall) -> None:
-        first = [call]  # the executor keeps the arguments of `_serve`, and must not keep the call
+        # A list that `_serve` empties, because the executor keeps the arguments and must not keep
+        # the call.
+        first = [call]
         serve = partial(self._serve, first)
         if has_idle_thread(self):
             self.submit(serve)
@@ -107,12 +109,13 @@ class StepThreads(ThreadPoolExecutor):
 
     def _serve(self, first: list[_ThreadCall]) -> None:
         until = time.monotonic() + _LONGEST_STAY
-        if (call := _take(first)) is None:  # it has failed, and the executor had queued it already
+        # `_fail_if_refused` has failed the call, although the executor had already queued it.
+        if (call := _take(first)) is None:
             with self._counting:
                 self._serving -= 1
         while call is not None:
             call.run()
-            # Before the step ends, so that the next step gets this thread.
+            # Count this thread as free before the step ends, so that the next step can get it.
             with self._counting:
                 is_needed_by_executor = self._serving > self._limit
                 stays = not is_needed_by_executor and time.monotonic() < until
@@ -143,7 +146,8 @@ class StepThreads(ThreadPoolExecutor):
 
     def _end(self, call: _ThreadCall) -> None:
         with suppress(RuntimeError):  # the event loop is closed
-            if call.loop is not self._loop:  # a step runs a pass of its own, with `resume`
+            # The call comes from another event loop, as when a step runs a pass with `resume`.
+            if call.loop is not self._loop:
                 call.loop.call_soon_threadsafe(call.settle)
                 return
             self._ended.append(call)
@@ -152,13 +156,13 @@ class StepThreads(ThreadPoolExecutor):
                 self._loop.call_soon_threadsafe(self._settle_all, context=Context())
 
     def _settle_all(self) -> None:
-        self._is_loop_woken = False  # first, so that no call ends unnoticed
+        self._is_loop_woken = False  # cleared first, so that a call that ends now wakes the loop
         while self._ended:
             self._ended.popleft().settle()
 
 
 def _take(first: list[_ThreadCall]) -> _ThreadCall | None:
-    """Returns the call to only one of the threads that ask."""
+    """Removes the call from its list. If several threads ask, all but one get `None`."""
     try:
         return first.pop()
     except IndexError:

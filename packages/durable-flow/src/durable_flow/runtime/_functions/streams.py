@@ -50,17 +50,20 @@ class Stream:
         self.keep: int = _KEPT
         self._loop = asyncio.get_running_loop()
         self.entries: deque[tuple[str, object]] = deque()
-        self.before_add: Callable[[], None] | None = None  # while `Telling` withholds entries
-        # names with the attempt's number, for retries within this pass and its token
+        # A callback that `Telling` sets while it holds entries back. It runs before an entry is
+        # added.
+        self.before_add: Callable[[], None] | None = None
+        # For a step that is retried within this pass, the name with the attempt's number, by the
+        # step's key.
         self.names: dict[str, str] = {}
-        self.labels: dict[str, str] = {}  # those of `FlowPolicy`, by key
+        self.labels: dict[str, str] = {}  # each step's `FlowPolicy` label for the log, by key
         self.publishing: asyncio.Lock = asyncio.Lock()
-        self._moving = threading.Lock()  # for `entries` and the next two
-        self._withheld: set[str] = set()  # names
+        self._moving = threading.Lock()  # guards `entries`, `_withheld` and `_sending`
+        self._withheld: set[str] = set()  # the names whose entries `flush` must not send
         self._sending: set[str] = set()  # the names in the batch of `flush`
         self._is_due = False
-        # Only while they run: a task keeps the context of its step, and what a finished one kept
-        # alive would seem to be shared with other workflows.
+        # The publishing tasks, kept only while they run. A task holds its step's context, and
+        # whatever a finished task kept alive would seem to be shared with other workflows.
         self._tasks: set[asyncio.Task[None]] = set()
 
     def continue_as(self, holder: Pass) -> None:
@@ -72,7 +75,7 @@ class Stream:
         """Returns a value as published. The step function may later change the original."""
         streams_of(self._checkpointer)
         stored = plain_form_in(self._checkpointer, self._holder.workflow, step, value)
-        return without_metadata(stored)  # readers have no parser
+        return without_metadata(stored)  # readers of a stream have no parser that needs metadata
 
     def add(self, step: str, value: object) -> None:
         """Adds a value, which is published soon."""
@@ -103,12 +106,12 @@ class Stream:
 
     async def publish(self) -> None:
         """Publishes the gathered entries. Entries that the store does not take stay for later."""
-        # the next write of the pass finds out about a lost claim, and reports it
+        # A lost claim is ignored here, because the pass's next write detects and reports it.
         with suppress(Exception, Fenced):
             await self.flush()
 
     async def flush(self) -> None:
-        """Is `publish`, and raises the store's error, unless that would only come again.
+        """Like `publish`, but raises the store's error, unless the store refuses the values.
 
         Entries that the store has not taken return to the front of the buffer, so an outage neither
         loses nor reorders entries. Test: `test_the_store_may_be_away_for_a_while`.
@@ -132,7 +135,7 @@ class Stream:
         self.entries = deque(entry for entry in self.entries if not is_wanted(entry[0]))
         return removed
 
-    # For a step that publishes in its own transaction. Its thread may call these.
+    # The methods below serve a step that publishes in its own transaction, perhaps from its thread.
 
     def withhold(self, name: str) -> None:
         """Keeps `flush` from sending the entries under a name, until `release`."""

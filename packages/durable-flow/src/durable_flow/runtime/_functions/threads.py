@@ -29,17 +29,17 @@ from durable_flow.runtime._functions.wrapped import call_in_loop
 from durable_flow.runtime._introspection.decorators import starts_event_loop
 from durable_flow.runtime._introspection.uncancellable import until_done
 
-USES_THREAD = "_durable_uses_thread"  # an attribute of the engine's own step functions
+USES_THREAD = "_durable_uses_thread"  # marks the engine's step functions that need a thread
 
 executor: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
     "durable_executor", default=None
 )
-# One for each thread of the executor. A blocking step takes one before it begins, so that it then
-# need not queue.
+# A semaphore with one slot for each thread of the executor. A blocking step takes a slot before it
+# begins, so that it need not queue in the executor afterwards.
 slots: contextvars.ContextVar[asyncio.Semaphore | None] = contextvars.ContextVar(
     "durable_slots", default=None
 )
-# Once it is set, a step that is cancelled does not wait for its thread. [RUN-WORK-ABANDON]
+# Once this event is set, a cancelled step does not wait for its thread. [RUN-WORK-ABANDON]
 abandoning: contextvars.ContextVar[threading.Event | None] = contextvars.ContextVar(
     "durable_abandoning", default=None
 )
@@ -96,7 +96,7 @@ def as_async[**P](function: Callable[P, object]) -> Callable[P, Awaitable[object
     has_plain_decorator = hasattr(inner, "__wrapped__") and not inspect.iscoroutinefunction(inner)
     if has_plain_decorator and not is_blocking(inner):
         function = functools.partial(call_in_loop, function)
-    return cast("Callable[P, Awaitable[object]]", function)  # as `is_async` found
+    return cast("Callable[P, Awaitable[object]]", function)  # `is_async` has checked this
 
 
 def is_blocking(function: object) -> bool:
@@ -138,7 +138,7 @@ def in_thread[**P, R](function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
 
 
 def _threaded[**P, R](function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
-    """Is `in_thread` for a function that is known to block, without its name and annotations.
+    """Like `in_thread`, but it neither checks the function nor copies its name and annotations.
 
         await run.step("charge", charge)  # a plain function; the pass is cancelled while it runs
 
@@ -152,7 +152,7 @@ def _threaded[**P, R](function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
 
     async def threaded(*args: P.args, **kwargs: P.kwargs) -> R:
         context = contextvars.copy_context()
-        # taken by what comes first: the start of the function, or a cancellation
+        # Whichever comes first takes this lock: the start of the function, or a cancellation.
         decided = threading.Lock()
         timed_out: list[TimeoutError] = []
 
@@ -163,8 +163,8 @@ def _threaded[**P, R](function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
             try:
                 return context.run(call_in_contexts, functools.partial(function, *args, **kwargs))
             except StopIteration as stop:
-                # As from `next(iter([]))`. No future can hold it, so the step would never end.
-                # Test: `test_thread_raises_what_the_function_raises`.
+                # A future cannot hold a `StopIteration`, as from `next(iter([]))`, so the step
+                # would never end. Test: `test_thread_raises_what_the_function_raises`.
                 raise RuntimeError(f"{function!r} raised StopIteration") from stop
             except TimeoutError as error:
                 timed_out.append(error)
@@ -179,19 +179,21 @@ def _threaded[**P, R](function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
         except asyncio.CancelledError as cancelled:
             if future.cancelled():
                 raise
-            if future.exception() is not None:  # which gets `cancelled` as its context
+            # The function's error is raised below, with `cancelled` as its `__context__`.
+            if future.exception() is not None:
                 cancelled.__traceback__ = None  # avoids a reference cycle through `until_done`
             _raise_if_returned(itself(), _result_of(future, timed_out))
             raise
         else:
-            value = _result_of(future, timed_out)  # it may be an awaitable, whatever its type says
+            value = _result_of(future, timed_out)  # may be an awaitable, despite the annotation
         finally:
             del future  # avoids a reference cycle: the traceback of its error has this frame
         if inspect.isawaitable(value):
             value = await await_in_contexts(functools.partial(_resolve, value))
         return cast("R", value)
 
-    itself = weakref.ref(threaded)  # avoids a reference cycle; whoever calls it holds it
+    # A weak reference avoids a cycle. It stays valid, because whoever calls `threaded` holds that.
+    itself = weakref.ref(threaded)
     return threaded
 
 
@@ -205,7 +207,10 @@ def _withdraw[R](
 
 
 def _raise_if_returned(function: object, late: object) -> None:
-    """Carries a cancelled function's value to the record. An awaitable's work has not begun."""
+    """Raises `ReturnedLate` with the value of a cancelled function, so that the value is recorded.
+
+    An awaitable is dropped instead, because its work has not begun.
+    """
     if not inspect.isawaitable(late):
         raise ReturnedLate(function, late) from None
     if isinstance(late, Coroutine):
@@ -213,8 +218,9 @@ def _raise_if_returned(function: object, late: object) -> None:
 
 
 def _result_of[R](future: asyncio.Future[R], timed_out: list[TimeoutError]) -> object:
-    """Raises a thread's own `TimeoutError`, of which asyncio has made a copy without a traceback.
+    """Returns the result of a thread's future, or raises its exception.
 
+    For a `TimeoutError` it raises the original, because asyncio makes a copy without a traceback.
     Test: `test_the_timeout_error_of_a_thread_has_its_traceback`.
     """
     try:
@@ -243,5 +249,5 @@ async def _resolve(value: object) -> object:
     return value
 
 
-# all that `in_thread` returns share it, and decorators around them do not
+# Every function that `in_thread` returns has this code object, and a decorator around one does not.
 _THREADED_CODE = _threaded(print).__code__

@@ -21,10 +21,10 @@ from durable_flow.runtime.history._versions import Beginning
 
 
 class VersionMissing(Misconfigured):
-    """None of the versions at hand may run a workflow.
+    """None of the available versions of a function may run a workflow.
 
     Attributes:
-        wanted: The words that follow the function's name.
+        wanted: What is missing, as words that follow the function's name, such as "of version 2".
         refusals: Why each version cannot read the input, as sentences to append. May be empty.
     """
 
@@ -44,15 +44,15 @@ def version_of(function: object) -> int:
 
 
 def versions_of[F](function: F) -> Mapping[int, F]:
-    """Returns the versions that a function stands for, which `combine` may have made several."""
+    """Returns the versions of a function by number. There are several only after `combine`."""
     older: Mapping[int, F] = getattr(function, "_older_versions", {})
     return {**older, version_of(function): function}
 
 
 def combine[F](first: F, second: F) -> F | None:
-    """Returns a function that stands for two namesakes, or `None` unless they are versions.
+    """Merges two versions of one workflow function, or returns `None` if they are not that.
 
-    It is a copy of the newest version, so whoever does not run workflows sees only that one.
+    The result is a copy of the newest version, so code that does not run workflows sees only that.
     """
     if not all(getattr(type(one), "_has_versions", False) for one in (first, second)):
         return None
@@ -77,7 +77,7 @@ def group_by_name[F](functions: Iterable[F]) -> dict[str, F] | None:
 
 
 def as_first_version[F](function: F) -> F:
-    """Returns a function that records no version, for a tool that needs no routing."""
+    """Returns a function as version 1, which records no version, for tools that choose none."""
     if version_of(function) == 1:
         return function
     first = copy(function)
@@ -103,7 +103,9 @@ def choose_version[F](function: F, workflow: str, records: History, beginning: B
             refusals[version] = f". Version {version}: {refused.reason}"
         else:
             return versions[version]
-    if keys.CANCEL in records:  # it has nothing to undo, and must not wait for other code
+    # A run that is cancelled before it has begun has nothing to undo, and must not wait for a
+    # deploy.
+    if keys.CANCEL in records:
         return function
     raise VersionMissing(workflow, "that can read its input", function, "".join(refusals.values()))
 

@@ -1,11 +1,11 @@
 """Everything that the full engine reads from the inside of CPython and asyncio.
 
 asyncio does not report what a task waits for, or who else may wake the task. A sandbox would know,
-but workflows run on the application's own event loop. So the engine looks, and only here. Each
-function says why the function is needed, and the result on a Python that lacks the detail. Not all
-fallbacks are safe. So on a Python that is newer than the tested one, the engine's import warns, and
-fails if asyncio lacks a detail that suspension or the order of a replay depends on. No block is
-found in compiled code, so a compiled workflow function is refused.
+but workflows run on the application's own event loop. So the engine inspects private details, and
+only in this package. Each function says why it is needed, and what it returns on a Python that
+lacks the detail. Not all fallbacks are safe. So on a Python that is newer than the tested one, the
+engine's import warns, and fails if asyncio lacks a detail that suspension or the order of a replay
+depends on. No block is found in compiled code, so a compiled workflow function is refused.
 
 Import each function from its module, so that a client loads only what it uses.
 

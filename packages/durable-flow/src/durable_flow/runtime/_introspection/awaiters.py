@@ -41,7 +41,7 @@ def possible_awaiters(task: Task) -> set[Task] | None:
 
 
 def _woken_by(callback: object) -> object:
-    """Returns the task or the future that a callback wakes, if that is plain to see."""
+    """Returns the task or the future that a callback wakes, if its `__self__` shows that."""
     owner: object = getattr(callback, "__self__", None)
     if isinstance(owner, asyncio.TaskGroup):
         return getattr(owner, "_parent_task", None)

@@ -36,26 +36,31 @@ class BlockKind(Enum):
     """A block that runs because of an exception."""
 
     EXCEPT = auto()
-    CLEANUP = auto()  # `finally`, or the end of `with`
+    CLEANUP = auto()  # a `finally` block, or the exit of a `with`
 
 
 def blocks_around_caller(task: Task | None) -> list[BlockKind]:
-    """Returns the blocks that the running task, or else the thread, is in: the innermost first."""
+    """Returns the exception-handling blocks that the caller runs in, the innermost first.
+
+    `task` is the running task, or `None` in a thread.
+    """
     return list(_blocks_in(_stack_of(task)))
 
 
 def blocks_around(task: Task) -> list[BlockKind]:
-    """Returns the blocks in which a task waits, the innermost first."""
+    """Returns the exception-handling blocks in which a task waits, the innermost first."""
     outermost = next(coroutines_of(task), None)
-    if isinstance(outermost, CoroutineType) and outermost.cr_running:  # it starts an eager task
+    # A task that runs while another one asks is in the middle of starting that one eagerly.
+    if isinstance(outermost, CoroutineType) and outermost.cr_running:
         return blocks_around_caller(task)
     return list(_blocks_in(reversed(list(frames_of(task)))))
 
 
 def errors_passing_through(task: Task) -> Iterator[BaseException]:
-    """Returns the exceptions for which a task is in a cleanup; nothing if not visible.
+    """Returns the exceptions that are propagating through a task's `finally` or `with` blocks.
 
-    An exception that a variable of such a function holds is included.
+    It also returns any exception that a variable of such a function holds, and nothing if the
+    task's frames are hidden.
     """
     for running in coroutines_of(task):
         frame = frame_of(running)
@@ -65,7 +70,7 @@ def errors_passing_through(task: Task) -> Iterator[BaseException]:
 
 
 def is_caller_in_try(task: Task, error: BaseException) -> bool:
-    """Returns whether an error would enter a block while leaving the running task."""
+    """Returns whether an error raised here would enter an `except`, `finally` or `with` exit."""
     frames = filter(is_of_application, _stack_of(task))
     return any(may_run_code(frame, error) for frame in frames)
 
@@ -86,13 +91,17 @@ def _blocks_in(frames: Iterable[FrameType]) -> Iterator[BlockKind]:
 
 
 def blocks_at(code: CodeType, offset: int) -> Iterable[BlockKind]:
-    """Returns the blocks around an instruction, the innermost first."""
+    """Returns the exception-handling blocks that contain an instruction, the innermost first."""
     return exits_at(code, offset).values()
 
 
 @lru_cache(maxsize=1_000)
 def exits_at(code: CodeType, offset: int) -> Mapping[int, BlockKind]:
-    """Returns those blocks by the offsets of their exits. It follows an exception from there."""
+    """Returns the exception-handling blocks that contain an instruction, by their exits' offsets.
+
+    It follows the path that an exception from the instruction would take through the exception
+    table.
+    """
     table = ExceptionTable(code)
     instructions = list(dis.get_instructions(code))
     exits: dict[int | None, BlockKind] = {}
@@ -109,9 +118,10 @@ def exits_at(code: CodeType, offset: int) -> Mapping[int, BlockKind]:
             exits[table.handler_at(instruction.offset)] = BlockKind.EXCEPT
 
     blocks: dict[int, BlockKind] = {}
-    for _ in range(len(table)):  # no handler is entered twice
+    for _ in range(len(table)):  # an exception enters each handler at most once
         handler = table.handler_at(offset)
-        if handler in beginnings:  # of a `try` around the instruction, whose block does not run
+        # The instruction is only in the `try` part of this handler, so skip the handler's block.
+        if handler in beginnings:
             offset = table.handler_at(handler) or offset
         elif handler is None:
             break

@@ -15,7 +15,7 @@ current_frame = currentframe
 
 
 def frame_above(calls: int) -> FrameType | None:
-    """Returns the frame that is so many calls above the caller's, or `None` if there is none.
+    """Returns the frame that is `calls` levels above the caller's, or `None` if there is none.
 
     A Python may lack frames. And an event loop in C may call a function with no Python code above.
     """
@@ -26,22 +26,22 @@ def frame_above(calls: int) -> FrameType | None:
 
 
 def is_called_by_shield() -> bool:
-    """Returns whether `asyncio.shield` has called the function that asks; `True` if unknown."""
+    """Returns whether `asyncio.shield` has called this function's caller; `True` if unknown."""
     caller = frame_above(2)
     return caller is None or (caller.f_code.co_name == "shield" and is_of_asyncio(caller))
 
 
 def owner_of_caller() -> Owner:
-    """Returns whose code has called the function that asks; the application's if unknown."""
+    """Returns whose code has called this function's caller; the application's if unknown."""
     caller = frame_above(2)
     return Owner.APPLICATION if caller is None else owner_of(caller)
 
 
 def is_called_for_awaiter() -> bool:
-    """Returns whether the caller of the function that asks acts for an awaiter of a future.
+    """Returns whether this function's caller was called on behalf of a task that awaits a future.
 
-    `gather`, `wait` and task groups do, and so does the wakeup of a task, which the lane runs.
-    Without the detail every caller counts.
+    That holds for calls from asyncio, as by `gather`, `wait` and task groups, and for the wakeup of
+    a task, which the engine runs. On a Python without frames the result is `True`.
     """
     caller = frame_above(2)
     return caller is None or is_of_asyncio(caller) or is_of_engine(caller)
@@ -49,12 +49,13 @@ def is_called_for_awaiter() -> bool:
 
 @dataclass(slots=True)
 class Setters:
-    """The names of the functions that set a timer.
+    """The names of the functions on the stack when a timer is set, from which it gets its name.
 
     Attributes:
-        inner: The innermost of asyncio.
-        outer: The innermost of the application.
-        former_outer: As `outer`, but it may be a wrapper of the task. Stored orders name it.
+        inner: The innermost function of asyncio, such as `sleep`.
+        outer: The innermost function of the application.
+        former_outer: As `outer`, but it may be a tool's wrapper of the task. Stored histories have
+            timers that are named after it.
     """
 
     inner: str
@@ -70,8 +71,9 @@ def setters_of_timer() -> Setters:
     A worker with a monitoring tool has to replay the history of a worker without the tool.
     Test: `test_timers_have_the_same_names`.
 
-    The event loop is told only the callback. A name that is not found is empty. Timers are then
-    told apart by number alone, and a replay waits for the timers that old histories do not name.
+    The event loop receives only the callback, so this reads the stack. A name that is not found is
+    empty. Timers are then told apart by number alone, and a replay waits for the timers that old
+    histories do not name.
     """
     frame = frame_above(1)
     while frame is not None and is_of_engine(frame):
@@ -83,7 +85,7 @@ def setters_of_timer() -> Setters:
         is_plumbing = is_of_asyncio(frame) or frame.f_globals.get("__name__") == "contextlib"
         if not is_plumbing:
             former_outer = former_outer or code.co_name
-            # a plain function below a coroutine is a task factory that starts it eagerly
+            # A plain function that has called a coroutine is a task factory that starts it eagerly.
             is_factory = is_awaited and not code.co_flags & _CAN_AWAIT
             if owner is not Owner.TOOL and not is_factory:
                 return Setters(inner, code.co_name, former_outer)

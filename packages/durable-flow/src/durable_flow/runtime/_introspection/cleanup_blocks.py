@@ -41,26 +41,27 @@ from durable_flow.runtime._marks import fallbacks_of
 _EXIT_METHODS = ("__exit__", "__aexit__")
 _RESUMERS = ("_GeneratorContextManager.__exit__", "_AsyncGeneratorContextManager.__aexit__")
 _STACKS = ("ExitStack.__exit__", "AsyncExitStack.__aexit__")
-# These run a task. What lies beyond them has only started the event loop.
+# These functions run a task. The frames that called them only belong to the event loop.
 _RUNNERS = ("Lane._run_round", "Handle._run")
-# Their blocks count, but their lines tell the reader of a log nothing.
+# The blocks in these modules count as cleanups, but their lines would not help in a log.
 _PLUMBING = ("contextlib", "durable_flow.workflows", "threading")
 _UNLOGGED = (*_PLUMBING, "durable_flow.graph")  # the modules whose lines no log names
-# What an `await` consists of, after its `GET_AWAITABLE`.
+# The instructions of an `await` that follow its `GET_AWAITABLE`.
 _AWAITING = frozenset(
     {"SEND", "YIELD_VALUE", "RESUME", "PUSH_NULL", "LOAD_CONST", "LOAD_COMMON_CONSTANT"}
 )
 
-type Site = tuple[CodeType, int]  # with an offset; a frame would keep its variables alive
+# A position in code: the function and a bytecode offset. A frame would keep its variables alive.
+type Site = tuple[CodeType, int]
 type _Blocks = Mapping[tuple[CodeType, int], BlockKind]
 
 
 @dataclass(frozen=True, slots=True)
 class Cleanup:
-    """Where in a cleanup a call is made.
+    """The position of a call inside an `except`, a `finally` or an `__exit__`.
 
     Attributes:
-        lines: From the outermost block to the call.
+        lines: The source lines from the outermost block to the call, as text for the log.
         blocks: All blocks around the call. Each is a function, and a number within the function.
         handlers: The blocks that are `except` blocks.
         is_in_except: Whether the innermost block is an `except` block.
@@ -77,8 +78,8 @@ class Cleanup:
 def running_frames(task: Task | None) -> list[FrameType]:
     """Returns the application's frames in the running task, the innermost first."""
     frames = frames_from(inspect.currentframe())
-    # An exception that is thrown into a task passes an async generator without a link to the frames
-    # that await it. Those then show as if the task waited.
+    # While an exception is thrown into a task, `f_back` of an async generator does not lead to the
+    # frames that await it. Those frames are then found as if the task were waiting.
     unlinked = [] if task is None else waiting_frames(task)
     is_linked = all(frame in frames for frame in unlinked)
     return frames if is_linked else [one for one in frames if one not in unlinked] + unlinked
@@ -105,7 +106,7 @@ def _of_application(frames: Iterable[FrameType]) -> list[FrameType]:
 
 
 def cleanup_in(frames: Sequence[FrameType]) -> Cleanup | None:
-    """Returns the cleanup in which the first of some frames runs, if any."""
+    """Returns the `except`, `finally` or `__exit__` that a stack (innermost first) is in."""
     found = _blocks_in([(frame, frame.f_lasti) for frame in frames])
     if not any(found):
         return None
@@ -120,7 +121,7 @@ def cleanup_in(frames: Sequence[FrameType]) -> Cleanup | None:
 
 
 def line_after_yield(frames: Sequence[FrameType]) -> str | None:
-    """Returns the line of an application's generator that the end of a `with` has resumed."""
+    """Returns the current line, if the stack is in a `@contextmanager` after its `yield`."""
     for generator, caller in pairwise(frames):
         if caller.f_code.co_qualname in _RESUMERS and not is_of_framework(generator):
             return format_line(generator.f_code, generator.f_lineno)
@@ -148,7 +149,7 @@ def tasks_in_cleanups(tasks: Iterable[Task], *, only_unwinding: bool) -> set[Tas
 
 
 def is_only_framework(frames: Sequence[FrameType]) -> bool:
-    """Returns whether some frames run a framework, and nothing of the application."""
+    """Returns whether the frames run only a registered framework, and none of the user's code."""
     written = [frame for frame in frames if not _is_plumbing(frame)]
     return bool(written) and all(map(is_of_framework, written))
 
@@ -159,7 +160,7 @@ def first_line_of(frames: Sequence[FrameType]) -> str:
 
 
 def first_line_outside(package: str, frames: Sequence[FrameType]) -> str:
-    """Returns the same as `first_line_of`, but passes over the modules of a package."""
+    """Like `first_line_of`, but skips the modules of a package."""
     inside = f"{package}."
     others = [one for one in frames if not one.f_globals.get("__name__", "").startswith(inside)]
     return next(_lines_of(others), "")
@@ -184,13 +185,13 @@ def site_that_called_engine() -> Site | None:
 
 
 def site_of_caller() -> Site:
-    """Returns where the function that asks was called."""
+    """Returns the position from which this function's caller was called."""
     frame = sys._getframe(2)  # pyright: ignore[reportPrivateUsage]
     return frame.f_code, frame.f_lasti
 
 
 def line_at(site: Site) -> str:
-    """Returns a site as it is logged."""
+    """Returns the function, the file and the line of a `Site`, as text for the log."""
     code, offset = site
     return format_line(code, next(line or 0 for _, end, line in code.co_lines() if offset < end))
 
@@ -247,10 +248,12 @@ def _entries_in_cleanup(error: BaseException) -> list[TracebackType]:
 
 
 def _blocks_in(places: Sequence[tuple[FrameType, int]]) -> list[_Blocks]:
-    """Returns the blocks that count in each frame, at its offset. The innermost frame is first."""
+    """Returns the cleanup blocks around the offset of each frame, the innermost frame first."""
     frames = [frame for frame, _ in places]
     found: list[_Blocks] = []
-    may_commit = False  # the frame is no cleanup, even if the end of a `with` has called it
+    # True while the `with` exit that the next frame is in does not count as a cleanup, because it
+    # runs the code after a `@contextmanager`'s `yield`, or a framework's `__exit__`.
+    may_commit = False
     for (frame, offset), is_framework in zip(places, _run_for_framework(frames), strict=True):
         name = frame.f_code.co_qualname
         is_passing_on = name in _RESUMERS or (name in _STACKS and may_commit)
@@ -263,7 +266,7 @@ def _blocks_in(places: Sequence[tuple[FrameType, int]]) -> list[_Blocks]:
 
 
 def _run_for_framework(frames: Sequence[FrameType]) -> list[bool]:
-    """Returns for each frame whether it is a framework's. An `ExitStack` is its caller's."""
+    """Returns whether each frame is a framework's. One of `contextlib` counts as its caller's."""
     verdicts: list[bool] = []
     is_framework = False
     for frame in reversed(frames):
@@ -275,9 +278,9 @@ def _run_for_framework(frames: Sequence[FrameType]) -> list[bool]:
 
 @lru_cache(maxsize=1_000)
 def _blocks_at(code: CodeType, offset: int, may_commit: bool) -> _Blocks:
-    """Returns the blocks around an instruction, the innermost first.
+    """Returns the cleanup blocks around an instruction, the innermost first.
 
-    With `may_commit`, the good end of a `with` at this instruction is none.
+    With `may_commit`, a `with` that exits here without an exception does not count as one.
     """
     kinds = {**_blocks_without_exception(code, offset, may_commit), **exits_at(code, offset)}
     if code.co_name in _EXIT_METHODS:
@@ -294,16 +297,18 @@ def _blocks_without_exception(
     if _calls_exit(instructions, index) and not may_commit:
         return {offset: BlockKind.CLEANUP}
     own = _start_of_await(instructions, index)
-    if may_commit:  # leaves out the twin in the handler of this `with`
+    # Leave out the copy of this instruction that runs when the `with` exits with an exception.
+    if may_commit:
         pairs = pairwise(instructions)
         instructions = [one for before, one in pairs if before.opname != "WITH_EXCEPT_START"]
     around_twins = [exits_at(code, one.offset) for one in instructions if _are_twins(own, one)]
-    around_twins.sort(key=len, reverse=True)  # only the deepest has the innermost block
+    # The most deeply nested copy goes first, because only it has the innermost block.
+    around_twins.sort(key=len, reverse=True)
     return {number: kind for blocks in around_twins for number, kind in blocks.items()}
 
 
 def _start_of_await(instructions: Sequence[dis.Instruction], index: int) -> dis.Instruction:
-    """Returns the `GET_AWAITABLE` of an instruction that awaits, and any other one itself."""
+    """Returns the `GET_AWAITABLE` of the `await` at `index`, or else the instruction at `index`."""
     start = index
     while start > 0 and instructions[start].opname in _AWAITING:
         start -= 1
@@ -313,19 +318,19 @@ def _start_of_await(instructions: Sequence[dis.Instruction], index: int) -> dis.
 def _are_twins(one: dis.Instruction, other: dis.Instruction) -> bool:
     if (one.opname, one.positions) != (other.opname, other.positions):
         return False
-    # only its argument tells the await of `__aenter__` from that of `__aexit__`
+    # Only the argument of `GET_AWAITABLE` tells the await of `__aenter__` from that of `__aexit__`.
     return one.opname != "GET_AWAITABLE" or one.arg == other.arg
 
 
 def _calls_exit(instructions: Sequence[dis.Instruction], index: int) -> bool:
     """Returns whether an instruction is the `__exit__(None, None, None)` at the end of a `with`.
 
-    The instruction has no twin: with an exception, `WITH_EXCEPT_START` makes the call.
+    This instruction has no copy in the exception handler, where `WITH_EXCEPT_START` makes the call.
     """
     call = instructions[index]
     if call.opname != "CALL":
         return False
     before = instructions[max(index - 3, 0) : index]
-    # arguments that somebody has written have positions of their own
+    # In a handwritten `f(None, None, None)`, each argument has a source position of its own.
     are_implicit = all(one.positions == call.positions for one in before)
     return are_implicit and [one.argrepr for one in before] == ["None"] * 3

@@ -9,7 +9,7 @@ from durable_core.engines.values import is_compiled
 
 
 def _runs_compiled(function: object) -> bool:
-    """Is `is_compiled`, but not for an object of a Python class that forwards `__code__`."""
+    """Like `is_compiled`, but false for an object of a Python class that forwards `__code__`."""
     return type(type(function).__call__) is not FunctionType and is_compiled(function)
 
 

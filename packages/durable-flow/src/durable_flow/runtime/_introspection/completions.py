@@ -11,16 +11,17 @@ from typing import cast
 from durable_flow.runtime._introspection.owners import is_of_user
 from durable_flow.runtime._introspection.tasks import Task, format_line, frames_of
 
-_TAKER = "_AsCompletedIterator.__init__"  # the function that takes the awaitables, as `aws`
+_TAKER = "_AsCompletedIterator.__init__"  # takes the awaitables, as its variable `aws`
 _WAITER = "_AsCompletedIterator._wait_for_one"
 _EMPTY: dict[object, object] = {}
 _ORDERED: tuple[type, ...] = (list, tuple, dict, type(_EMPTY.keys()), type(_EMPTY.values()))
-_MOST_FRAMES = 10  # between that function and the lane: asyncio's, the engine's, and a tool's
+# How many frames to search for `as_completed`. Those between are of asyncio, the engine and tools.
+_MOST_FRAMES = 10
 
 
 @dataclass(frozen=True, slots=True)
 class Completion:
-    """An `as_completed` that is taking its awaitables.
+    """A call of `as_completed` that is just turning its awaitables into tasks.
 
     Attributes:
         given: The awaitables, if they came in a collection with an order of its own.
@@ -56,10 +57,10 @@ def awaited_completion(task: Task) -> object | None:
 
 
 def pending_tasks_of(completion: object) -> Collection[object]:
-    """Returns the futures that such an iterator has yet to get; none if it does not say."""
+    """Returns the futures that an `as_completed` iterator still waits for; none if not visible."""
     return getattr(completion, "_todo", ())
 
 
 def _if_ordered(given: object) -> Collection[object]:
     is_ordered = isinstance(given, _ORDERED)
-    return cast("Collection[object]", given) if is_ordered else ()  # each of them is one
+    return cast("Collection[object]", given) if is_ordered else ()  # all `_ORDERED` types fit

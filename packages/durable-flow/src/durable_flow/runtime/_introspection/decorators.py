@@ -36,7 +36,7 @@ _RUNNERS = frozenset(
     }
 )
 _RUNNING_METHOD = "run_until_complete"
-# A wrapper that also has one of these adapts to a running loop, so it stays in the worker's.
+# A wrapper that also uses one of these names adapts to a running loop, so it needs no thread.
 _ADAPTING = frozenset({"get_running_loop", "_get_running_loop", "is_running", "run_in_executor"})
 _SCHEDULING = frozenset({"ensure_future", "create_task"})
 
@@ -84,7 +84,10 @@ def _runs_loop(wrapper: FunctionType) -> bool:
 
 
 def _collect(function: FunctionType, names: set[str], depth: int) -> bool:
-    """Adds the names in a function and its helpers. Returns whether one refers to a runner."""
+    """Adds the names that a function and its helpers use to `names`.
+
+    Returns whether any of them refers to a function that runs an event loop, such as `asyncio.run`.
+    """
     uses = _uses_of(function.__code__)
     names |= uses.names
     has_runner = False
@@ -97,7 +100,7 @@ def _collect(function: FunctionType, names: set[str], depth: int) -> bool:
 
 
 def _is_helper(found: object) -> bool:
-    """Returns whether it is a plain function outside the standard library."""
+    """Returns whether an object is a non-async function from outside the standard library."""
     is_plain = type(found) is FunctionType and not iscoroutinefunction(found)
     return is_plain and _package_of(found) not in sys.stdlib_module_names
 
@@ -112,13 +115,13 @@ def _package_of(named: object) -> str:
 
 
 def _referred_by(function: FunctionType, uses: _Uses) -> Iterator[object]:
-    """Yields what the paths stand for, without running any code of a proxy or a lazy loader."""
+    """Yields the objects behind a function's dotted names. It runs no proxy or lazy loader."""
     cells: dict[str, object] = {}
     for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
         with suppress(ValueError):  # the variable has no value yet
             cells[name] = cell.cell_contents
     for first, *attributes in uses.paths:
-        # the last is for an import inside the function
+        # `sys.modules` finds a module that is imported inside the function.
         scopes = (cells, function.__globals__, sys.modules)
         found = resolved(next((scope[first] for scope in scopes if first in scope), None))
         for attribute in attributes:
@@ -128,7 +131,10 @@ def _referred_by(function: FunctionType, uses: _Uses) -> Iterator[object]:
 
 @lru_cache(maxsize=1024)
 def _uses_of(code: CodeType) -> _Uses:
-    """Reads a function and the plain functions inside it. An async one runs in some loop anyway."""
+    """Returns the names that a function and its nested plain functions use.
+
+    Nested async functions are skipped, because they run in some event loop anyway.
+    """
     names = set(code.co_names)
     paths: set[tuple[str, ...]] = set()
     path: tuple[str, ...] = ()
@@ -157,7 +163,7 @@ def _uses_of(code: CodeType) -> _Uses:
 
 
 def _last_name(argument: object) -> str:
-    """One instruction may name two variables."""
+    """Returns the name in an instruction's argument, or the second if the instruction has two."""
     match argument:
         case str(name) | (str(), str(name)):
             return name

@@ -8,8 +8,8 @@ from types import FunctionType, MethodType
 
 from durable_flow.runtime._introspection.owners import RUNTIME, TOOLS
 
-WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
-_COMPLETION = "_AsCompletedIterator._handle_completion"  # the same for `as_completed`
+WAIT_CALLBACK = "_wait.<locals>._on_completion"  # notifies `asyncio.wait` of a task's end
+_COMPLETION = "_AsCompletedIterator._handle_completion"  # notifies `as_completed` of a task's end
 # The callbacks with which a task ends the future of a `gather` or a `shield`.
 _SHIELD = "shield.<locals>._inner_done_callback"
 PASS_OUTWARDS = ("gather.<locals>._done_callback", _SHIELD)
@@ -30,7 +30,7 @@ def error_in(future: object) -> BaseException | None:
 
 @contextmanager
 def peeking(future: asyncio.Future[object]) -> Generator[None]:
-    """Lets the block read the exception of a future, which does not count as retrieved."""
+    """Lets the block read the exception of a future without marking it as retrieved."""
     error = error_in(future)
     if error is None:
         yield
@@ -47,7 +47,7 @@ def peeking(future: asyncio.Future[object]) -> Generator[None]:
     finally:
         for name, method in before.items():
             delattr(future, name)
-            if getattr(future, name) != method:  # it was an attribute of the instance too
+            if getattr(future, name) != method:  # the instance had its own attribute, so restore it
                 setattr(future, name, method)
 
 
@@ -65,7 +65,8 @@ def is_onlooker(callback: Callable[..., object]) -> bool:
 
 def is_of_as_completed(callback: Callable[..., object]) -> bool:
     """Returns whether a callback tells `as_completed` of a task's end; `False` if unknown."""
-    is_python = type(callback) in (FunctionType, MethodType)  # the name of a built-in is slow
+    # Checked first, because reading the name of a built-in is slow.
+    is_python = type(callback) in (FunctionType, MethodType)
     return is_python and getattr(callback, "__qualname__", "") == _COMPLETION
 
 
@@ -95,7 +96,7 @@ def has_error_gathered(future: object) -> bool:
 
 
 def waits_around(future: object) -> list[asyncio.Future[object]]:
-    """Returns a future for each `asyncio.wait` that a future is in, which ends when that wakes."""
+    """Returns the internal future on which each `asyncio.wait` for this future sleeps."""
     waiters = [
         _closure_of(callback).get("waiter")
         for callback, _ in callbacks_of(future)
@@ -110,7 +111,11 @@ def _closure_of(function: FunctionType) -> dict[str, object]:
 
 
 def callback_names(future: object) -> list[str]:
-    """Returns the names of a future's done callbacks, except the lane's and those of onlookers."""
+    """Returns the names of a future's done callbacks.
+
+    It leaves out those of the engine's `lane` package, of monitoring tools, and of a cancelled
+    `shield`.
+    """
     return [
         getattr(callback, "__qualname__", "")
         for callback, _ in callbacks_of(future)
@@ -128,7 +133,7 @@ def has_failed_sibling(task: object) -> bool:
 
 
 def is_awaited(future: object) -> bool:
-    """Returns whether a branch waits for a future. A task group does once its block has ended."""
+    """Returns whether a task waits for a future. A task group does once its block has ended."""
     for callback, _ in callbacks_of(future):
         owner = getattr(callback, "__self__", None)
         is_own = str(getattr(callback, "__module__", "")).startswith(RUNTIME)
@@ -187,7 +192,7 @@ def retrieve_error[T](task: asyncio.Future[T]) -> BaseException | None:
 
 
 def share_with_thread[T](future: asyncio.Future[T]) -> None:
-    """Marks a future that a thread will end, so that no search of the heap has to find that out."""
+    """Marks a future that a thread will resolve, so that no heap search has to find that out."""
     setattr(future, "_durable_shared", True)  # noqa: B010
 
 

@@ -1,14 +1,18 @@
-"""Finds the task group that has called the loop. Tests: `test_task_group_order.py`."""
+"""Finds the task group that is creating a task. Tests: `test_task_group_order.py`."""
 
 from durable_flow.runtime._introspection.callers import frame_above
 
 _CREATORS = "create_task", "_spawn"  # the methods of asyncio's group, and of anyio's
 _SETS = "_tasks", "_child_scopes"  # the second is that of anyio's cancel scope
-_MOST_FRAMES = 12  # between such a method and this module: the engine's, and those of tools
+# How many frames to search for one of `_CREATORS`. Those between are of the engine and of tools.
+_MOST_FRAMES = 12
 
 
 def sets_of_calling_group() -> list[tuple[object, str]]:
-    """Returns the plain sets that the group iterates to cancel, as owner and attribute."""
+    """Returns the sets over which the calling task group iterates when it cancels its tasks.
+
+    Each is given as its owner and the name of the attribute. Only a plain `set` is returned.
+    """
     group = _calling_group()
     if group is None:
         return []

@@ -1,4 +1,7 @@
-"""Finds the places that the warnings about habits of asyncio name. Tests: `test_habits.py`."""
+"""Finds each `except asyncio.CancelledError` that a workflow's `Cancelled` has passed by.
+
+The engine warns about these, since their cleanup has not run. Tests: `test_habits.py`.
+"""
 
 from collections.abc import Collection, Iterator
 from itertools import dropwhile
@@ -11,14 +14,16 @@ from durable_flow.runtime._introspection.tasks import Task, frames_of
 
 
 class SkippedHandlers:
-    """Reads the tracebacks of `Cancelled` in one pass. It keeps no frame."""
+    """Finds the skipped handlers in the tracebacks of one pass's `Cancelled`. It keeps no frame."""
 
     def __init__(self) -> None:
         self._cancels_tasks = False
         self._interruptible: set[CodeType] = set()
 
     def collect_interruptible(self, main_task: Task | None, tasks: Collection[Task]) -> None:
-        """Collects the functions that the workflow may interrupt, while all tasks still wait.
+        """Collects the functions that the workflow itself may cancel, while all tasks still wait.
+
+        An `except asyncio.CancelledError` has another purpose there, and gets no warning:
 
             async with asyncio.timeout(60):
                 await asyncio.gather(rent(run, "a"), rent(run, "b"))  # each has such a handler
@@ -41,7 +46,7 @@ class SkippedHandlers:
             )
 
     def passed_by(self, error: BaseException) -> Iterator[handlers.Handler]:
-        """Yields the cleanups that an error has passed so far."""
+        """Yields the `except asyncio.CancelledError` cleanups that an error has skipped so far."""
         for entry in entries_of(error.__traceback__):
             frame, offset = entry.tb_frame, entry.tb_lasti
             if not is_of_user(frame) or frame.f_code in self._interruptible:

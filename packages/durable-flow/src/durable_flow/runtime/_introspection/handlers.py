@@ -1,4 +1,4 @@
-"""Finds an `except asyncio.CancelledError` that cleans up, and what else may be meant to enter it.
+"""Finds each `except asyncio.CancelledError` that cleans up, and whether it may be for a timeout.
 
 Also finds the `except Cancelled` around an instruction. Only a warning and a refusal depend on this
 module, and no replay does. On a Python with other instructions no handler is found.
@@ -53,7 +53,7 @@ class Handler:
 
     @property
     def is_running(self) -> bool:
-        """Whether the call is in the block, or has ended there."""
+        """Whether the frame is executing this block, or has ended in it."""
         return self.frame.f_lineno in self.clause.lines[1:]
 
     @property
@@ -63,9 +63,9 @@ class Handler:
 
 
 def skipped_cleanup(frame: FrameType, offset: int, raised: type) -> Handler | None:
-    """Returns such a handler around an instruction, if `Cancelled` passes it by.
+    """Returns the `except asyncio.CancelledError` around an instruction, if `Cancelled` skips it.
 
-    `raised` is the class of that exception, or of the group that holds it.
+    `raised` is `Cancelled`, or the class of the exception group that holds it.
     """
     skipped = None
     for clause in _clauses_around(frame.f_code, offset):
@@ -75,7 +75,8 @@ def skipped_cleanup(frame: FrameType, offset: int, raised: type) -> Handler | No
                 return None
             if clause.is_cleanup and _catches(frame, clause, asyncio.CancelledError):
                 skipped = skipped or Handler(frame, clause)
-        elif _TIMEOUTS.intersection(frame.f_code.co_names):  # it is around the handlers so far
+        # This `with` may be a timeout, which would explain the handlers that were found inside it.
+        elif _TIMEOUTS.intersection(frame.f_code.co_names):
             skipped = None
     return skipped
 
@@ -86,7 +87,7 @@ def cleanups_around(frames: Iterable[FrameType]) -> set[Handler]:
 
 
 def cleanups_met_by(errors: Iterable[BaseException]) -> set[Handler]:
-    """Returns such handlers around the places that some errors have passed."""
+    """Returns the application's handlers of `Cancelled` around the errors' traceback lines."""
     entries = (entry for error in errors for entry in entries_of(error.__traceback__))
     return _cleanups_at((entry.tb_frame, entry.tb_lasti) for entry in entries)
 
@@ -107,7 +108,10 @@ def handler_around(frames: Iterable[FrameType]) -> str | None:
 
 
 def handler_passed_by(error: BaseException, classes: Collection[type]) -> str | None:
-    """Returns the same for the traceback of an error, unless the handler takes its `classes`."""
+    """Returns the line of the first `except Cancelled` around a line of an error's traceback.
+
+    A handler that also catches one of `classes` does not count.
+    """
     entries = entries_of(error.__traceback__)
     return _first_handler(((entry.tb_frame, entry.tb_lasti) for entry in entries), classes)
 
@@ -134,7 +138,8 @@ def is_in_timeout(frame: FrameType) -> bool:
 def awaits_variable(code: CodeType, offset: int) -> bool:
     """Returns whether an instruction belongs to an `await task`, and not to an `await call()`."""
     instructions = _instructions_of(code)
-    # an exception may arrive far behind its `await`, but at the same position
+    # An exception may arrive at an instruction far from its `await`, but with the same source
+    # position.
     position = next((one.positions for one in reversed(instructions) if one.offset <= offset), None)
     return any(
         one.positions == position and _is_await_of_variable(instructions, index)
@@ -143,7 +148,7 @@ def awaits_variable(code: CodeType, offset: int) -> bool:
 
 
 def may_cancel_task(frame: FrameType) -> bool:
-    """Returns whether `.cancel` is in a frame's function, in one that it names, or in its class."""
+    """Returns whether a frame's function, a function that it names, or its class uses `.cancel`."""
     code = frame.f_code
     near: list[object] = [frame.f_globals.get(name) for name in code.co_names]
     owner = frame.f_globals.get(code.co_qualname.partition(".")[0])
@@ -155,7 +160,10 @@ def may_cancel_task(frame: FrameType) -> bool:
 
 @lru_cache(maxsize=1_000)
 def _cancels(code: CodeType) -> bool:
-    """A `.cancel` in a handler does not count if it may only pass a `CancelledError` on."""
+    """Returns whether a function, or one nested in it, uses `.cancel`.
+
+    A `.cancel` in an `except` block does not count if it may only pass a `CancelledError` on.
+    """
     for one in _instructions_of(code):
         if _is_cancel(one):
             is_in_handler = BlockKind.EXCEPT in blocks_at(code, one.offset)
@@ -173,7 +181,10 @@ def _is_unknown(frame: FrameType, clause: _Clause) -> bool:
 
 
 def _catches(frame: FrameType, clause: _Clause, error: type) -> bool:
-    """A class that the function imports itself is known only by its name."""
+    """Returns whether an `except` clause catches a class of exception.
+
+    A class that the function imports locally cannot be looked up, so it is compared by name.
+    """
     bases = list[object](error.__mro__)
     return any(
         name[-1] == error.__name__ if found is None else found in bases
@@ -188,14 +199,16 @@ def _clauses_around(code: CodeType, offset: int) -> list[_Clause | None]:
     table = ExceptionTable(code)
     instructions = _instructions_of(code)
     clauses: list[_Clause | None] = []
-    for _ in range(len(table)):  # no handler is entered twice
+    for _ in range(len(table)):  # an exception enters each handler at most once
         if (target := table.handler_at(offset)) is None:
             break
         offset = target
         match [one.opname for one in instructions if one.offset >= target]:
             case ["PUSH_EXC_INFO", "WITH_EXCEPT_START", *_]:
                 clauses.append(None)
-            case ["PUSH_EXC_INFO", *_]:  # all clauses of one `try` have the same exit: see `blocks`
+            # All `except` clauses of one `try` are covered by the same handler: see the module
+            # `blocks`.
+            case ["PUSH_EXC_INFO", *_]:
                 end = table.handler_at(target)
                 for index, one in enumerate(instructions):
                     if one.opname in _MATCHES and table.handler_at(one.offset) == end:
@@ -219,7 +232,7 @@ def _clauses_at(instructions: list[dis.Instruction], index: int) -> Iterator[_Cl
     unmatched = next((one.argval for one in after if one.opname.startswith("POP_JUMP")), 0)
     block = [one for one in after if one.offset < unmatched]
     line, last_line, *_ = check.positions or dis.Positions()
-    # a `return` brings a copy of each `finally` and `with` around it into the block
+    # Filter by line, because a `return` copies each enclosing `finally` and `with` into the block.
     lines = range(line or 0, (last_line or 0) + 1)
     own = [one for one in block if one.positions and one.positions.lineno in lines]
     has_star = check.opname == "CHECK_EG_MATCH"
@@ -231,7 +244,7 @@ def _clauses_at(instructions: list[dis.Instruction], index: int) -> Iterator[_Cl
 
 
 def _names_of(load: dis.Instruction) -> list[str]:
-    """One instruction may load two variables."""
+    """Returns the names that an instruction loads, which may be two."""
     loaded: object = load.argval
     values = cast("tuple[object, ...]", loaded) if isinstance(loaded, tuple) else (loaded,)
     return [name for name in values if isinstance(name, str)]

@@ -37,40 +37,43 @@ from durable_flow.runtime._introspection.owners import RUNTIME
 from durable_flow.runtime._introspection.references import containers_in, is_part_of_context
 from durable_flow.runtime._introspection.tasks import Task, namespaces_of
 
-# Seconds that a pass waits at least before a search, and before a collection.
+# The minimum seconds that a pass waits before a heap search, and before a garbage collection.
 _SEARCH = 0.02
 _COLLECT = 0.5
-_COLLECT_EVERY = 3.0  # seconds
-_WALK = 0.25  # seconds that a pass waits at least before a walk of the tasks
-_WAIT_FACTOR = 50  # times as long as the last walk in vain took
-# How far to look from a module. To miss an object only costs a walk.
+_COLLECT_EVERY = 3.0  # the minimum seconds between two garbage collections
+_WALK = 0.25  # the minimum seconds that a pass waits before it scans all tasks
+# The next search, collection or scan waits this many times as long as the last useless one took.
+_WAIT_FACTOR = 50
+# Limits for following references from a module. Missing an object only costs a heap search.
 _MOST_OBJECTS = 5_000
 _MOST_ITEMS = 1_000
 _CONTAINERS = (dict, list, tuple, set, frozenset, deque)
-# through these a module may lead to what a branch keeps to itself
+# Not followed from a module, since they may lead to objects that only one branch uses.
 _NOT_FOLLOWED = (asyncio.Future, asyncio.AbstractEventLoop, FrameType, CodeType, BaseException)
 
 
 class Heap:
-    """What the walks of this process have found, and their cost."""
+    """Which objects this process's heap searches have found to be shared, and their cost."""
 
     def __init__(self) -> None:
-        # shared according to a search, though perhaps only with garbage
+        # Objects that a search has found to be shared, though perhaps only with uncollected
+        # garbage.
         self._confirmed: WeakValueDictionary[int, object] = WeakValueDictionary()
         self._settled: WeakValueDictionary[int, object] = WeakValueDictionary()
         self._collected_at = -math.inf
-        # seconds that the last one took, or zero if it has changed a verdict
+        # The seconds that the last search or collection took, or zero if it showed an object as
+        # unshared.
         self._search_cost = 0.0
         self._collection_cost = 0.0
 
     @property
     def search_after(self) -> float:
-        """The seconds that a pass waits at an object before a search is worthwhile."""
+        """The seconds that a pass waits at a lock or queue before a heap search is worthwhile."""
         return max(_SEARCH, _WAIT_FACTOR * self._search_cost)
 
     @property
     def collect_after(self) -> float:
-        """The seconds that a pass waits at an object before a collection is worthwhile."""
+        """The seconds that a pass waits at a lock or queue before a collection is worthwhile."""
         return max(_COLLECT, _WAIT_FACTOR * self._collection_cost)
 
     def has_confirmed(self, one: int) -> bool:
@@ -78,34 +81,34 @@ class Heap:
         return one in self._confirmed
 
     def is_settled(self, one: int) -> bool:
-        """Returns whether no walk is needed for an object that seems shared."""
+        """Returns whether the object with this id is certainly shared, and needs no search."""
         return one in self._settled
 
     def settle(self, shared: object) -> None:
-        """Notes that something other than garbage or a context refers to an object."""
+        """Marks an object as certainly shared: more than garbage or a `Context` refers to it."""
         with suppress(TypeError):  # some classes allow no weak references
             self._settled[id(shared)] = shared
 
     def search(self, targets: list[object]) -> list[object]:
-        """Returns the objects that refer to any of some others, by searching the whole heap."""
+        """Returns the objects that refer to any of `targets`, by searching the whole heap."""
         began = time.thread_time()
         holders = gc.get_referrers(*targets)
         self._search_cost = time.thread_time() - began
         return holders
 
     def add_verdict(self, one: object, *, is_shared: bool) -> None:
-        """Adds the verdict of a search."""
+        """Remembers whether a heap search has found an object to be shared."""
         if not is_shared:
             self._search_cost = 0
             return
-        with suppress(TypeError):  # as in `settle`
+        with suppress(TypeError):  # some classes allow no weak references
             self._confirmed[id(one)] = one
 
     def collect(self, since: float) -> bool:
-        """Collects garbage unless a pass has just done so, and returns whether one has `since`."""
+        """Collects garbage unless that was done recently. Returns whether it ran after `since`."""
         if self._collected_at < since and time.monotonic() - self._collected_at >= _COLLECT_EVERY:
             began = time.thread_time()
-            gc.collect()  # the references from garbage would be counted otherwise
+            gc.collect()  # references from garbage would make an object seem shared
             self._collection_cost = time.thread_time() - began
             self._collected_at = time.monotonic()
             self._confirmed.clear()
@@ -124,20 +127,20 @@ HEAP = Heap()
 
 
 class TaskWalks:
-    """When this process has last gone through all tasks, and the walk's cost."""
+    """When this process last scanned all of its tasks, and the pause before the next scan."""
 
     def __init__(self) -> None:
         self._walked_at = -math.inf
         self._pause = 0.0
 
     def is_due(self, waited: float) -> bool:
-        """Returns whether a pass that has waited for so many seconds may make a walk."""
+        """Returns whether a pass that has waited for `waited` seconds may scan all tasks."""
         is_worthwhile = waited >= max(_WALK, self._pause)
         return is_worthwhile and time.monotonic() - self._walked_at >= self._pause
 
     @contextmanager
     def walking(self) -> Generator[None]:
-        """Measures a walk."""
+        """Times a scan of all tasks, to set the pause before the next one."""
         began = time.thread_time()
         yield
         self._pause = _WAIT_FACTOR * (time.thread_time() - began)
@@ -148,7 +151,10 @@ TASK_WALKS = TaskWalks()
 
 
 def is_global(target: int, branches: Collection[Task]) -> bool:
-    """Returns whether a module whose code the branches run leads to an object on a short path."""
+    """Returns whether an object is reachable from the globals of a module that the branches run.
+
+    It follows only a limited number of references.
+    """
     namespaces = {id(one): one for task in branches for one in namespaces_of(task)}
     seen = set(namespaces)
     unvisited: deque[object] = deque(namespaces.values())
@@ -165,7 +171,7 @@ def is_global(target: int, branches: Collection[Task]) -> bool:
 def _is_followed(referent: object) -> bool:
     kind = type(referent)  # `isinstance` would ask a proxy for its `__class__`
     if kind in _CONTAINERS:
-        return len(cast("Sized", referent)) <= _MOST_ITEMS  # as they all are
+        return len(cast("Sized", referent)) <= _MOST_ITEMS  # all `_CONTAINERS` have a length
     may_lead_to_branch = kind is FunctionType or issubclass(kind, _NOT_FOLLOWED)
     if may_lead_to_branch or is_part_of_context(referent):
         return False

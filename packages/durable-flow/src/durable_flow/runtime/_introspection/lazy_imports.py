@@ -1,4 +1,4 @@
-"""Sees through lazy imports, ours and Python's, and performs flow's own before a pass needs them.
+"""Resolves lazy imports, ours and Python's, and performs flow's own before a pass needs them.
 
 A process that only sends loads no engine, and no feature that it does not use. So flow's modules
 import those lazily. Two rules keep that invisible to a test that patches a public name:
@@ -19,10 +19,10 @@ from durable_flow._registered import LAZY_PACKAGES
 
 
 def resolved(found: object) -> object:
-    """Returns what a value of a namespace stands for, or `None` if its import fails."""
+    """Returns a value unchanged, or the target of a lazy import, or `None` if that import fails."""
     if type(found) is not types.LazyImportType:
         return found
-    with suppress(Exception):  # the code that uses the name gets that error
+    with suppress(Exception):  # the error is raised again where the name is used
         return found.resolve()
     return None
 
@@ -46,7 +46,10 @@ def finish_own_imports() -> None:
 
 @lru_cache(maxsize=1)
 def _finish_imports_among(_count: int) -> None:
-    """Runs only if the number of modules has changed, because `resume` asks for each pass."""
+    """Performs the lazy imports. `resume` calls this for each pass, so it is cached by `_count`.
+
+    It runs again only when the number of loaded modules has changed.
+    """
     finished: set[str] = set()
     while names := _own_modules() - finished:
         finished |= names
@@ -59,4 +62,5 @@ def _finish_imports_among(_count: int) -> None:
 
 def _own_modules() -> set[str]:
     loaded = {name for name in sys.modules.copy() if name.startswith("durable_flow.")}
-    return loaded - {"durable_flow.runtime", *LAZY_PACKAGES}  # they only offer their names
+    # These packages only re-export names lazily, so they are left as they are.
+    return loaded - {"durable_flow.runtime", *LAZY_PACKAGES}

@@ -21,7 +21,7 @@ from types import CodeType, CoroutineType, FrameType, ModuleType
 from durable_core.engines.failures import LIBRARY_PACKAGES
 
 RUNTIME = ("durable_core.", "durable_flow.runtime.")
-"""How the module names of the runtime begin, with core, on which it is built.
+"""The prefixes of the module names of the runtime, including core, on which it is built.
 
 Flow's features and test tools are outside it. The engine reads their frames, callbacks and objects
 as it reads the application's.
@@ -34,7 +34,7 @@ ENGINE = (
     "durable_flow.runtime._introspection.",
     "durable_flow.runtime._step_options",
     "durable_flow.runtime._steps.",
-    # What it shares with the small engine
+    # The modules of `durable-core` that both engines use
     "durable_core._backoff",
     "durable_core._failure_report",
     "durable_core._steps.",
@@ -43,12 +43,13 @@ ENGINE = (
     "durable_core.history._exception_form",
     "durable_core.history._failures",
 )
-"""How the module names of the engine begin: the part of `RUNTIME` that runs a pass."""
+"""The prefixes of the module names of the engine: the part of `RUNTIME` that runs a pass."""
 
-# These wrap a coroutine where a lane does not see it: before the loop gets it, or only at times.
+# Monitoring tools whose task wrappers the engine cannot detect by itself: they wrap a coroutine
+# before the event loop gets it, or only sometimes.
 TOOLS = ("opentelemetry.instrumentation.asyncio", "ddtrace.contrib.internal.asyncio")
 
-# What lanes have found around their tasks. By id, because the hash of code is slow.
+# The functions that were found to wrap the coroutines of tasks. By id, since hashing code is slow.
 _wrappers: dict[int, CodeType] = {}
 
 _frameworks: set[str] = set()  # the names of packages, each followed by a dot
@@ -57,11 +58,11 @@ _frameworks: set[str] = set()  # the names of packages, each followed by a dot
 class Owner(Enum):
     """Whose code a frame runs."""
 
-    APPLICATION = auto()  # with all libraries that it calls, except those below
+    APPLICATION = auto()  # includes every library that has no member of its own here
     ANYIO = auto()
     ASYNCIO = auto()
     ENGINE = auto()
-    RUNTIME = auto()  # apart from the engine
+    RUNTIME = auto()  # the runtime without the engine
     TOOL = auto()  # a wrapper around a task's coroutine
 
 
@@ -122,7 +123,7 @@ def is_of_framework(frame: FrameType) -> bool:
 
 
 def is_of_user(frame: FrameType) -> bool:
-    """Returns whether a frame is the application's, and of no package of ours or framework."""
+    """Returns whether a frame runs the user's code: not a durable package, and not a framework."""
     is_ours = str(frame.f_globals.get("__name__")).partition(".")[0] in LIBRARY_PACKAGES
     return not is_ours and owner_of(frame) is Owner.APPLICATION and not is_of_framework(frame)
 
@@ -145,7 +146,10 @@ def is_of_tool(coroutine: object) -> bool:
 
 
 def register_callers_as_wrappers(runner: Callable[..., object]) -> None:
-    """Registers all that lies between the caller and `runner`, the function that runs its task."""
+    """Registers the functions on the stack between the caller and `runner` as wrappers of tasks.
+
+    `runner` is the function that runs the caller's task.
+    """
     callers: list[CodeType] = []
     frame = inspect.currentframe()
     while frame is not None and frame.f_code is not runner.__code__:

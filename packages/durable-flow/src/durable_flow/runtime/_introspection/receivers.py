@@ -1,11 +1,11 @@
-"""Who has received the exception of a task.
+"""Finds out who has received the exception of a task.
 
-`cancellation/readers.py` has the workflow that needs this. Tests: `test_cancel_seen.py`.
+`cancellation/readers.py` shows a workflow that needs this. Tests: `test_cancel_seen.py`.
 
-asyncio has one flag for receipt, which `cancel`, `shield` and `gather` also clear, although no code
-of the application has seen the exception. So this module looks at who asks the task, and at the
-traceback. On a Python that names asyncio's callbacks differently, each read by a callback counts,
-as the flag's.
+asyncio has one flag for a retrieved exception. `cancel`, `shield` and `gather` change it too,
+although no code of the application has seen the exception. So this module looks at who calls the
+task's `result` or `exception`, and at the traceback. On a Python that names asyncio's callbacks
+differently, each read by a callback counts as received, as it does for that flag.
 """
 
 import asyncio
@@ -29,25 +29,30 @@ class Receiver(Enum):
     BRANCH = auto()  # the workflow, also through `gather` or a `wait` for the first exception
     GROUP = auto()  # a task group, which raises it
     CALLBACK = auto()  # a done callback of the application
-    NOBODY = auto()  # asyncio or the engine has only looked at it, or passes it on
+    NOBODY = auto()  # asyncio or the engine only inspects the exception, or passes it on
 
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """One such call. `passed_to` is the future of a `gather` or a `shield` that gets the error."""
+    """One call of a task's `result` or `exception`.
+
+    `passed_to` is the future of a `gather` or a `shield` that gets the error.
+    """
 
     receiver: Receiver
     passed_to: asyncio.Future[object] | None = None
 
 
 def read_by_caller() -> Read:
-    """Returns what it means that a branch, or asyncio for one, calls the function that asks."""
+    """Returns who receives the exception, judged by the code that has called this one's caller."""
     frame = frame_above(2)
     if frame is None:
         return Read(Receiver.BRANCH)
     if is_of_asyncio(frame):
         return _read_by_library(frame)
-    if is_of_engine(frame):  # it also wakes an awaiter: the traceback then shows that
+    # The engine also reads a result to wake a task that awaits it, but the traceback shows that
+    # case.
+    if is_of_engine(frame):
         return Read(Receiver.NOBODY)
     return Read(Receiver.BRANCH)
 

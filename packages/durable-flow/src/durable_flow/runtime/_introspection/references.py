@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterable, Iterator
 from contextvars import Context, Token
 from types import FunctionType, ModuleType
 
-_DEEPEST = 6  # references from a step to a session, as in a repository that a closure holds
+# How many references `refers_to` follows. That is enough to get from a step's closure through a
+# repository object to its database session.
+_DEEPEST = 6
 
 
 def _unknown_count(_: object) -> int:
@@ -23,15 +25,15 @@ Without reference counts every object seems to be referred to from elsewhere.
 def containers_in(holder: object) -> Iterator[object]:
     """Returns the objects that an object refers to directly, if those can refer to others."""
     if type(holder) is ModuleType:
-        # not into the state of an extension. Test: `test_a_module_leads_only_to_its_namespace`.
+        # Do not follow a C extension's state. Test: `test_a_module_leads_only_to_its_namespace`.
         return iter([vars(holder)])
     return filter(gc.is_tracked, gc.get_referents(holder))
 
 
 def is_part_of_context(one: object) -> bool:
-    """Returns whether an object is a context, a token, or a node of the tree behind a context.
+    """Returns whether an object is a `Context`, a `Token`, or an internal node of a `Context`.
 
-    If the nodes have other names, a context's contents count as shared.
+    On a Python that names those nodes differently, a context's contents count as shared.
 
         STATE.set(State(event=asyncio.Event()))  # as an agent framework does
         context = contextvars.copy_context()  # as for each thread
@@ -47,7 +49,7 @@ def is_part_of_context(one: object) -> bool:
 def refers_to(root: object, target: object) -> bool:
     """Returns whether a short path of references leads from one object to another.
 
-    `check_replayed_step` has the workflow: a step may get a session through a `partial` or a
+    `check_replayed_step` needs this, because a step may get a session through a `partial` or a
     closure. Test: `test_an_inner_step_does_not_skip_writes_that_were_rolled_back`.
     """
     level = {id(root): root}

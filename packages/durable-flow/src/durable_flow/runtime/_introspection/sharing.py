@@ -39,15 +39,18 @@ from durable_flow.runtime._introspection.references import (
 from durable_flow.runtime._introspection.tasks import Task
 
 _MOST_OBJECTS = 50_000
-_PER_BRANCH = 50  # objects more, or no primitive of a wide workflow would be found to be its own
+# Added to `_MOST_OBJECTS` for each branch. Otherwise every lock or queue of a workflow with many
+# branches would count as shared.
+_PER_BRANCH = 50
 _NOT_FOLLOWED = (type, ModuleType, CodeType, asyncio.AbstractEventLoop)
-# the event loop holds these, and lends nothing out of them
+# An outside reference to one of these is the event loop's, which does not use what is inside.
 _NEVER_SHARED = (asyncio.Future, FrameType)
 _HELD_BY_LOOP = (asyncio.Task, FrameType)
-# whoever keeps one of these does so for a report, and does not use what it refers to
+# Whoever keeps an exception or a frame does so to report it, and does not use what it refers to.
 _ONLY_REPORTED = (BaseException, FrameType)
-# the modules of the engine whose objects keep exceptions, or are in their frames with a step's
-# function and arguments. Test: `test_a_failed_step_does_not_make_a_queue_look_shared`.
+# The engine's modules whose objects are followed too. They keep exceptions, or share an exception's
+# frames with a step's function and arguments.
+# Test: `test_a_failed_step_does_not_make_a_queue_look_shared`.
 _BEHIND_FAILURES = (
     "durable_flow.runtime.worker._failures.failure_log",
     "durable_flow.runtime._engine.steps.attempt",
@@ -62,11 +65,11 @@ def shared_among(
     *,
     thorough: bool,
 ) -> set[int]:
-    """Returns which of some objects, given by their ids, something outside the branches refers to.
+    """Returns those ids in `candidates` whose objects something outside the branches refers to.
 
     `own` has the objects that belong to the pass for certain, and `inherited` is the context in
     which the pass began. With `thorough` the function searches the whole heap for other contexts,
-    unless a search cannot change the verdict.
+    unless a search cannot change the result.
     """
     roots = {id(root): root for root in own}
     objects, edges = _reachable(roots, _MOST_OBJECTS + _PER_BRANCH * len(branches))
@@ -82,7 +85,8 @@ def shared_among(
             shared.add(candidate)
             continue
         leading = _leading_to(candidate, holders)
-        # a callback of another future may resolve a future
+        # For a plain future, references to other futures do count, since their callbacks may
+        # resolve it.
         exempt = _HELD_BY_LOOP if type(objects[candidate]) is asyncio.Future else _NEVER_SHARED
         extras = {
             one: _extra_references(objects, one, references[one])
@@ -121,7 +125,7 @@ def _leading_to(target: int, holders: Mapping[int, list[int]]) -> set[int]:
 
 def _extra_references(objects: Mapping[int, object], one: int, counted: int) -> int:
     """Returns how many references to an object are not among those that were counted."""
-    # the dict of objects, and the argument
+    # Two references come from this check itself: the dict `objects`, and the argument of the call.
     return reference_count(objects[one]) - counted - 2
 
 
@@ -158,8 +162,8 @@ def _is_followed(holder: object, referent: object) -> bool:
         if is_namespace:
             return False
     if issubclass(kind, asyncio.Task):
-        return cast("Task", referent).done()  # a branch is a root already
-    # also a suspension: its traceback holds the frames of a branch that has ended
+        return cast("Task", referent).done()  # a running branch is among the roots already
+    # Follow even the engine's own `Suspended`: its traceback holds the frames of an ended branch.
     if issubclass(kind, BaseException):
         return True
     module = str(kind.__module__)

@@ -19,17 +19,17 @@ from contextvars import Context, ContextVar
 from types import FrameType, FunctionType, TracebackType
 from typing import NamedTuple
 
-# These call a function in a thread for a step, whose context variables they have as `context`.
+# The functions that run a step's code in a thread. Their variable `context` has its `Context`.
 _CALLERS = {
     ("durable_flow.runtime._functions.threads", "call"),
     ("durable_flow.runtime.worker._shutdown.left_threads", "_run"),
 }
-# These call the function itself.
+# The modules that call a step function directly.
 _STEP_CALLERS = (
     "durable_flow.runtime._functions.step_contexts",
     "durable_flow.runtime._engine.steps.attempt",
 )
-_BARE = "__durable_bare__"  # among the globals of a frame without variables
+_BARE = "__durable_bare__"  # a global that marks the frames that `bare_traceback` makes
 
 
 class Line(NamedTuple):
@@ -57,7 +57,7 @@ def lines_behind(error: BaseException) -> list[Line]:
 
 
 def lines_awaiting(frames: Iterable[FrameType]) -> list[Line]:
-    """Returns the lines at which some frames stand."""
+    """Returns the current line of each frame."""
     return _lines_of((frame, frame.f_lineno) for frame in frames)
 
 
@@ -82,7 +82,7 @@ def thread_of[T](step: Context, attempt: ContextVar[T]) -> tuple[list[Line], Con
 
 
 def _other_threads() -> list[FrameType]:
-    """Returns the innermost frame of each other thread. Our own would make a reference cycle.
+    """Returns the innermost frame of each other thread. This one's would make a reference cycle.
 
     Under gevent `threading.get_ident` names a greenlet, so this thread is known by its frame.
     """
@@ -94,7 +94,7 @@ def _other_threads() -> list[FrameType]:
 
 
 def calls_steps(file: str) -> bool:
-    """Returns whether the frames that follow one of this file, in a dump, may be a step's."""
+    """Returns whether a file calls step functions, so the next frames may be a step's."""
     return file.removesuffix(".py").replace("/", ".").endswith(_STEP_CALLERS)
 
 
@@ -108,9 +108,10 @@ def bare_traceback(stack: Sequence[tuple[str, int, str, str]]) -> TracebackType 
 
 
 def _bare_entry(line: Line, inner: TracebackType | None) -> TracebackType:
-    """Returns an entry that stands at the first instruction of code which begins at the line.
+    """Returns a traceback entry for a line, with a dummy function that begins at that line.
 
-    Readers take the line from the entry, from the frame or from the instruction, so all agree.
+    Tools read the line number from the entry, the frame or the instruction, so all three must
+    agree.
     """
     number = max(line.number, 1)  # some instructions have no line
     code = _nothing.__code__.replace(
@@ -125,12 +126,12 @@ def _bare_entry(line: Line, inner: TracebackType | None) -> TracebackType:
     return TracebackType(inner, frame, 0, number)
 
 
-# On one line: the frame of a discarded generator stands at its first statement.
+# Keep this on one line, because the frame of a discarded generator reports its first statement.
 def _nothing() -> Generator[None]: yield  # fmt: skip
 
 
 def keep_bare(error: BaseException) -> None:
-    """Takes the variables from the frames through which the error of a timeout has propagated."""
+    """Replaces a timeout's traceback by one without variables, after it has passed real frames."""
     entries = list(traceback.walk_tb(error.__traceback__))
     if entries and _BARE in entries[-1][0].f_globals:
         error.with_traceback(bare_traceback(_lines_of(entries)))

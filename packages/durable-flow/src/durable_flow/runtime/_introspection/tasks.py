@@ -1,4 +1,4 @@
-"""What a task waits for, and where the task stands: the basis for suspending a pass."""
+"""What a task waits for, and in which code. The engine uses this to decide when to suspend."""
 
 import asyncio
 import dis
@@ -33,16 +33,17 @@ Task = asyncio.Task[object]
 type _Iterating = GeneratorType[object, object, object]
 type _Running = CoroutineType[object, object, object] | AsyncGeneratorType[object, object]
 
-# These wrap a coroutine or an async generator: in `async for`, `async with` and a call of the run.
+# The types that wrap a coroutine or an async generator: in `async for`, in `async with`, and in a
+# call such as `run.step`.
 _WRAPPERS = frozenset({"async_generator_asend", "coroutine_wrapper", "Unawaited"})
 # The classes of asyncio and anyio with which one task waits for another.
 _PRIMITIVES = frozenset({"Queue", "Lock", "Semaphore", "Event", "Condition"})
 _RESUME = dis.opmap["RESUME"]
-_AFTER_AWAIT = 0b11  # in the argument of `RESUME`
+_AFTER_AWAIT = 0b11  # the bits in the argument of `RESUME` that say that it follows an `await`
 
 
 def awaited_by(task: Task) -> asyncio.Future[object] | None:
-    """Returns the future that a task awaits; `None` if it is about to run, or does not say."""
+    """Returns the future that a task awaits; `None` if it is about to run, or if not visible."""
     awaited: asyncio.Future[object] | None = getattr(task, "_fut_waiter", None)
     return None if awaited is None or awaited.done() else awaited
 
@@ -91,7 +92,7 @@ def is_in_task_group(task: Task) -> bool:
 
 
 def errors_in_task_groups(task: Task) -> Iterator[BaseException]:
-    """Returns what the task groups that a task is in will raise; nothing if they do not say.
+    """Returns the errors that the task groups around a task will raise; nothing if not visible.
 
         async with asyncio.TaskGroup() as group:
             group.create_task(run.step("ship", ship))  # raises once
@@ -109,7 +110,8 @@ def errors_in_task_groups(task: Task) -> Iterator[BaseException]:
 def errors_of_group_body(task: Task, kinds: tuple[type[BaseException], ...]) -> list[BaseException]:
     """Returns the exception of these kinds, if any, with which a task is leaving a task group.
 
-    The group may be of asyncio or anyio. Nothing is found if they rename the argument.
+    The group may be of asyncio or anyio. Nothing is found if they rename the argument of
+    `__aexit__`.
     """
     for frame in frames_of(task):
         if frame.f_code.co_qualname == "TaskGroup.__aexit__":
@@ -131,17 +133,18 @@ def tasks_below(top: Task) -> set[Task]:
 
 
 def members_of_groups(task: Task) -> list[Task]:
-    """Returns the tasks of the task groups that a task has entered; none if they do not say."""
+    """Returns the tasks of the task groups that a task has entered; none if not visible."""
     return [member for group in _task_groups_of(task) for member in getattr(group, "_tasks", ())]
 
 
 def _task_groups_of(task: Task) -> Iterator[object]:
     groups = [manager for running in coroutines_of(task) for manager in _managers_of(running)]
     for frame in _frames_without_tools(task):
-        if frame.f_code.co_qualname.startswith("TaskGroup."):  # it is leaving that one
+        if frame.f_code.co_qualname.startswith("TaskGroup."):  # the task is leaving this group
             groups.append(frame.f_locals.get("self"))
     for group in groups:
-        if isinstance(group, AsyncExitStack):  # the loop reaches what this adds
+        # The stack's managers are appended to `groups`, so this loop visits them later.
+        if isinstance(group, AsyncExitStack):
             exits = getattr(cast("object", group), "_exit_callbacks", ())
             groups.extend(getattr(function, "__self__", None) for _, function in exits)
         elif any(base.__name__ == "TaskGroup" for base in type(group).__mro__):  # asyncio or anyio
@@ -155,14 +158,20 @@ def is_in_function(task: Task, qualified_name: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Primitive:
-    """A lock, semaphore, queue, event or condition: by its id, as references to it are counted."""
+    """A lock, semaphore, queue, event or condition.
+
+    It holds the object's id, because a reference would disturb the counting in `sharing`.
+    """
 
     kind: str
     id: int
 
 
 def blocked_at(task: Task) -> Primitive | None:
-    """Returns the primitive at which a task waits. One that is not recognized is waited for."""
+    """Returns the lock, semaphore, queue, event or condition at which a task waits, if any.
+
+    For a class that is not recognized the result is `None`, so the pass waits for the task.
+    """
     frame = _innermost_library_frame(task)
     if frame is None or awaited_by(task) is None:
         return None
@@ -214,7 +223,7 @@ def functions_in_wait_for(task: Task) -> Iterator[str]:
 
 
 def is_in_weak_container(value: object) -> bool:
-    """Returns whether others may find an object without referring to it."""
+    """Returns whether a weak container has an object, so that others may find it there."""
     references = (one for one in getweakrefs(value) if issubclass(type(one), ref))
     return any(one.__callback__ is not None for one in references)
 
@@ -259,7 +268,7 @@ def coroutines_of(task: Task) -> Iterator[_Running]:
             awaited = _coroutine_behind(awaited)
             continue
         yield awaited
-        awaited = _awaited_in(cast("_Running", awaited))  # as just checked
+        awaited = _awaited_in(cast("_Running", awaited))  # the type was checked above
 
 
 def frames_of(task: Task) -> Iterator[FrameType]:
@@ -291,7 +300,10 @@ def _awaited_in(running: _Running) -> object:
 
 
 def _stands_at_await(running: _Running) -> bool:
-    """Unlike `cr_suspended`, this also holds while an exception is thrown into what it awaits."""
+    """Returns whether a coroutine is paused at an `await`.
+
+    Unlike `cr_suspended`, this also holds while an exception is thrown into what it awaits.
+    """
     if (frame := frame_of(running)) is None:
         return False
     code, offset = frame.f_code.co_code, frame.f_lasti
@@ -306,7 +318,7 @@ def handled_exceptions(task: Task | None) -> list[BaseException]:
 
     An exception that is thrown into a task does not resume the coroutines that await the innermost
     one. So `sys.exception` lacks what those handle, and so does the `__context__` of a new
-    exception. Each of them refers last to the exception that it handles.
+    exception. But the exception that a coroutine handles is the last of its `gc.get_referents`.
     Tests: `test_after_a_throw.py`.
     """
     in_coroutines = [] if task is None else exceptions_handled_by(task)
@@ -339,11 +351,11 @@ def _coroutine_behind(proxy: object) -> object:
 def suspended_frames(
     task: Task, is_passive: Callable[[object], bool]
 ) -> list[tuple[FrameType, int]] | None:
-    """Returns the application's frames in a task, each with the number of its passive blocks.
+    """Returns the application's frames in a task, each with the number of its harmless blocks.
 
-    Those are its open task groups, and each `async with` of a manager that `is_passive`. The frames
-    include the generators that the task iterates over, and each `asynccontextmanager` around a
-    group. The result is `None` if some are hidden.
+    Those are its open task groups, and each `async with` of a manager for which `is_passive` is
+    true. The frames include the generators that the task iterates over, and each
+    `asynccontextmanager` around a group. The result is `None` if some frames are hidden.
     """
     stack = list(coroutines_of(task))
     innermost = stack[-1] if stack else None
@@ -362,7 +374,8 @@ def suspended_frames(
         groups = list(filter(_is_or_wraps_group, entered))
         frames.append((frame, len(groups) + sum(map(is_passive, entered))))
         referents = gc.get_referents(running)
-        referents.extend(getattr(group, "gen", None) for group in groups)  # it may hold a lock too
+        # The generator of an `asynccontextmanager` around a task group may also hold a lock.
+        referents.extend(getattr(group, "gen", None) for group in groups)
         for referent in referents:
             if type(referent) in (GeneratorType, AsyncGeneratorType) and id(referent) not in seen:
                 seen.add(id(referent))
@@ -400,7 +413,7 @@ def _managers_of(running: _Running | _Iterating) -> Iterator[object]:
 
 
 def _with_inner(managers: Iterable[object]) -> Iterator[object]:
-    """Yields managers, and behind each `asynccontextmanager` those that its generator is in."""
+    """Yields each manager, and after an `asynccontextmanager` those open in its generator."""
     for manager in managers:
         yield manager
         if isinstance(generator := getattr(manager, "gen", None), AsyncGeneratorType):
@@ -408,12 +421,13 @@ def _with_inner(managers: Iterable[object]) -> Iterator[object]:
 
 
 def _entered_managers_of(running: _Running | _Iterating) -> list[object]:
-    """Returns the `_own_managers_of` a coroutine, except one that it is entering or leaving.
+    """Returns a coroutine's `async with` managers, except one that it is entering or leaving.
 
         with connection:
             async with slots:  # waits for a slot
 
-    If the semaphore counted, it would stand in for the only open block, which is the connection's.
+    If the semaphore counted, it would be mistaken for the only open block, which is the
+    connection's.
     Test: `test_a_body_whose_code_a_suspension_would_run_is_replayed`.
 
     A coroutine also refers to a manager that it is leaving, but only with an exception.
@@ -435,8 +449,8 @@ def _is_given_exception(leaving: object) -> bool:
 
 def _own_managers_of(running: _Running | _Iterating) -> Iterator[object]:
     """Returns the managers of the `async with` statements in a coroutine, the innermost last."""
-    # It refers to the `__aexit__` of each: to the function and then to its object, or to a method
-    # that a descriptor has returned.
+    # A coroutine refers to the `__aexit__` of each open `async with`: either to the function and
+    # then to its object, or to a bound method that a descriptor has returned.
     referents: list[object] = [*gc.get_referents(running), None]
     for referent, following in pairwise(referents):
         is_function = type(referent) in (MethodType, FunctionType)

@@ -30,7 +30,7 @@ def location_of(error: BaseException) -> str:
 
 
 class _Origin(Enum):
-    """Whose code a frame runs, most telling first."""
+    """Whose code a frame runs. The members that are most useful in a log come first."""
 
     APPLICATION = auto()
     PACKAGE = auto()

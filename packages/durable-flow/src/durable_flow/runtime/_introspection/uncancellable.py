@@ -1,4 +1,4 @@
-"""`until_done`: a wait that asyncio takes for a future, and cannot cancel."""
+"""`until_done`: an awaitable that asyncio treats as a future, but cannot cancel."""
 
 import asyncio
 import functools
@@ -22,7 +22,7 @@ class until_done:
     """
 
     def __init__[T](self, task: asyncio.Future[T], when_cancelled: Callable[[], object]) -> None:
-        # by this name asyncio knows a future, and that somebody waits for it
+        # By this attribute asyncio recognizes a future, and that a task is waiting for it.
         self._asyncio_future_blocking: bool = True
         self.get_loop: Callable[[], asyncio.AbstractEventLoop] = task.get_loop
         self.done: Callable[[], bool] = task.done
@@ -42,7 +42,7 @@ class until_done:
 
     def cancel(self, msg: object = None) -> bool:
         """Returns `False`, so the wait continues, and asyncio raises the cancellation later."""
-        # Not immediately: the task itself may be the one that cancels, and run to its end in this
-        # round.
+        # The callback is deferred, because the awaited task itself may be the one that cancels, and
+        # may finish in this iteration of the event loop.
         self.get_loop().call_soon(self._when_cancelled)
         return False

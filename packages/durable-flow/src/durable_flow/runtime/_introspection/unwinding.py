@@ -5,10 +5,10 @@
 
 Test: `test_a_body_whose_code_a_suspension_would_run_is_replayed`.
 
-A pass may be kept only if it makes no difference when the suspension is raised, or whether at all.
-This module follows the exception table of each frame as the interpreter would. Every unknown
-instruction counts as code of the application, so on another Python the module may refuse too much,
-never too little.
+A waiting pass may stay in the worker's cache only if it makes no difference when `Suspended` is
+raised, or whether it is at all. This module follows the exception table of each frame as the
+interpreter would. Every unknown instruction counts as code of the application, so on another Python
+the module may refuse too much, never too little.
 """
 
 import asyncio
@@ -26,34 +26,37 @@ from durable_flow.runtime._introspection.exception_table import ExceptionTable
 from durable_flow.runtime._introspection.lazy_imports import member_of, resolved
 from durable_flow.runtime._introspection.tasks import Task, format_line, suspended_frames
 
-# what a branch gets when a pass suspends: a `TaskGroup` cancels its tasks and wraps their errors
+# The exceptions that a branch may get when a pass suspends. A `TaskGroup` cancels its tasks and
+# wraps their errors.
 _RAISED = (Suspended, asyncio.CancelledError, BaseExceptionGroup, GeneratorExit)
 _RERAISING = frozenset({"RERAISE", "CLEANUP_THROW", "END_ASYNC_FOR"})
 _JUMP_IF_UNMATCHED = "POP_JUMP_IF_FALSE"
-# These change only the stack, and the locals of a frame that is about to end.
+# These instructions change only the stack, and the locals of a frame that is about to end.
 _HARMLESS = frozenset(
     {"PUSH_EXC_INFO", "POP_EXCEPT", "COPY", "SWAP", "POP_TOP", "NOP", "EXTENDED_ARG", "BUILD_TUPLE"}
     | {"LOAD_CONST", "LOAD_COMMON_CONSTANT", "STORE_FAST", "STORE_FAST_STORE_FAST", "DELETE_FAST"}
 )
 _VARIABLES = frozenset({"LOAD_FAST", "LOAD_FAST_BORROW", "LOAD_FAST_CHECK", "LOAD_DEREF"})
-# These put the arguments of a call together, and call no function for that.
+# These instructions build the arguments of a call without calling any function.
 _ARGUMENTS = _VARIABLES | frozenset(
     {"LOAD_FAST_LOAD_FAST", "LOAD_FAST_BORROW_LOAD_FAST_BORROW", "LOAD_GLOBAL", "LOAD_ATTR"}
     | {"LOAD_CONST", "LOAD_COMMON_CONSTANT", "LOAD_SMALL_INT", "EXTENDED_ARG"}
     | {"BUILD_TUPLE", "BUILD_LIST", "BUILD_STRING", "FORMAT_SIMPLE"}
 )
 
-_unnoticed: set[tuple[object, str]] = set()  # the modules and names of functions
+_unnoticed: set[tuple[object, str]] = set()  # the module and name of each `@unnoticed` function
 
 
 @dataclass(slots=True)
 class _Handlers:
-    """What is around one instruction: the dotted names in `except`, and how many `with`.
+    """The `except`, `finally` and `with` blocks around one instruction.
 
     Attributes:
-        handled: The names whose block does not always raise.
-        steppers: The variable `run` of each cleanup that begins with `await run.step(...)`. It is
-            taken to raise, so the rest of that cleanup is not followed.
+        caught: The dotted names of the classes in the `except` clauses.
+        blocks: The number of `with` blocks.
+        handled: The names in `caught` whose block does not always raise.
+        steppers: The variable `run` of each cleanup that begins with `await run.step(...)`. That
+            call is assumed to raise, so the rest of the cleanup is not followed.
     """
 
     caught: list[list[str]]
@@ -63,7 +66,10 @@ class _Handlers:
 
 
 def unnoticed[F: Callable[..., object]](function: F) -> F:
-    """Declares that nobody notices a suspension that passes the blocks of a function of flow."""
+    """Marks a function of flow whose cleanup blocks need not keep a pass out of the worker's cache.
+
+    This declares that the application cannot notice whether a suspension runs those blocks.
+    """
     _unnoticed.add((function.__module__, function.__qualname__))
     return function
 
@@ -77,8 +83,8 @@ def obstacle_in(
 ) -> str | None:
     """Returns the line at which a suspension would run the application's code, if any.
 
-    The blocks of the module `passed_on_by` do not count. Nor does an `async with` of an object that
-    `is_passive`, or a cleanup that begins by awaiting the `step` of one.
+    The blocks of the module `passed_on_by` do not count. Nor does an `async with` of an object for
+    which `is_passive` is true, or a cleanup that begins by awaiting the `step` of such an object.
     """
     frames = suspended_frames(task, is_passive)
     if frames is None:
@@ -88,7 +94,7 @@ def obstacle_in(
 
 
 def obstacle_in_thread(innermost: FrameType | None, begun_by: str) -> str | None:
-    """Is `obstacle_in` for the frames of a thread, below those of the module `begun_by`."""
+    """Like `obstacle_in`, but for the frames of a thread that the module `begun_by` has called."""
     stack = (frame for frame, _ in traceback.walk_stack(innermost))
     own = takewhile(lambda frame: _module_of(frame) != begun_by, stack)
     return _obstacle_among(((frame, 0) for frame in own), _never)
@@ -101,7 +107,7 @@ def _module_of(frame: FrameType) -> object:
 def _obstacle_among(
     frames: Iterable[tuple[FrameType, int]], is_passive: Callable[[object], bool]
 ) -> str | None:
-    """Is `obstacle_in` for frames, each with the number of its passive blocks."""
+    """Like `obstacle_in`, but for frames, each with the number of its harmless `with` blocks."""
     for frame, passive_blocks in frames:
         if (_module_of(frame), frame.f_code.co_qualname) in _unnoticed:
             continue
@@ -127,15 +133,15 @@ def may_run_code(frame: FrameType, error: BaseException) -> bool:
 
 
 def classes_handled(frame: FrameType) -> list[type]:
-    """Returns the classes of the `except` blocks around a frame's instruction that may go on."""
+    """Returns the classes that the `except` blocks around a frame's line may swallow."""
     names = _names_handled(frame.f_code, frame.f_lasti)
     return [one for name in names for one in classes_named(frame, name) if isinstance(one, type)]
 
 
 def used_later(frame: FrameType) -> Iterator[int]:
-    """Yields the ids of the values in the variables that a frame names behind its instruction.
+    """Yields the ids of the values of the variables that a frame's remaining code uses.
 
-    The items of a list, a set or a tuple count in its place.
+    For a list, a set or a tuple, it yields the ids of the items instead.
     """
     variables = frame.f_locals
     for name in _variables_behind(frame.f_code, frame.f_lasti):
@@ -156,7 +162,7 @@ def _variables_behind(code: CodeType, offset: int) -> frozenset[str]:
 
 
 def classes_named(frame: FrameType, name: list[str]) -> tuple[object, ...]:
-    """Returns what a name in an `except` stands for. A name not found is no class."""
+    """Returns the classes behind a dotted name in an `except`, or `(None,)` if it is not found."""
     found = resolved(frame.f_globals.get(name[0], frame.f_builtins.get(name[0])))
     for attribute in name[1:]:
         found = member_of(found, attribute) if isinstance(found, (ModuleType, type)) else None
@@ -181,7 +187,7 @@ def _handlers_around(code: CodeType, offset: int) -> _Handlers | None:
     instructions = list(dis.get_instructions(code))
     indexes = {instruction.offset: index for index, instruction in enumerate(instructions)}
     handlers = _Handlers([])
-    for _ in range(len(table) + 1):  # no handler is entered twice
+    for _ in range(len(table) + 1):  # an exception enters each handler at most once
         target = table.handler_at(offset)
         if target is None:
             return handlers
@@ -194,7 +200,10 @@ def _handlers_around(code: CodeType, offset: int) -> _Handlers | None:
 
 @lru_cache(maxsize=1_000)
 def _names_handled(code: CodeType, offset: int) -> list[list[str]]:
-    """Visits each handler around an instruction, also beyond those in which other code runs."""
+    """Returns the names in the `except` clauses around an instruction that may not re-raise.
+
+    Unlike `_handlers_around`, it does not stop at a handler in which other code runs.
+    """
     table = ExceptionTable(code)
     instructions = list(dis.get_instructions(code))
     indexes = {instruction.offset: index for index, instruction in enumerate(instructions)}
@@ -213,9 +222,13 @@ def _names_handled(code: CodeType, offset: int) -> list[list[str]]:
 def _follow_handler(
     instructions: list[dis.Instruction], indexes: dict[int, int], index: int, handlers: _Handlers
 ) -> int | None:
-    """Returns where a handler raises an exception again that none of its clauses matches."""
-    first_name = len(handlers.caught)  # of the current clause
-    while True:  # no code ends with an instruction that is passed over here
+    """Follows a handler for an exception that no clause matches, and adds its finds to `handlers`.
+
+    Returns the offset at which the exception is raised again, or `None` if other code runs first.
+    """
+    first_name = len(handlers.caught)  # where the names of the current clause begin
+    # This loop ends, because the last instruction of a function is never one that it skips.
+    while True:
         instruction = instructions[index]
         operation = instruction.opname
         index += 1
@@ -235,7 +248,8 @@ def _follow_handler(
             if jump.opname != _JUMP_IF_UNMATCHED:
                 return None
             block = instructions[index : indexes[jump.argval]]
-            if any(one.opname == "POP_EXCEPT" for one in block):  # it leaves without an exception
+            # `POP_EXCEPT` shows that the `except` block can end without raising.
+            if any(one.opname == "POP_EXCEPT" for one in block):
                 handlers.handled += handlers.caught[first_name:]
             first_name = len(handlers.caught)
             index = indexes[jump.argval]

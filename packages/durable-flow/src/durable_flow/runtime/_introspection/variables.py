@@ -1,7 +1,7 @@
 """What a function does with its variables, as its bytecode shows.
 
-A saga bases advice and an early refusal on this. On a Python that compiles differently nothing is
-found, and only those are lost.
+A saga uses this only for advice and for an early error. On a Python that compiles differently
+nothing is found, and only those two are lost.
 """
 
 import dis
@@ -13,7 +13,7 @@ from types import CodeType, FunctionType
 
 from durable_flow.runtime._introspection.cleanup_blocks import Site
 
-_AFTER_ENTRY = ("STORE_", "POP_TOP")  # what a `with` does with its value
+_AFTER_ENTRY = ("STORE_", "POP_TOP")  # a `with` stores or drops the result of `__enter__`
 
 
 def mentions(site: Site, name: str) -> bool:
@@ -38,7 +38,7 @@ def calls_on_target(site: Site, method: str) -> bool:
     for one, following in pairwise(rest):
         names = _names_in(one)
         if one is not binding and one.opname.startswith("STORE_") and names[0] == target:
-            return False  # another block has the variable from here on
+            return False  # the variable is reassigned, so later calls are on another object
         is_method = following.opname == "LOAD_ATTR"
         if is_method and names[-1] == target and following.argval == method:
             return True
@@ -46,14 +46,14 @@ def calls_on_target(site: Site, method: str) -> bool:
 
 
 def _names_in(instruction: dis.Instruction) -> list[str]:
-    """One instruction may store or load two variables."""
+    """Returns the variables that an instruction stores or loads, which may be two."""
     return instruction.argrepr.split(", ")
 
 
 def captured_by(function: object, ignored: tuple[str, ...]) -> Iterator[object]:
     """Returns the values of the outer variables that a nested function uses.
 
-    To read one of the `ignored` attributes of a variable is no use of it.
+    Reading one of the `ignored` attributes of a variable does not count as using it.
     """
     # an autospec mock passes `inspect.isfunction`, and has no code
     if type(function) is not FunctionType or function.__closure__ is None:
@@ -61,7 +61,7 @@ def captured_by(function: object, ignored: tuple[str, ...]) -> Iterator[object]:
     used = _variables_used_by(function.__code__, ignored)
     for name, cell in zip(function.__code__.co_freevars, function.__closure__, strict=True):
         if name in used:
-            with suppress(ValueError):  # it is not assigned yet
+            with suppress(ValueError):  # the variable has no value yet
                 yield cell.cell_contents
 
 
@@ -73,6 +73,6 @@ def _variables_used_by(code: CodeType, ignored: tuple[str, ...]) -> frozenset[st
         if load.opname == "LOAD_DEREF" and following.argval not in ignored:
             used.add(load.argval)
     for constant in code.co_consts:
-        if isinstance(constant, CodeType):  # such as a comprehension
+        if isinstance(constant, CodeType):  # nested code, such as a comprehension
             used |= _variables_used_by(constant, ignored)
     return frozenset(used)

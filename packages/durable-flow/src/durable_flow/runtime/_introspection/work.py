@@ -13,7 +13,7 @@ _CALLS = frozenset({"step", "each", "transact", "child", "children", "send", "as
 
 
 def may_begin_work(frame: FrameType, names: Collection[str]) -> bool:
-    """Returns whether some names in a frame are such calls of a run, or lead to one.
+    """Returns whether any of `names` is a method such as `run.step`, or leads to a call of one.
 
         except asyncio.CancelledError:
             await self.refund()  # which calls a function that calls `run.step`
@@ -54,7 +54,7 @@ def _functions_named(
 ) -> Iterator[tuple[FunctionType, type | None]]:
     """Yields the functions with these names, each with the class of which it is a method.
 
-    They are variables, members of a variable that is named too, or methods of `own_class`.
+    A name may be a variable, a member of a variable in `names`, or a method of `own_class`.
     """
     classes = [] if own_class is None else [own_class]
     for value in (variables[name] for name in names if name in variables):

@@ -1,4 +1,4 @@
-"""The moment from which a cancellation counts, and the timers that it has come before.
+"""The moment from which a cancellation counts, which decides whether a due sleep still returns.
 
 A fork copies none of these markers.
 """
@@ -14,13 +14,13 @@ from durable_flow.runtime.history._deadlines import current_deadline
 from durable_flow.runtime.history._times import moment_at
 
 COUNTS_FROM = "life:cancel-counts-from"
-"""A moment. Until a call is chosen to raise `Cancelled`, no sleep that ends later returns."""
+"""Holds a time. No sleep that ends later returns until a call is chosen to raise `Cancelled`."""
 SPARED = "life:spared:"
-"""Followed by the id of a child that a shield keeps running, although its parent is cancelled."""
+"""Key prefix, followed by the id of a child that a shield keeps from its parent's cancellation."""
 AWAITS_PARENT = "life:awaits-parent"
 """The moment at which a child began to wait for its parent to pass a cancellation on."""
 
-# what a worker writes without running the workflow function
+# The prefixes of the records that a worker writes without running the workflow function.
 _WITHOUT_FUNCTION = (keys.CANCEL, keys.BEGAN, keys.ENDED, BACKOFF, AWAITS_PARENT)
 
 
@@ -36,9 +36,10 @@ def cancellations_in(written: Mapping[str, Written], now: datetime) -> list[date
 
 
 def after_progress(arrival: datetime, written: Mapping[str, Written], token: int) -> datetime:
-    """Returns `arrival`, or the last write of a pass before `token` if that is later.
+    """Returns `arrival`, or the time of an earlier pass's last write if that is later.
 
-    Such a pass may have gone on after a sleep, and what it has recorded stays.
+    `arrival` is when the cancellation came, and `token` is the fencing token of the current pass.
+    An earlier pass may have continued past a sleep, and what it has recorded must stay valid.
     """
     writes = (
         one.at
@@ -52,6 +53,7 @@ def timer_ends(records: History, *prefixes: str) -> Iterator[datetime]:
     """Yields the recorded ends of sleeps or timeouts, by the prefixes of their keys."""
     for key in records:
         if key.startswith(prefixes):
-            with suppress(ValueError):  # the result of a step in data format 1
+            # In data format 1, such a key may hold the result of a step instead of a time.
+            with suppress(ValueError):
                 if (end := moment_at(records, key)).tzinfo is not None:
                     yield end

@@ -26,7 +26,13 @@ _THROTTLE = f"{BACKOFF}throttle:"
 
 
 class Backoff(Value):
-    """When the attempt after so many `failures` is due, and how many `values` were there then."""
+    """The wait before a failing workflow's next attempt.
+
+    Attributes:
+        failures: How many attempts have failed.
+        due: When the next attempt is due.
+        values: How many signals, messages and other values were recorded when the pass began.
+    """
 
     failures: int
     due: datetime
@@ -48,7 +54,7 @@ def count_backoffs(records: History) -> int:
 
 
 def last_backoff(records: History) -> Backoff | None:
-    """Returns the last `Backoff`, unless it is damaged: the workflow can do without."""
+    """Returns the last `Backoff`, or `None`. A damaged one is ignored, since none is essential."""
     if count := count_backoffs(records):
         with suppress(NotParsed, ValueError):
             match records[backoff_key(count)]:
@@ -60,15 +66,15 @@ def last_backoff(records: History) -> Backoff | None:
 
 
 class Throttle(Value):
-    """A failed pass, with what the next turn needs in order to decide whether a wakeup waits.
+    """A failed pass, with the data to decide whether an early wakeup has to wait for the backoff.
 
     Attributes:
         failures: How many failures in a row have used up an attempt.
-        early_passes: How many passes of that row began during a backoff.
+        early_passes: How many of those failed passes began during a backoff.
         failed_at: When the pass failed.
         due: When the backoff ends.
         loaded: How many records there were when the pass began.
-        open_waits: The names of the waits that had no answer. Empty until wakeups have to wait.
+        open_waits: The names of the waits that had no signal. Empty until wakeups have to wait.
     """
 
     failures: int
@@ -125,9 +131,10 @@ def postponed_key(records: History) -> str:
 
 
 def wake_request_key(records: Mapping[str, object], *, replay: bool = False) -> str | None:
-    """Returns a new key that asks for a pass now, or `None` if any wakeup gets one.
+    """Returns a new key whose record asks for a pass now, although the workflow is in a backoff.
 
-    With `replay` it always returns one, since a cached workflow is replayed only for news.
+    Returns `None` if the workflow has no `Throttle`, so that any wakeup gets a pass. With `replay`
+    it always returns a key, since a worker replays a cached workflow only if that has a new record.
     """
     is_needed = replay or last_throttle(records) is not None
     return f"{WOKEN}{len(records)}" if is_needed else None

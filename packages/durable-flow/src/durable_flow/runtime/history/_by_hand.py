@@ -2,10 +2,10 @@
 
     durable start team/1 '{"plan": "pro", "seat": 20}'  # `seats` would get its default
 
-The console does not have the class. So it puts `BY_HAND` into the note of the start, or beside the
-wrapped message.
+The console does not have the value's class, so it cannot check the fields. It adds `BY_HAND` to the
+`life:start` record, or beside the wrapped message, and the worker does the check.
 
-A value is judged once, when it is first read, and a marker keeps the names that were mistyped. A
+A value is checked once, when it is first read, and a marker keeps the names that were mistyped. A
 replay refuses only those, for as long as its class still drops them. So a deploy can make a refused
 value fit, and cannot stop a workflow that has got past the value. Tests: `test_mistyped_fields.py`.
 """
@@ -24,7 +24,7 @@ from durable_flow.runtime.history.messages import is_envelope, message_in
 
 BY_HAND = "by_hand"
 MISTYPED = "life:mistyped:"
-"""Followed by the key of a value that was typed by hand: the names in it that are typos."""
+"""Key prefix, followed by the key of a hand-typed value. The record lists its mistyped fields."""
 
 
 def is_input_to_judge(records: History) -> bool:
@@ -33,7 +33,8 @@ def is_input_to_judge(records: History) -> bool:
         return False
     if not is_dict(note := records[keys.STARTED]) or BY_HAND not in note:
         return False
-    # A restart keeps the note. And a stored history may have calls without the marker.
+    # Only a new workflow is checked. `Again` keeps the `BY_HAND` flag for later inputs, and a
+    # stored history may have recorded calls without a `MISTYPED` marker.
     return not has_begun_again(records) and not any(map(_is_of_call, records))
 
 
@@ -44,8 +45,9 @@ def _is_of_call(key: str) -> bool:
 
 
 def mistyped_names(returns: Parser[object], stored: object, read: object) -> list[str]:
-    """Returns the value of the marker, given what a parser has made of a stored value."""
-    if declared_type(returns) is None:  # a function may read `userId` into `user_id`
+    """Returns the mistyped fields of a `stored` value, which the parser has turned into `read`."""
+    # A parser function may rename fields on purpose, such as `userId` to `user_id`.
+    if declared_type(returns) is None:
         return []
     return [name for name, _, _ in _typos(stored, read)]
 
@@ -53,10 +55,10 @@ def mistyped_names(returns: Parser[object], stored: object, read: object) -> lis
 def markers_for_messages(
     workflow: str, records: History, entries: Iterable[str], returns: Parser[object]
 ) -> dict[str, list[str]]:
-    """Returns what to note before a read of these entries is recorded."""
+    """Returns the `MISTYPED` markers to write before a read of these inbox entries is recorded."""
     markers: dict[str, list[str]] = {}
     for entry in entries:
-        with suppress(NotParsed):  # which the read raises
+        with suppress(NotParsed):  # the read itself raises this error later
             record = records[entry]
             if is_dict(record) and BY_HAND in record and is_envelope(record):
                 message = message_in(record)
@@ -77,7 +79,7 @@ def parse_message[T](workflow: str, records: History, entry: str, returns: Parse
 def refuse_noted(
     workflow: str, records: History, key: str, returns: Parser[object], stored: object, read: object
 ) -> None:
-    """Raises `NotParsed` if a name in the marker of a value is still a typo."""
+    """Raises `NotParsed` if a field in the value's `MISTYPED` marker is still a typo."""
     if MISTYPED + key in records and is_list(names := records[MISTYPED + key]) and names:
         still = [name for name in mistyped_names(returns, stored, read) if name in names]
         refuse_typos(workflow, key, stored, read, among=still)
@@ -86,7 +88,7 @@ def refuse_noted(
 def refuse_typos(
     workflow: str, key: str, stored: object, read: object, among: Container[object] | None = None
 ) -> None:
-    """Raises `NotParsed` for a typo in a stored value, given what a parser has made of it."""
+    """Raises `NotParsed` for a mistyped field in `stored`, which was parsed into `read`."""
     for name, meant, kind in _typos(stored, read):
         if among is None or name in among:
             reason = (

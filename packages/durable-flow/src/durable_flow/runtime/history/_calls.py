@@ -1,13 +1,14 @@
-"""Which run a *call* belongs to: a message with `start=`, which may begin a run.
+"""Decides which run a message with `start=` belongs to.
 
-The keys of the inbox rise through all runs of an id, so the key of a call says which came first.
+Such a message may begin a run. This module's word for it is a *call*. The keys of the inbox rise
+through all runs of an id, so comparing the keys of two calls shows which came first.
 
-A workflow has one record `cancel:`, and the record's position says which messages are covered. A
-further `cancel` leaves a *mark*: a signal, which outlasts a restart as the earlier messages do.
+A workflow has one `cancel:` record, which cancels the messages that were stored before it. Each
+further `cancel` leaves a *mark*: a signal in the inbox, which outlasts a restart as messages do.
 
-A job with a `waiting_key` records under `read:joined` the last call that shares the run. If another
-run follows, a signal keeps the end of the ended run. The signal's origin is the last call that has
-that end.
+A job with a `waiting_key` records under `read:joined` the last call that shares the current run. If
+another run follows, a signal keeps the result or failure of the ended run. The `origin` of that
+signal is the last call that shared the ended run.
 """
 
 from itertools import dropwhile, takewhile
@@ -24,10 +25,11 @@ from durable_flow.runtime.history.signals import Signal, holds_signals, signals_
 from durable_flow.runtime.history.starts import start_note
 from durable_flow.runtime.history.waiters import read_end
 
-WAITING_PREFIX = "waiting:"  # so that it is not the job of an equal `key=`
+WAITING_PREFIX = "waiting:"  # keeps the id apart from that of a job with an equal `key=`
 JOINED = "joined"
 JOINED_READ = keys.READ + JOINED
-# A stored job may have read the calls that came while it waited for its limit under a second key.
+# A stored job may have a second read, under this name, of the `start=` messages that arrived while
+# it waited for a concurrency or rate limit.
 _JOINED_LATER = "joined at the limit"
 
 
@@ -35,12 +37,12 @@ def start_of(records: History, entry: str) -> object:
     """Returns the input that an entry of the inbox would start a run with, or `NO_START`."""
     try:
         return open_envelope(records[entry]).start
-    except NotParsed:  # whoever reads it as a message gets this error
+    except NotParsed:  # the error is raised when the workflow reads the message
         return NO_START
 
 
 def calls_in(records: History, after: str = "") -> list[str]:
-    """Returns the keys of the calls after an entry, in order."""
+    """Returns the inbox keys of the messages with `start=` that follow `after`, in order."""
     entries = (key for key in records if key.startswith(keys.INBOX) and key > after)
     return sorted(entry for entry in entries if start_of(records, entry) is not NO_START)
 
@@ -51,14 +53,17 @@ def _messages_in(records: History) -> list[str]:
 
 
 def cancel_marks(records: History) -> list[Signal]:
-    """Returns the marks that still cover a message, oldest first."""
+    """Returns the signals left by repeated cancellations that follow a message, oldest first."""
     marks = [signal for signal in signals_in(records) if signal.key == CANCEL_MARK]
     messages = _messages_in(records) if marks and not kind_of(records).screens_cancel else []
     return [mark for mark in marks if messages and min(messages) < mark.origin]
 
 
 def last_cancelled(records: History) -> str | None:
-    """Returns the last message that a cancellation covers: "" for none, `None` without one."""
+    """Returns the key of the last message that was sent before the latest cancellation.
+
+    Returns "" if there is no such message, and `None` if no cancellation applies to messages.
+    """
     if marks := cancel_marks(records):
         return max(entry for entry in _messages_in(records) if entry < marks[-1].origin)
     if keys.CANCEL not in records or kind_of(records).screens_cancel:
@@ -80,7 +85,10 @@ def has_waiting_key(workflow: str) -> bool:
 
 
 def last_joined(records: History) -> str:
-    """Returns the last call that shares the run. Before beginning, a run has only one call."""
+    """Returns the key of the last message with `start=` that shares a job's current run.
+
+    Until the job has begun, that is the first such message.
+    """
     for read in (keys.READ + _JOINED_LATER, JOINED_READ):
         if read in records:
             return str(records[read])
@@ -88,10 +96,11 @@ def last_joined(records: History) -> str:
 
 
 def waiting_calls(records: History) -> list[str]:
-    """Returns the calls for which a failed job with a `waiting_key` runs again, in order.
+    """Returns the `start=` messages for which a failed job with a `waiting_key` runs again.
 
-    The id does not prove that the workflow is such a job: only a job records a bad end, and only if
-    a call has started the job can another call replace the run.
+    The id does not prove that the workflow is such a job. So this also requires a `BadEnd`, which
+    only jobs record, and that a message has started the job: only then can another message replace
+    the run.
     """
     if open_bad_end(records) is None or not start_note(records).by_message:
         return []
@@ -99,7 +108,7 @@ def waiting_calls(records: History) -> list[str]:
 
 
 def kept_end(records: History, call: str) -> Finished[object] | Failed | None:
-    """Returns the end of the last run, if it is kept, and is that of this call or a later one."""
+    """Returns the saved end of the previous run, if `call` or a later message shared that run."""
     for entry in sorted((key for key in records if key.startswith(keys.INBOX)), reverse=True):
         for signal in signals_at(records, entry):
             if signal.key == LAST_END and signal.origin >= call:

@@ -1,8 +1,8 @@
 """How a cancellation is stored, from the request to the outcome.
 
-`durable_flow.runtime.client._cancel` has the other half, and writes the request, a reason under
-`cancel:`. A pass then records under `cancelled:` which call raises `Cancelled`. If the workflow
-lets `Cancelled` propagate, the `outcome:` holds the reason in place of a result. [RUN-CANCEL]
+`durable_flow.runtime.client._cancel` writes the request, which is a reason under `cancel:`. A pass
+then records under `cancelled:` which call raises `Cancelled`. If the workflow lets `Cancelled`
+propagate, the `outcome:` holds the reason in place of a result. [RUN-CANCEL]
 
 A fork copies none of these records.
 """
@@ -17,28 +17,41 @@ from durable_core.contract import Failed, Value
 from durable_core.engines.records import History, command_line, count_numbered, read_outcome
 
 AFTER_YIELD = "life:after-yield:"
-"""Followed by a name: the line after a bare `yield` at which that call has raised `Cancelled`."""
+"""Key prefix, followed by the name of a call that raised `Cancelled` after a bare `yield`.
+
+The `yield` is that of a context manager. The value is the source line.
+"""
 IN_EXCEPT = "life:in-except:"
-"""Followed by a name: the line in `except` from which that step has begun after `cancel`."""
+"""Key prefix, followed by the name of a step that began in an `except` block after `cancel`.
+
+The value is the source line.
+"""
 PASSED_OVER = "life:passed-over:"
-"""Followed by a name: if that call is chosen, `Cancelled` is raised outside the call's shield."""
+"""Key prefix, followed by the name of a call in a shield.
+
+If that call is chosen to raise `Cancelled`, the exception is raised outside the shield instead.
+"""
 IN_SHIELD = "life:in-shield:"
-"""Followed by the name of a step or a child in a shield: it has begun, or is about to."""
-GIVE_UP = f"{keys.ENDED}durable:give-up/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
-"""Followed by the id of a request: the name of the step to give up."""
+"""Key prefix, followed by the name of a shielded step or child that has begun or is about to."""
+# The key begins with `ended:`, because every store accepts that from clients. [DUR-ARRIVE-ENGINE]
+GIVE_UP = f"{keys.ENDED}durable:give-up/"
+"""Key prefix of a `cancel --give-up` request, followed by a random id. The value is the step."""
 DISMISSED = f"{keys.ENDED}durable:dismiss"
 """The request to end as cancelled, even if the workflow fails before or in its cleanup."""
 BEGUN = "durable:begun "
-"""How the name of the call begins that precedes a saga's point of no return. The step follows."""
+"""Name prefix of the call just before a saga's point of no return. That step's name follows."""
 UNDOING = "durable:undoing "
-"""Followed by a number: a saga's decision to undo its block."""
+"""Name prefix, followed by a number, of the call that records a saga's decision to undo a block."""
 STOPPING = "durable:stopping "
-"""Followed by a number: a saga's wait for its children, which it reports and gives up itself."""
+"""Name prefix, followed by a number, of the call in which a saga waits for its children to end.
+
+The saga itself reports this wait, and handles a request to give it up.
+"""
 CANCELLED_MENTION = keys.CANCELLED
 """A text in each `cancelled_outcome`, for a store to search for. A result may contain it too."""
-_HOLD_UP = "life:held-up:"  # followed by a number; the last one counts
+_HOLD_UP = "life:held-up:"  # followed by a number; the highest has the current `HoldUp`
 
-# the fields of `HoldUp` that sort its steps, each with the word for such a step
+# The fields of `HoldUp` that classify its steps, each with the word that messages use for them.
 _KINDS = {"shielded": "shielded", "at_pivot": "saga's finishing", "past_pivot": "saga's remaining"}
 
 type Cause = Literal["retried", "limit", "wait", "final", "raised"]
@@ -52,7 +65,7 @@ class CancellationPoint(Value):
     at: datetime
     """When that call was chosen."""
     rules: int = 1
-    """The rules by which `Cancelled` is delivered: 2, or 1 if the record names none."""
+    """The version of the rules for delivering `Cancelled`: 2, or 1 if the record names none."""
 
     def as_record(self) -> dict[str, object]:
         """Returns the value to record under `cancelled:`."""
@@ -84,28 +97,29 @@ def cancel_reason(records: History) -> str:
 
 
 def has_cancel_reason(records: History) -> bool:
-    """Returns whether that request gives a reason. For `None`, `cancel_reason` is "None"."""
+    """Returns whether the cancel request has a reason. `cancel_reason` turns `None` into "None"."""
     return bool(records[keys.CANCEL])
 
 
 def has_raised_cancelled(records: History, call: str) -> bool:
-    """Returns whether a call was chosen to raise `Cancelled`, and no shield has kept it from it."""
+    """Returns whether a call was chosen to raise `Cancelled`, and no shield has prevented that."""
     point = cancellation_point(records)
     return point is not None and point.call == call and PASSED_OVER + call not in records
 
 
 def skipped_steps(records: History) -> list[str]:
-    """Returns the added steps that a cancelled workflow skips, to get to its recorded calls."""
+    """Returns the steps that a deploy added and a cancelled workflow skips to reach its cleanup."""
     if keys.SKIPPED not in records:
         return []
-    return cast("dict[str, list[str]]", records[keys.SKIPPED])["steps"]  # as the engine wrote it
+    # the engine writes this form
+    return cast("dict[str, list[str]]", records[keys.SKIPPED])["steps"]
 
 
 def unseen_calls(records: History) -> list[str]:
-    """Returns the recorded calls without which the cleanup runs."""
+    """Returns the recorded calls that the replay had not reached when it raised `Cancelled`."""
     if keys.UNSEEN not in records:
         return []
-    return cast("list[str]", records[keys.UNSEEN])  # as the engine wrote it
+    return cast("list[str]", records[keys.UNSEEN])  # the engine writes a list of names
 
 
 def failed_cleanup_steps(records: History) -> list[str]:
@@ -156,16 +170,17 @@ def has_ended_as_cancelled(records: History) -> bool:
     return keys.OUTCOME in records and isinstance(read_outcome(records[keys.OUTCOME]), Failed)
 
 
-# What holds up a cancellation, and which steps are given up [RUN-CANCEL-GIVE-UP]
+# Steps that keep a cancelled workflow from ending, and requests to give them up
+# [RUN-CANCEL-GIVE-UP]
 
 
 def give_up_key() -> str:
-    """Returns the key for a new request. A repeated one must not pass for a plain `cancel`."""
+    """Returns a unique key for a give-up request, so that a repeat is not a plain `cancel`."""
     return GIVE_UP + os.urandom(8).hex()
 
 
 def given_up(records: History) -> list[str]:
-    """Returns the step of each request, oldest first."""
+    """Returns the step that each `cancel --give-up` request names, oldest first."""
     return [str(records[key]) for key in records if key.startswith(GIVE_UP)]
 
 
@@ -174,14 +189,15 @@ class HoldUp:
     """What kept a cancelled workflow from ending, when a pass last paused or failed.
 
     Attributes:
-        steps: The names of the steps.
-        cause: The steps have failed and can be "retried", the steps wait for a "limit", or the
-            failure is "final". If the workflow has "raised" the failure after the cleanup,
-            `dismiss` ends the workflow. With "wait", they are waits below a point of no return.
+        steps: The names of the steps that the cancellation waits for.
+        cause: "retried" if the steps have failed and can be retried, "limit" if they wait for a
+            concurrency or rate limit, and "final" if their failure is permanent. "raised" if the
+            workflow has raised the failure after its cleanup, so that `dismiss` ends it. "wait" if
+            they are waits that follow a saga's point of no return.
         requests: How many requests to give up a step that pass had seen.
-        shielded: Those of the steps that are in a shield.
-        at_pivot: Those that are a saga's point of no return, and have begun.
-        past_pivot: Those in a saga that is past that point.
+        shielded: The `steps` that are in a shield.
+        at_pivot: The `steps` that are a saga's point of no return, and have begun.
+        past_pivot: The `steps` in a saga that is past its point of no return.
     """
 
     steps: tuple[str, ...] = ()
@@ -280,7 +296,7 @@ def last_hold_up(records: History) -> HoldUp:
     record = records[f"{_HOLD_UP}{count}"] if count else None
     match record:
         case {"steps": object() as steps, "cause": str(cause), "requests": int(requests)}:
-            # as `as_record` wrote them
+            # The casts hold because `HoldUp.as_record` wrote the record.
             names = tuple(cast("list[str]", steps))
             lists = cast("dict[str, list[str]]", record)
             kinds = {kind: tuple(lists.get(kind, ())) for kind in _KINDS}
@@ -290,7 +306,10 @@ def last_hold_up(records: History) -> HoldUp:
 
 
 def open_hold_up(records: History) -> HoldUp | None:
-    """Returns what holds up a cancellation now: without steps that have ended or are given up."""
+    """Returns the last `HoldUp` without the steps that have since succeeded or been given up.
+
+    Returns `None` if no step is left, or the workflow has an outcome.
+    """
     last = last_hold_up(records)
     if not last.steps or keys.OUTCOME in records:
         return None

@@ -13,7 +13,7 @@ from durable_core import keys
 DEFAULT_ID = "{name}/{idempotency_key:.32}"
 ITEM_PREFIX = "{default_id}/"  # followed by the number of the item
 ITEM_CALL = "{key} {number}"
-GROUP_CALL = "{key}, group {number}"  # with the number of its first item
+GROUP_CALL = "{key}, group {number}"  # `number` is that of the group's first item
 
 _DIGEST = "/[0-9a-f]{32}"
 
@@ -29,14 +29,15 @@ def is_item(workflow: str) -> bool:
 
 
 def is_group(workflow: str) -> bool:
-    """Returns whether an id is that of a group."""
+    """Returns whether an id is that of a workflow that starts a part of a large `run.children`."""
     return workflow.startswith(f"{keys.GROUP}/")
 
 
 def batch_of(call: str) -> str:
-    """Returns what a name shares with the other calls of its batch, or "" if it has no number.
+    """Returns a call's name without its final number, such as "send" for "send 7", or else "".
 
-    The steps of `run.each` are named as items are. So may be any call that a user has numbered.
+    The children of `run.children` and the steps of `run.each` have such names. So may any call that
+    a user has numbered.
     """
     name, _, number = call.rpartition(" ")
     return name if number.isdecimal() else ""

@@ -2,11 +2,11 @@
 
 A parent notes the call under `life:child:<id>`, starts the child with a `parent:` record, and then
 records the id under `child:<call>`. The child reports to `ended:<id>`. A fork copies the last two,
-if the child has ended. The `parent:` record is the child's *link*. The note of the child's start
+if the child has ended. The `parent:` record is the child's *link*. The child's `life:start` record
 may have a copy of it. [RUN-CHILD-LINK]
 
-An operator asks for a lost start to be repeated with `life:lost:<n>:<call>`. A pass answers with
-`life:lost:started:<n>:<call>`. [RUN-CHILD-LOST]
+If the store has lost a child, an operator asks to start it again with `life:lost:<n>:<call>`. A
+pass acknowledges that with `life:lost:started:<n>:<call>`. [RUN-CHILD-LOST]
 """
 
 from collections.abc import Iterable, Mapping
@@ -27,14 +27,18 @@ from durable_core.engines.values import is_dict, is_list
 from durable_core.errors import NotParsed
 from durable_flow.runtime.history._records import format_1_keys
 
-NOTICE = f"{keys.ENDED}{keys.WAITER}/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
-"""Followed by an id: a notice for a workflow that waits for another's end. It names no child."""
+# The key begins with `ended:`, because every store accepts that from clients. [DUR-ARRIVE-ENGINE]
+NOTICE = f"{keys.ENDED}{keys.WAITER}/"
+"""Key prefix, followed by an id, of a notice to a workflow that waits for another one's end.
+
+Unlike the other `ended:` keys, it names no child.
+"""
 
 LINK = "link"
-"""The member of a start's note that maps the id of the child to its link."""
+"""The field of `life:start` that maps a child's id to a copy of its `parent:` record."""
 
 RESULT_NOT_STORED = "durable:not stored"
-"""The only member of the result of a job whose return value could not be stored. It says why."""
+"""The only key of the dict that replaces a job's unstorable result. Its value is the reason."""
 
 _START_REQUEST = "life:lost:"
 _START_REPEATED = "life:lost:started:"
@@ -48,7 +52,7 @@ def children(records: History) -> dict[str, object]:
 
 
 def why_not_stored(result: object) -> str | None:
-    """Returns the reason if a stored result only stands for the one that a job has returned."""
+    """Returns why a job's return value was not stored, if `result` is the placeholder for it."""
     is_missing = is_dict(result) and RESULT_NOT_STORED in result
     return str(cast("dict[str, object]", result)[RESULT_NOT_STORED]) if is_missing else None
 
@@ -80,18 +84,19 @@ def started_by(records: History) -> dict[str, str]:
 
 
 def start_request_key(records: History, call: str) -> str:
-    """Returns the key that asks for a call's child to be started again, or that has just asked."""
+    """Returns the key of the pending or next request to start a call's lost child again."""
     return f"{_START_REQUEST}{_next_repeat(records, call)}:{call}"
 
 
 def repeated_start_key(records: History, call: str) -> str:
-    """Returns the key that uses up the request under `start_request_key`."""
+    """Returns the key whose record marks the request under `start_request_key` as handled."""
     return f"{_START_REPEATED}{_next_repeat(records, call)}:{call}"
 
 
 def is_start_requested(records: History, call: str) -> bool:
-    """Returns whether a call has a request that no pass has used up."""
-    was_ever_asked = f"{_START_REQUEST}1:{call}" in records  # spares each replay the count
+    """Returns whether a request to start a call's lost child again has yet to be handled."""
+    # Most calls never have a request, so one lookup spares each replay the counting.
+    was_ever_asked = f"{_START_REQUEST}1:{call}" in records
     return was_ever_asked and start_request_key(records, call) in records
 
 
@@ -148,21 +153,23 @@ def parent_record(workflow: str, call: str, life: object = None) -> list[object]
 
 
 def starting_link(workflow: str, records: History) -> object:
-    """Returns the link of the call that has started a workflow, or `None` if no call has.
+    """Returns the `parent:` value of the call that has started a workflow, or `None` if none has.
 
-    A call that is refused leaves its link too, but behind the records of another start.
+    A call that is refused because the id is taken also writes `parent:`, but not as the first
+    record.
     """
     if next(iter(records), None) == keys.PARENT:
         return records[keys.PARENT]
-    with suppress(NotParsed):  # it must not keep a workflow from ending
+    with suppress(NotParsed):  # an unreadable record must not keep a workflow from ending
         note = records[keys.STARTED] if keys.STARTED in records else None
         if is_dict(note) and is_dict(links := note.get(LINK)):
-            return links.get(workflow)  # a stored fork may have the note of its source
+            # The lookup is by id, because a stored fork may have the `life:start` of its source.
+            return links.get(workflow)
     return None
 
 
 def parent_life(records: History) -> object:
-    """Returns the `life` of a child's `parent_record`."""
+    """Returns the parent's run id (its `life:` value) in a child's `parent:` record, if any."""
     match records[keys.PARENT]:
         case [str(), str(), object() as life]:
             return life

@@ -2,5 +2,5 @@
 
 
 def is_of_other_codec(note: object) -> bool:
-    """Returns whether the value of `sealing.CODEC_NOTE` was decoded as something else."""
+    """Returns whether the `sealing.CODEC_NOTE` record, which holds `None`, was decoded wrongly."""
     return note is not None

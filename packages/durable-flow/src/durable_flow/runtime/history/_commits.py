@@ -1,19 +1,20 @@
-"""The markers of commits that have got no answer. [RUN-TRANSACT-DECIDED]
+"""The markers of transaction commits that the store never confirmed. [RUN-TRANSACT-DECIDED]
 
-Each has the exception that the step has yet to raise. A `None` follows once a pass has raised it.
+Each holds the exception that the step has yet to raise. A marker with `None` follows once a pass
+has raised it.
 """
 
 from durable_core.contract import Value
 from durable_core.engines.records import History, count_numbered
 
-UNANSWERED = "life:commit:"  # followed by a number and a name
+UNANSWERED = "life:commit:"  # followed by a number and the name of the step
 
 
 class Unanswered(Value):
-    """A commit that has got no answer.
+    """A commit that the store never confirmed, and that may or may not have taken effect.
 
     Attributes:
-        token: The fencing token under which it can land.
+        token: The fencing token under which the commit was sent.
         form: The exception, as `form_of_exception` has stored it.
     """
 

@@ -1,13 +1,14 @@
 """How the context of a workflow is stored: a small dict that the caller has sent along.
 
-The context is in the note of the start, and in each message with `start=`. Workers of earlier
-releases ignore both. Without a context nothing is added.
+The context is in the `life:start` record, and in each message with `start=`. Workers that do not
+know contexts ignore both. Without a context nothing is added.
 
-A restart keeps the note, which is right for `Again`, but not for a run that another caller's
-message begins. A job with a `waiting_key` reads the first call instead, which stays in the inbox.
-Any other workflow gets a signal, which names the iteration for which the signal is not meant: the
-worker may die between the signal and the restart. The same signal says where that run differs from
-the note: in its deadline, its delay, or the queue that its message has named.
+A restart keeps `life:start`, which is right for `Again`, but not for a run that another caller's
+message begins. A job with a `waiting_key` therefore reads the context of its first message, which
+stays in the inbox. Any other workflow gets a signal with the new context. The signal names the
+iteration that is ending, which must ignore it: the worker may die between the signal and the
+restart. The same signal says where the new run differs from `life:start`: in its deadline, its
+delay, or the queue that its message has named.
 """
 
 from collections.abc import Iterable, Mapping
@@ -36,10 +37,10 @@ _LIFE = "life"
 
 
 class Overrides(Value):
-    """Where the run that a message begins differs from the note of the start.
+    """How the options of a run that a message begins differ from the `life:start` record.
 
     Attributes:
-        lifts_deadline: Whether the deadline in the note was that of a cancelled run.
+        lifts_deadline: Whether the deadline in `life:start` was that of a cancelled run.
         begins: When the delay of the run ends.
         other_queue: The queue that the message has named, if the workflow is in another.
     """
@@ -50,21 +51,22 @@ class Overrides(Value):
 
 
 def with_context(record: object, context: Carried) -> dict[str, object]:
-    """Returns the note of a start, which may be `None`, or a wrapped message, with a context."""
-    members = cast("dict[str, object]", record or {})  # as `as_record` of either returns it
+    """Returns a `life:start` value, which may be `None`, or a wrapped message, with a context."""
+    members = cast("dict[str, object]", record or {})  # both kinds of record are dicts
     return {**members, CONTEXT: context} if context else members
 
 
 def context_at(records: History, key: str) -> Carried:
-    """Returns the context in the note of the start, or in a wrapped message."""
+    """Returns the context under a key, which is `life:start` or that of a wrapped message."""
     if key in records:
-        with suppress(NotParsed):  # it must not keep the workflow from ending
+        with suppress(NotParsed):  # an unreadable context must not keep a workflow from ending
             return _context_in(records[key])
     return {}
 
 
 def _context_in(record: object) -> Carried:
-    return cast("Carried", record.get(CONTEXT, {})) if is_dict(record) else {}  # as it was checked
+    # The cast holds because the context was validated before it was stored.
+    return cast("Carried", record.get(CONTEXT, {})) if is_dict(record) else {}
 
 
 def context_of(workflow: str, records: History, signals: Iterable[Signal]) -> Carried:
@@ -91,9 +93,10 @@ def context_to_keep(records: History, signals: Iterable[Signal]) -> list[Signal]
 def next_context(
     context: Carried, call: str, life: object, overrides: Overrides, token: int
 ) -> Signal:
-    """Returns the signal that gives the context of a call to the iterations after `life`.
+    """Returns the signal that passes a message's context to the iterations after the current one.
 
-    `token` is that of the restarting pass, and so the id of the first of them. [DUR-RESTART]
+    `call` is the key of the message, and `life` is the id of the current iteration. `token` is the
+    fencing token of the restarting pass, which becomes the id of the next iteration. [DUR-RESTART]
     """
     value = {CONTEXT: context, "after": life}
     origin = call
@@ -103,13 +106,15 @@ def next_context(
         value[_BEGINS] = overrides.begins.isoformat()
     if overrides.other_queue is not None:
         value |= {_QUEUE: overrides.other_queue, _LIFE: token}
-        origin = f"{call}/{token}"  # so that it replaces the signal of a pass that did not restart
+        # With the token in its origin, this signal supersedes that of a pass that did not restart.
+        origin = f"{call}/{token}"
     return Signal(NEXT_CONTEXT, value, has_id=True, origin=origin)
 
 
 def _kept_value(records: History, signals: Iterable[Signal]) -> Mapping[str, object]:
     kept = context_to_keep(records, signals)
-    return cast("Mapping[str, object]", kept[0].value) if kept else {}  # as it was checked
+    # The cast holds because `context_to_keep` returns only signals whose value is a dict.
+    return cast("Mapping[str, object]", kept[0].value) if kept else {}
 
 
 def is_deadline_lifted(records: History, signals: Iterable[Signal]) -> bool:
@@ -118,13 +123,13 @@ def is_deadline_lifted(records: History, signals: Iterable[Signal]) -> bool:
 
 
 def begins_by_message(records: History, signals: Iterable[Signal]) -> datetime | None:
-    """Returns when the run begins, if its message decides that, and not the note of the start."""
+    """Returns when the run begins, if its message decides that instead of `life:start`."""
     begins = _kept_value(records, signals).get(_BEGINS)
     return datetime.fromisoformat(begins) if isinstance(begins, str) else None
 
 
 def missed_queue(records: History, signals: Iterable[Signal]) -> str | None:
-    """Returns the queue that the message of this very iteration has named in vain, if any."""
+    """Returns the queue that this iteration's first message named, if the run is in another."""
     value = _kept_value(records, signals)
     is_first = _QUEUE in value and value[_LIFE] == records[keys.LIFE]
     return str(value[_QUEUE]) if is_first else None

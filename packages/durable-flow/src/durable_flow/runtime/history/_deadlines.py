@@ -1,4 +1,4 @@
-"""What the records say about the deadline of a start, which no fork has. [RUN-START-DEADLINE]"""
+"""Reads the deadline that a workflow was started with. A fork has none. [RUN-START-DEADLINE]"""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -16,7 +16,7 @@ OVERDUE = "its deadline has passed"
 
 
 def current_deadline(records: History, started: datetime) -> datetime | None:
-    """Returns when a workflow that was started at that time is cancelled, if that still holds."""
+    """Returns the deadline of a workflow that was started at `started`, if one still applies."""
     deadline = start_note(records).deadline_after(started)
     if deadline is None or is_deadline_lifted(records, signals_in(records)):
         return None
@@ -24,7 +24,7 @@ def current_deadline(records: History, started: datetime) -> datetime | None:
 
 
 def first_late_call(records: History, history: Mapping[str, Written]) -> str | None:
-    """Returns the first message with `start=` that `history` has stamped after the deadline."""
+    """Returns the key of the first message with `start=` that was stored after the deadline."""
     started = history.get(keys.STARTED)  # it is missing if the workflow was just deleted
     deadline = None if started is None else current_deadline(records, started.at)
     if deadline is None:
@@ -40,5 +40,5 @@ def is_cancelled_by_deadline(records: History) -> bool:
 
 
 def is_cancelled_only_by_deadline(records: History) -> bool:
-    """Returns whether no `cancel` has covered messages since a workflow's deadline cancelled it."""
+    """Returns whether a workflow's deadline cancelled it, and no `cancel` hit messages since."""
     return is_cancelled_by_deadline(records) and not cancel_marks(records)

@@ -1,11 +1,12 @@
-"""The *mark* of a later engine, which bars this release from running a workflow.
+"""Detects the record with which a later release forbids this one to run a workflow.
 
-The mark is the last record of the order of parallel calls, which earlier releases cannot parse:
+That record is the *mark*. It is the last record of the order of parallel calls, in a form that
+earlier releases cannot parse:
 
     "life:order:3": {"order": [{"engine": 2, "after": 7}]}
 
 It precedes the first record that this release would misread. `after` counts the records from before
-that engine. `Again` removes the mark with the other records.
+the later release. `Again` removes the mark with the other records.
 """
 
 from durable_core.engines.records import History
@@ -15,7 +16,7 @@ from durable_flow.runtime.history._order import is_engine_mark, order_key, order
 _FIRST = order_key(1)
 
 NEEDS_LATER_RELEASE = "it needs a worker of a later release"
-"""Begins the reason that a worker stores for a marked workflow.
+"""Begins the reason that a worker stores for a workflow that only a later release can run.
 
 Do not reword it: a later worker can tell only from this text which workflows wait for it.
 """
@@ -28,5 +29,5 @@ def has_later_engines_mark(records: History) -> bool:
     order = list(order_keys(records))
     try:
         return bool(order) and is_engine_mark(records[order[-1]])
-    except NotParsed:  # of the codec, which whoever reads the order reports
+    except NotParsed:  # a codec error, which is reported when the order is replayed
         return False

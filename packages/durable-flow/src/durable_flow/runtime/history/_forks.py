@@ -1,8 +1,8 @@
 """Which of the records before its fork point a fork copies, and what it adds. [RUN-FORK]
 
 A fork copies what has decided the workflow's path, and nothing about how the source was started,
-crashed, revived, cancelled or ended. So a marker is left out unless this module lists it.
-`durable_flow.fork` has the other half: where the fork point is.
+crashed, retried, cancelled or ended. So a marker is left out unless this module lists it.
+`durable_flow.fork` decides where the fork point is.
 """
 
 from collections.abc import Collection, Mapping
@@ -32,9 +32,9 @@ PATH_MARKERS = (keys.ORDER, keys.PATCH)
 """The markers that a replay needs to take the same path."""
 
 _COPIED_MARKERS = (*PATH_MARKERS, keys.FORMAT, CODEC_NOTE)
-# followed by that record's key
+# Each of these prefixes is followed by another record's key, and is copied with that record.
 _COPIED_WITH_RECORD = (keys.TAGGED, keys.ANSWERED, keys.REFUSED, MISTYPED)
-_COPIED_WITH_END = (keys.START, keys.UNTIL, keys.AGAIN)  # of their call
+_COPIED_WITH_END = (keys.START, keys.UNTIL, keys.AGAIN)  # copied only if their call has ended
 _NEVER_COPIED = (
     keys.OUTCOME,
     keys.BEGAN,
@@ -46,7 +46,7 @@ _NEVER_COPIED = (
     REVIVED,
     END_SNOOZE,
 )
-# plain names in data format 1
+# Prefixes that data format 1 did not reserve, so that a step's name may begin with one.
 _RESERVED_LATER = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.CHILD, keys.AGAIN, keys.LIFE)
 
 
@@ -56,10 +56,12 @@ def is_copied_by_fork(key: str, taken: History) -> bool:
     if key.startswith(keys.CHILD):
         return end_key(child_of(taken, call)) in taken
     if key.startswith(_COPIED_WITH_END):
-        # not `has_result`: the end of a child is its first, and its attempts came after that
+        # `has_result` would be wrong here. It also counts a child's `ended:` record, which has only
+        # the child's first end, and the call's attempts came after that.
         has_ended = any(prefix + call in taken for prefix in RESULT_PREFIXES)
         return has_ended or exhausted_key(taken, call) is not None
-    if key.startswith(IN_HANDLER):  # or the fork would have to reach a call inside a step
+    # Another value marks a call inside a step, which the fork's replay would never reach.
+    if key.startswith(IN_HANDLER):
         return taken[key] is True
     for prefix in _COPIED_WITH_RECORD:
         if key.startswith(prefix):
@@ -74,7 +76,9 @@ def steps_with_reserved_names(records: Mapping[str, object], taken: Collection[s
     if keys.FORMAT not in records:
         return set()
     migrated = format_1_keys(records)
-    of_engine = (keys.CHILD, _BAD_END)  # after the migration, though a step may have such a name
+    # After the migration, keys with these prefixes count as the engine's, although a step may have
+    # such a name.
+    of_engine = (keys.CHILD, _BAD_END)
     later = {key for key in taken if keys.is_former_name(key) and not key.startswith(of_engine)}
     return {key for key in migrated | later if key.startswith(_RESERVED_LATER)}
 
@@ -83,20 +87,27 @@ def steps_with_reserved_names(records: Mapping[str, object], taken: Collection[s
 
 
 def start_without_options(source: str, records: Mapping[str, object]) -> dict[str, object]:
-    """Returns the start's notes besides the options, such as how a job was called."""
-    note = cast("Mapping[str, object]", records.get(keys.STARTED) or {})  # as a start writes it
-    # that context and that mark may be of an earlier run
+    """Returns a fork's `life:start` record: the source's without the start options.
+
+    What remains is, for example, how a job was called.
+    """
+    # A start writes a dict here, or nothing.
+    note = cast("Mapping[str, object]", records.get(keys.STARTED) or {})
+    # The context and the `BY_HAND` flag are dropped because they may belong to an earlier run.
     dropped = {CONTEXT, BY_HAND, LINK, *StartNote.__annotations__}
     others = {name: note[name] for name in note if name not in dropped}
     others = with_context(others, context_of(source, records, signals_in(records)))
     return {keys.STARTED: others} if others else {}
 
 
-# The mark `life:fork`, which tells copied results from answers [RUN-FORK-ORDER]
+# The `life:fork` record, which tells copied step results from copied signals [RUN-FORK-ORDER]
 
 
 def fork_mark(history: Mapping[str, Written], copied: Mapping[str, object]) -> dict[str, object]:
-    """Returns the record that distinguishes copied results from answers, if a result is copied."""
+    """Returns the `life:fork` record, which lists the copied values that a client had written.
+
+    Returns an empty dict if no step result is copied, since there is nothing to tell apart.
+    """
     answers = answer_keys(history)
     plain = [key for key in copied if key != keys.INPUT and not keys.is_reserved(key)]
     if answers.issuperset(plain):
@@ -105,10 +116,10 @@ def fork_mark(history: Mapping[str, Written], copied: Mapping[str, object]) -> d
 
 
 def answer_keys(history: Mapping[str, Written]) -> set[str]:
-    """Returns the keys that a client wrote.
+    """Returns the keys that a client wrote, which have no fencing token.
 
-    In a fork no copy has a token, and the fork's mark lists the client's keys. If the mark is
-    unreadable, each copy counts as a result.
+    In a fork no copied record has a token, so `life:fork` lists those that a client wrote. If that
+    record is unreadable, each copy counts as a step result.
     """
     answers: set[str] = set()
     for key, written in history.items():
@@ -125,7 +136,7 @@ def copied_from_pass(records: History) -> set[str]:
         await run.patched("audit")  # added, and must be `False`
         await run.step("charge", charge)  # a fork has copied its record
 
-    The copy has no token, and so would pass for an answer that no pass has read.
+    The copy has no fencing token, and so would look like a signal that no pass has read.
     Test: `test_a_step_that_a_fork_has_copied_counts_as_progress`.
     """
     if keys.FORK not in records or not is_list(answers := records[keys.FORK]):
@@ -133,22 +144,23 @@ def copied_from_pass(records: History) -> set[str]:
     return set(takewhile(keys.FORK.__ne__, records)) - set(map(str, answers))
 
 
-# Answers that were stored before their waits [RUN-FORK-WAIT]
+# Signals that were stored before the workflow reached their waits [RUN-FORK-WAIT]
 
 
 def answer_markers(
     history: Mapping[str, Written], copied: Mapping[str, object], before: str
 ) -> dict[str, object]:
-    """Returns markers for the answers that were read on the way to the fork point. [RUN-PATCHED]
+    """Returns markers for the signals that the source read before the fork point. [RUN-PATCHED]
 
-    The source needs no marker if a later call has a record, but the later call may be the call
-    which runs again. An answer counts as read unless the source has recorded that this call
-    precedes the answer's wait.
+    In the source, the record of a later call proves that a signal was read. The fork may lack that
+    record, because the later call may be the one that runs again. A signal counts as read unless
+    the source has recorded that the call at the fork point precedes the signal's wait.
     """
     answers = answer_keys(history)
     records = {key: written.value for key, written in history.items()}
     of_fork_point = result_keys(records, before) | progress_keys(before)
-    if answers.issuperset(of_fork_point & records.keys()):  # its position shows no pass's progress
+    # A client wrote the fork point's record, so its position does not show how far a pass had come.
+    if answers.issuperset(of_fork_point & records.keys()):
         return {}
     markers: dict[str, object] = {}
     later_results: set[str] = set()
@@ -163,7 +175,7 @@ def answer_markers(
 
 
 def preceding_wait(history: Mapping[str, Written], before: str) -> list[str]:
-    """Returns the records that lie behind the answer to a wait, and yet precede that wait."""
+    """Returns the keys that were stored after a wait's signal, but before the wait was reached."""
     if before not in history or before == keys.INPUT or keys.is_reserved(before):
         return []
     names = list(history)
@@ -172,10 +184,10 @@ def preceding_wait(history: Mapping[str, Written], before: str) -> list[str]:
     if (noted := noted_before_wait(records, before)) is not None:
         found = noted
     elif keys.UNTIL + before in later:
-        # a history without an order has no position, but the deadline marks it
+        # No pass has noted where the wait began, but the record of its timeout was written then.
         found = later[: later.index(keys.UNTIL + before)]
     elif history[before].token is None:
-        # and so do the steps that were running when the answer came
+        # The steps that were already running when the signal arrived count as preceding the wait.
         found = [key for key in later if _began_before(history[key], history[before].at)]
     else:
         found = []

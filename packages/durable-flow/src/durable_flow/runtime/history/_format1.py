@@ -11,7 +11,7 @@ from durable_core.backend.format1 import was_migrated
 from durable_core.contract import Checkpointer, Client, Listed
 from durable_core.errors import ReservedKey
 
-# the engine acts on a record with exactly this key
+# The engine would mistake a format 1 step with exactly one of these names for its own record.
 _MISREAD = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.LIFE)
 
 
@@ -20,7 +20,8 @@ class FormerNames:
 
     `recorded` are the keys that are known to be of format 1: those from before the migration.
 
-    Raises: `ReservedKey` if the engine would take one of these for its own, as for a cancellation.
+    Raises: `ReservedKey` if the engine would mistake one of these for its own record, such as the
+    request to cancel.
     """
 
     def __init__(self, workflow: str, recorded: Set[str]) -> None:
@@ -33,7 +34,7 @@ class FormerNames:
         self._engine_keys: set[str] = set()
 
     def allow(self, name: str) -> bool:
-        """Returns whether a call may have a reserved name, and notes that it has."""
+        """Returns whether a call may use a reserved name, and if so marks the name as used."""
         is_replayed = name in self._recorded and name.startswith((keys.AGAIN, keys.LIFE))
         if not (is_replayed or keys.is_former_name(name)) or name in self._engine_keys:
             return False
@@ -51,8 +52,9 @@ class FormerNames:
 
 
 def has_former_outcome(records: Mapping[str, object]) -> bool:
-    """Returns whether an outcome that looks like a cancellation is what a workflow returned in
-    format 1, which had none.
+    """Returns whether the outcome was stored in data format 1.
+
+    That format had no cancellations, so an outcome that looks like one is a return value.
     """
     return keys.FORMAT in records and keys.OUTCOME in takewhile(keys.FORMAT.__ne__, records)
 

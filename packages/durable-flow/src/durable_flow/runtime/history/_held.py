@@ -1,5 +1,7 @@
 """Reads from a listing whether a workflow is held, and at which call.
 
+A workflow is *held* if it has stopped without failing, as when its code does not fit its history.
+
 A store lists one field for a failure, its reason. The reason of a `Held` begins with the error's
 class, the workflow and the call, and only this module relies on that. So nobody has to load a
 history to count held workflows. Test: `test_a_listing_tells_what_holds_a_workflow`.
@@ -26,12 +28,12 @@ class HeldAt:
 
     @property
     def may_force(self) -> bool:
-        """Whether a forced retry lets the workflow go on. The other errors need other code."""
+        """Whether a forced retry resumes the workflow. The other errors need a code change."""
         return self.error is HistoryLeft
 
 
 def held_at(listed: Listed) -> HeldAt | None:
-    """Returns what has held a workflow at its last attempt, if anything."""
+    """Returns the `Held` error that stopped a workflow's last attempt, with its call, or `None`."""
     found = _HELD.match(listed.reason or "")
     if found is None or listed.state in ("failed", "finished"):
         return None

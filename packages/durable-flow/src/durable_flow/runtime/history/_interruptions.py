@@ -7,8 +7,11 @@ from typing import Literal, cast
 from durable_core import keys
 
 type Cause = Literal["shutdown", "cancel", "budget", "workflow", "raised"]
-"""What has ended an attempt. The last two are noted only with `count_lost`, to explain its marker:
-the workflow has cancelled the step's task, or the function has raised an error that has no record.
+"""What has ended an attempt.
+
+"workflow" means that the workflow cancelled the step's task, and "raised" that the step function
+raised an error that has no record. These two are stored only for a step with `count_lost`, to
+explain why its attempt has a start marker and no end.
 """
 
 _SUFFIX = ", interrupted"
@@ -16,7 +19,10 @@ _SUFFIX = ", interrupted"
 
 @dataclass(frozen=True, slots=True)
 class Interrupted:
-    """One such attempt. `position` is the one that its failure would have had."""
+    """An attempt of a step that ended without a result or a failure.
+
+    `position` is the number that its `again:` record would have had if it had failed.
+    """
 
     step: str
     position: int
@@ -31,7 +37,7 @@ class Interrupted:
 
 
 def interruptions_key(token: int) -> str:
-    """Returns the key for the attempts of one turn. Every release passes over its prefix."""
+    """Returns the key for one turn's interrupted attempts. Every release skips its prefix."""
     return f"{keys.BEGAN}{token}{_SUFFIX}"
 
 
@@ -41,10 +47,11 @@ def is_interruptions_key(key: str) -> bool:
 
 
 def read_interruptions(key: str, record: object) -> list[Interrupted]:
-    """Returns the attempts in a record, or none if the record is of another kind."""
+    """Returns the interrupted attempts in a record, or an empty list for any other record."""
     if not is_interruptions_key(key) or not isinstance(record, list):
         return []
-    items = cast("list[tuple[str, int, Cause, str, str]]", record)  # as `as_record` wrote them
+    # The cast holds because `Interrupted.as_record` wrote the items.
+    items = cast("list[tuple[str, int, Cause, str, str]]", record)
     moment = datetime.fromisoformat
     return [
         Interrupted(step, position, cause, moment(began), moment(ended))

@@ -1,7 +1,7 @@
-"""`Kind`: the rules for a workflow that a feature has started as a part of itself.
+"""`Kind`: the special rules for a feature's own workflows, such as those that run an entity.
 
-The note of such a workflow's start names the feature. So the rules apply in every process, and only
-a process that meets such a workflow imports them.
+The `life:start` record of such a workflow names the feature. So the rules apply in every process,
+and only a process that meets such a workflow imports them.
 """
 
 from collections.abc import Mapping
@@ -27,8 +27,8 @@ class Kind:
             running pass then does not see a new `cancel`, and a `cancel` drops no messages.
         name_of_whole: A name for `give_up=` that stands for the whole workflow, and not for a call.
         may_skip_cleanup: Whether it may end as cancelled although its `except Cancelled` never ran.
-        may_return_early: Whether it may return before it has come to all of its recorded calls.
-        why_calls_are_left: For the log, the likely reason if it has done so.
+        may_return_early: Whether it may return before it has reached all of its recorded calls.
+        why_calls_are_left: The likely reason for such an early return, for the log.
     """
 
     screens_cancel: bool = False
@@ -38,19 +38,23 @@ class Kind:
     why_calls_are_left: str | None = None
 
     def ignores_cancel(self, records: History) -> bool:
-        """Returns whether a `cancel` does not apply to the workflow as it stands."""
+        """Returns whether a `cancel` has no effect on the workflow in its current state."""
         return False
 
     def why_unfit(self, function: object) -> str | None:
-        """Returns why a function cannot run such a workflow, or `None` if it can."""
+        """Returns why a function cannot run a workflow of this kind, or `None` if it can."""
         return None
 
     def is_over(self, records: History) -> bool:
-        """Returns whether the workflow has been ended without its function, so none may run it."""
+        """Returns whether the feature has ended the workflow itself, so no function may run it."""
         return False
 
     async def delete(self, store: Durable[Never], workflow: str, records: History) -> int | None:
-        """Comes before the usual deletion. To replace that, it returns the number of records."""
+        """Runs first when a workflow of this kind is deleted.
+
+        Returns `None` to let the usual deletion follow. To replace that, it deletes the workflow
+        itself and returns the number of deleted records.
+        """
         return None
 
 
@@ -79,5 +83,5 @@ def _kinds_of(feature: str) -> Mapping[str, Kind]:
 
 
 def with_cancel_ignored[T](records: Mapping[str, T]) -> dict[str, T]:
-    """Renames `cancel:`, so that each record keeps its position."""
+    """Returns the records with `cancel:` renamed, which hides it and keeps all positions."""
     return {IGNORED_CANCEL if key == keys.CANCEL else key: records[key] for key in records}

@@ -15,15 +15,16 @@ LOST: Mapping[str, object] = {"lost": True}
 
 
 def begun_key(records: History, step: str) -> str:
-    """Returns the key of the marker of a step's current attempt.
+    """Returns the key of the marker which says that a step's current attempt has begun.
 
-    A failed attempt or a new round moves the key on, so only a lost attempt leaves the key taken.
+    The number in the key rises with each failed attempt and each retry of the workflow. So the key
+    already has a record only if the previous attempt was lost, as in a crash.
     """
     return f"{keys.ATTEMPT}{attempt_count(records, step) + 1}:{step}"
 
 
 def read_begun_key(key: str) -> tuple[str, int]:
-    """Returns the step of a marker, and the position that the attempt's failure would have."""
+    """Returns the step in a `begun_key`, and the attempt's position among its `again:` records."""
     position, _, step = key.removeprefix(keys.ATTEMPT).partition(":")
     return step, int(position)
 
@@ -34,7 +35,7 @@ def counted_steps(records: History) -> set[str]:
 
 
 def unfinished_counted_steps(records: History) -> set[str]:
-    """Returns those of the `counted_steps` that may run again."""
+    """Returns the `counted_steps` that have neither a result nor a `failed:` record."""
     return {
         step
         for step in counted_steps(records)
@@ -53,7 +54,7 @@ def attempt_marker(result_type: str) -> dict[str, object]:
 
 
 def noted_result_type(records: History, step: str) -> str:
-    """Returns the type that a step's last marker names, as in `Wait.type`, or else ""."""
+    """Returns the result type in a step's last start marker, as in `Wait.type`, or else ""."""
     marker = records[keys.START + step] if keys.START + step in records else None
     for key in records:
         if key.startswith(keys.ATTEMPT) and read_begun_key(key)[0] == step:
@@ -61,7 +62,7 @@ def noted_result_type(records: History, step: str) -> str:
     match marker:
         case {"returns": str(result_type)}:
             return result_type
-        case _:  # a bare token
+        case _:  # there is no marker, or it holds only a fencing token
             return ""
 
 
@@ -74,7 +75,7 @@ def unsettled_starts(records: History) -> dict[str, str]:
 
 
 def is_lost(record: object) -> bool:
-    """Returns whether an `again:` record is that of an attempt which has lost its worker."""
+    """Returns whether an `again:` record is that of an attempt whose worker was lost."""
     return isinstance(record, dict) and "lost" in record
 
 

@@ -1,7 +1,7 @@
-"""How a message with `start=` notes the start options that its sender has named.
+"""How a message with `start=` stores the start options that its sender has given.
 
-The store applies the options only if the message starts a run at once. The note is for the worker
-in the other case. Without options nothing is added. [RUN-SEND-OPTIONS]
+The store applies the options only if the message starts a run immediately. Otherwise the worker
+reads them from the message later. Without options nothing is added. [RUN-SEND-OPTIONS]
 """
 
 from collections.abc import Mapping
@@ -28,7 +28,8 @@ def with_options(
 
 def options_at(records: History, call: str) -> Mapping[str, object]:
     """Returns the options that a message with `start=` has named."""
-    message = cast("Mapping[str, Mapping[str, object]]", records[call])  # from `with_options`
+    # The cast holds because `with_options` wrote the options.
+    message = cast("Mapping[str, Mapping[str, object]]", records[call])
     return message.get(_OPTIONS, {})
 
 
@@ -37,7 +38,8 @@ def end_of_delay(named: Mapping[str, object], sent: datetime) -> datetime:
     delay = named.get("delay", 0)
     if isinstance(delay, str):
         return datetime.fromisoformat(delay)
-    return sent + timedelta(seconds=cast("float", delay))  # from `with_options`
+    # `with_options` stores a duration as seconds.
+    return sent + timedelta(seconds=cast("float", delay))
 
 
 def _options_of_note(note: StartNote) -> dict[str, object]:

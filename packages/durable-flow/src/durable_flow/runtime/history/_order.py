@@ -13,17 +13,19 @@ call follows the events of this record and of later records, and may precede the
 has the form for many timers at once. `deadlines` has the timers that were pending as a pass
 suspended, each with its deadline, and with `None` once the timer has ended.
 
-The change `{"repeats": {"card": 2}}` is no event. [RUN-AWAIT-REPEATED]
+The change `{"repeats": {"card": 2}}` is no event. It counts the repeated waits for each signal.
+[RUN-AWAIT-REPEATED]
 
 A stored history may have one *bar*, a record whose `waiting` is `None`. It has a number, but is no
 part of the order.
 
-A run of a later version of its function has that version as its first record, and no second one:
+If the workflow function has a version above 1, the first record holds that, and there is no second:
 
     "life:order:1": {"order": [{"engine": 2}], "version": 3}
 
-Its order begins at `life:order:3`. A release without versions stops at the gap, takes this record
-for the last one, and so for the mark that `_engine_mark` describes. It leaves the run to others.
+The order then begins at `life:order:3`. A release without versions stops reading at the gap. It
+takes this record for the last one, and so for the mark that `_engine_mark` describes, and leaves
+the run to other workers.
 
 Any other run keeps that release out with an *exclusion*, which is followed by such a gap too. It
 can have any number, and is no part of the order:
@@ -47,14 +49,18 @@ Kind = Literal["returned", "cancelled", "began", "interrupted", "fired"]
 _KINDS = get_args(Kind)
 ENDS = ("returned", "cancelled", "interrupted")
 KEEPS_POSITION = "life:keeps-position:"
-"""Followed by a call: its retry returns where it has failed, and not behind the recorded order.
+"""Key prefix, followed by a call whose retry keeps the failure's position in the recorded order.
 
-The value lists the failed steps, of which an `each` may have several.
+Without this marker, the retry would return after all recorded events. The value lists the failed
+steps, of which a `run.each` may have several.
 """
 POSITION_FITS = "life:position-fits:"
-"""Followed by such a call: it has succeeded, and a replay has reached all later calls."""
+"""Key prefix, followed by a call that has a `KEEPS_POSITION` marker.
+
+It says that the call has succeeded, and that a replay has reached all later calls.
+"""
 VERSION = f"{keys.ORDER}1"
-"""The version of the workflow function, if that is above 1."""
+"""The key that holds the version of the workflow function, if that is above 1."""
 EXCLUSION: dict[str, object] = {"order": [{"engine": 2}], "excludes": "0.16"}
 _GAP = f"{keys.ORDER}2"
 _BAR: dict[str, object] = {"order": [], "waiting": None}
@@ -65,10 +71,10 @@ _MARKED = "a later release has run this workflow, and only such a release can go
 class Event(NamedTuple):
     """Something that happened between a call and the workflow.
 
-    Two kinds are the engine's to time: the call `returned` (or raised), or was `cancelled` and
-    raised `CancelledError`. With the other two the workflow moved because of something outside the
-    run, such as a timer of asyncio: the call `began`, or was `interrupted` by a request to cancel.
-    With `fired`, the key is the name of a timer of the event loop.
+    The engine decides when two kinds happen: the call `returned` (or raised), or was `cancelled`
+    and raised `CancelledError`. Two others are caused by something outside the run, such as a timer
+    of asyncio: the call `began`, or was `interrupted` by a request to cancel. With `fired`, the key
+    is the name of a timer of the event loop.
     """
 
     kind: Kind
@@ -79,13 +85,17 @@ class Event(NamedTuple):
 class Entry:
     """An event in the order.
 
-    `is_inline` says that the event happened without a release [RUN-ORDER-OLD], and `turns` how many
-    turns of the event loop such a cancellation took. `timer` is the asyncio timeout that
-    interrupted the call, counted from the outermost timeout; only histories without `fired` have
-    `timer`. `origin` is the second name of a timer that fired. `has_all_noted` says that the order
-    names every call that was open at an inline return. `change` is the number of the change with
-    which this pass added the entry. `newest_marker` is the number of the newest record with this
-    entry or a later entry, as far as the history has `added` calls.
+    Attributes:
+        is_inline: Whether the event happened immediately, without the engine first holding the call
+            back. [RUN-ORDER-OLD]
+        timer: The asyncio timeout that interrupted the call, counted from the outermost one. Only
+            histories without `fired` events have it.
+        turns: How many iterations of the event loop an inline cancellation took.
+        origin: The second name of a timer that fired.
+        has_all_noted: Whether the order names every call that was open at an inline return.
+        change: The number of the change with which this pass added the entry.
+        newest_marker: The number of the newest record with this entry or a later one. It matters
+            only if the history has `added` calls.
     """
 
     event: Event
@@ -96,20 +106,20 @@ class Entry:
     has_all_noted: bool = False
     change: int = 0
     newest_marker: int = 0
-    has_happened: bool = False  # ahead of its turn
+    has_happened: bool = False  # set if the replay has repeated the event before reaching it
 
 
 class StoredOrder:
-    """The order that the records of a history amount to.
+    """The order of parallel calls, rebuilt from the `life:order:` records of a history.
 
     Attributes:
         entries: The events.
-        offset: How many numbers a version or an exclusion takes, with its gap.
-        marker_count: The last number that is taken.
-        has_bar: Whether one of the records is a bar.
+        offset: How many record numbers a version or an exclusion takes, with the gap after it.
+        marker_count: The last record number that is taken.
+        has_bar: Whether one of the records is a bar, as the module's docstring describes.
         known: The calls that the records name.
         added: The calls that the records name only as added, each with the number of that record.
-        skipped: The calls whose return has lost its position.
+        skipped: The calls whose return was removed from the order.
         deadlines: The deadlines of the timers that are still pending, by name.
         repeats: How often the wait for each signal is repeated, once a pass has settled that.
 
@@ -138,7 +148,7 @@ class StoredOrder:
                 self.marker_count += 1
                 continue
             try:
-                # as the engine made it, or this fails
+                # If the record has another form than the cast says, `NotParsed` is raised below.
                 self._apply_marker(cast("Mapping[str, Iterable[object]]", stored))
             except LookupError, TypeError, AttributeError, ValueError:
                 reason = _MARKED if is_engine_mark(stored) else _INVALID
@@ -175,7 +185,7 @@ class StoredOrder:
             case {"event": str(kind), "call": str(key)} if kind in _KINDS:
                 rest = cast("Mapping[str, int]", change)
                 entry = Entry(
-                    Event(cast("Kind", kind), key),  # it is one of `_KINDS`
+                    Event(cast("Kind", kind), key),  # the guard has checked the kind
                     bool(rest.get("inline")),
                     rest.get("timer"),
                     rest.get("turns", 0),
@@ -184,10 +194,10 @@ class StoredOrder:
                 )
                 index = rest.get("at", index)
             case {"ticks": list(), "count": int()}:
-                self._apply_ticks(cast("StoredTicks", change))  # as `Ticks` made it
+                self._apply_ticks(cast("StoredTicks", change))  # written by `Ticks.as_change`
                 return
             case {"repeats": dict()}:
-                # as `OrderLog.end_repeats` made it
+                # The cast holds because `OrderLog.end_repeats` wrote this change.
                 self.repeats = cast("Mapping[str, Mapping[str, int]]", change)["repeats"]
                 return
             case _:
@@ -220,7 +230,7 @@ def recorded_version(records: History) -> int | None:
         return None
     try:
         record = records[VERSION]
-    except NotParsed:  # of the codec, which whoever reads the order reports
+    except NotParsed:  # a codec error, which is reported when the order is replayed
         return None
     match record:
         case {"version": int(version)}:
@@ -247,16 +257,16 @@ def order_keys(records: History) -> Iterator[str]:
 def _is_exclusion(records: History, key: str) -> bool:
     try:
         return records[key] == EXCLUSION
-    except NotParsed:  # of the codec, which whoever reads the order reports
+    except NotParsed:  # a codec error, which is reported when the order is replayed
         return False
 
 
 def open_before(records: History, event: Event) -> set[str]:
-    """Returns the calls that the order names as open, in its records before that of an event."""
+    """Returns the calls that the order lists as open in its records before that of `event`."""
     named: set[str] = set()
     wanted = insertion(Entry(event), None)
     for key in order_keys(records):
-        # `StoredOrder` has accepted it
+        # The cast holds because `StoredOrder` has already parsed these records.
         marker = cast("Mapping[str, list[object] | None]", records[key])
         if wanted in (marker["order"] or ()):
             return named
@@ -265,10 +275,10 @@ def open_before(records: History, event: Event) -> set[str]:
 
 
 def record_of_return(records: History, call: str) -> str | None:
-    """Returns the key of the last record that gives the return of a call a position."""
+    """Returns the key of the last `life:order:` record that has the return of a call, if any."""
     found = None
     for key in order_keys(records):
-        # `StoredOrder` has accepted it
+        # The cast holds because `StoredOrder` has already parsed these records.
         for change in cast("Mapping[str, list[object]]", records[key])["order"]:
             match change:
                 case str(name) | {"event": "returned", "call": str(name)} if name == call:
@@ -279,7 +289,7 @@ def record_of_return(records: History, call: str) -> str | None:
 
 
 def is_engine_mark(record: object) -> bool:
-    """Returns whether a record of the order is the mark that `_engine_mark` describes."""
+    """Returns whether a `life:order:` record reserves the workflow for a later release."""
     match record:
         case {"order": [{"engine": int()}]}:
             return True
@@ -298,7 +308,8 @@ def names_call(records: History, call: str) -> bool:
 
 
 def names_in(record: object) -> list[object]:
-    order = cast("Mapping[str, list[str | Mapping[str, object]]]", record)  # as the engine wrote it
+    # The engine writes each record of the order in this form.
+    order = cast("Mapping[str, list[str | Mapping[str, object]]]", record)
     events = [*order["order"], *open_calls_in(record), *order.get("added", ())]
     return [one if isinstance(one, str) else one.get("call") for one in events]
 
@@ -307,7 +318,7 @@ def open_calls_in(record: object) -> list[str]:
     """Returns the calls that one record of the order names as open."""
     match record:
         case {"waiting": object() as waiting}:
-            return cast("list[str]", waiting or [])  # as the engine wrote it
+            return cast("list[str]", waiting or [])  # the engine writes a list of names
         case _:
             return []
 
@@ -341,10 +352,11 @@ def removal(index: int) -> object:
 def truncate_order(
     workflow: str, records: History, runs_again: Callable[[str], bool]
 ) -> dict[str, object]:
-    """Returns the record that ends the order of parallel calls before a call that runs again.
+    """Returns the record that ends a fork's order of parallel calls before a call that runs again.
 
-    The order may be stored before the results announced. So in a copy of the first records of a
-    history, the order can reach beyond the copied results. The copy's pending timers start over.
+    A record of the order may be stored before the results of the calls that it names. So in a copy
+    of the first records of a history, the order can reach beyond the copied results. The copy's
+    pending timers start over.
 
     Args:
         workflow: The id of the workflow, for the error.

@@ -1,7 +1,8 @@
-"""How a worker's profiles name its versions, and say that its queues share their slots.
+"""How a `WorkerProfile` lists function versions, and shows that a worker's queues share slots.
 
-The worker's name cannot say the latter: two processes may have one `--name`, each with its own
-queue. So a profile has marks among its function names. A mark begins with `/`, which no name has.
+Both are extra entries, called *marks*, among the profile's function names. A mark begins with `/`,
+which no name has. The worker's name cannot show that slots are shared: two processes may have one
+`--name`, each with its own queue.
 """
 
 import zlib
@@ -18,7 +19,7 @@ _ANY_NAME = "/any"  # stands for `names=None`
 def mark_versions(
     names: Sequence[str] | None, versions: Mapping[str, Collection[int]]
 ) -> Sequence[str] | None:
-    """Adds a mark for each version of a name, unless that has only version 1."""
+    """Returns `names` with an entry for each version of every function that has one above 1."""
     marks = [
         f"{_VERSION}{name}/{version}"
         for name, numbers in versions.items()
@@ -39,7 +40,7 @@ def has_version(profile: WorkerProfile, name: str, version: int) -> bool:
 
 
 def mark_names(names: Sequence[str] | None, queues: Sequence[str]) -> Sequence[str] | None:
-    """Returns the names that a worker announces in each of its queues."""
+    """Returns the names for a worker's profile, with a `/queues:` entry if it has several."""
     if len(queues) <= 1:
         return names
     digest = zlib.crc32("\0".join(sorted(queues)).encode())
@@ -47,7 +48,7 @@ def mark_names(names: Sequence[str] | None, queues: Sequence[str]) -> Sequence[s
 
 
 def split_mark(profile: WorkerProfile) -> tuple[str | None, WorkerProfile]:
-    """Returns the mark of shared slots, if any, and the profile without any marks."""
+    """Returns a profile's `/queues:` entry, if any, and the profile with only function names."""
     if profile.names is None:
         return None, profile
     mark = next((name for name in profile.names if name.startswith(_SHARED)), None)

@@ -1,3 +1,3 @@
-"""The pattern of a name in the reason of a failure, which has the name's `repr`."""
+"""A regular expression for the `repr` of a name, as it appears in the reason of a failure."""
 
 QUOTED = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""

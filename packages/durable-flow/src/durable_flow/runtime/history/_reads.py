@@ -1,8 +1,10 @@
-"""What a pass records of the messages and the answers that it has read.
+"""What a pass records about the messages and the signals that it has read.
 
 `read:<call>` has the key of the last message that the call has read, or `None` if it found none.
-An answer may be stored before calls that precede its wait, and `life:asked:<wait>` then lists the
-records of those calls. A fork copies the first, and uses the second to find its place.
+A fork copies it.
+
+A signal may be stored before calls that precede its wait. `life:asked:<wait>` then lists the
+records of those calls, so that a fork can tell which records came before the wait.
 """
 
 from typing import cast
@@ -12,7 +14,7 @@ from durable_core.engines.records import History
 
 
 def last_read(records: History, call: str) -> str:
-    """Returns the key of the last message of a read that has found any."""
+    """Returns the inbox key of the last message that a call has read. It must have read one."""
     return str(records[keys.READ + call])
 
 
@@ -22,7 +24,7 @@ def is_empty_read(record: object) -> bool:
 
 
 def noted_before_wait(records: History, wait: str) -> list[str] | None:
-    """Returns the keys that follow an answer and precede its wait; `None` if no pass noted any."""
+    """Returns the keys that were stored after a wait's signal but before the wait, if recorded."""
     if keys.ASKED + wait not in records:
         return None
-    return cast("list[str]", records[keys.ASKED + wait])  # as the pass wrote it
+    return cast("list[str]", records[keys.ASKED + wait])  # a pass writes a list of keys

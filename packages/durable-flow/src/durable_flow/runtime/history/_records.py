@@ -1,6 +1,6 @@
-"""What a history is, and its records of progress: checkpoints of steps, and markers of passes.
+"""The `History` type, the checkpoints of steps, and the `began:` markers that passes write.
 
-A fork copies neither.
+A fork copies neither checkpoints nor these markers.
 """
 
 from collections.abc import Callable, Iterable
@@ -16,14 +16,14 @@ OVERDUE_STEP = "overdue"
 """The `type` of a `Wait` for a step that runs past `timeout`. `due` is the pass's start."""
 
 MOST_WAITS = 20
-"""A status may leave out further waits, except those for values."""
+"""How many waits a workflow's status has to list. Beyond that, only waits for values must be."""
 
-LIBRARY = "life:library:"  # the markers of the note hook, which the engine never reads
+LIBRARY = "life:library:"  # prefix of the note hook's markers, which the engine never reads
 
 # Records that arrive from outside, or only note an order or a time: they show no progress.
 _NO_PROGRESS = (keys.INBOX, keys.CANCEL, keys.ENDED, keys.ORDER, BACKOFF)
 
-# The keys of the signals that are not for the workflow: see `waiters`, `_calls` and `_context`.
+# Keys of signals that the engine reads, not the workflow: see `waiters`, `_calls` and `_context`.
 CANCEL_MARK = "durable:cancel"
 LAST_END = "durable:end"
 NEXT_CONTEXT = "durable:context"
@@ -31,20 +31,22 @@ FOR_ENGINE = (keys.WAITER, CANCEL_MARK, LAST_END, NEXT_CONTEXT)
 
 
 def without_backlog(records: History) -> Iterable[str]:
-    """Returns the keys in order, for a search that no message matters to.
+    """Returns the keys in order, for a search that does not need unread messages.
 
-    The records of a pass leave out the messages that earlier iterations have left unread.
+    If `records` are those of a running pass, this leaves out the messages that earlier iterations
+    have left unread.
     """
     shorter: Callable[[], Iterable[str]] | None = getattr(records, "without_backlog", None)
     return records if shorter is None else shorter()
 
 
 def has_begun_again(records: History) -> bool:
-    """Returns whether an earlier run or iteration has left its id to these records."""
+    """Returns whether this workflow id has had an earlier run or iteration, as after `Again`."""
     if keys.LIFE not in records:
         return False
     life = records[keys.LIFE]
-    return not (isinstance(life, int) and life < 0)  # see `keys.first_life`
+    # A negative number is the id of a first run that a message created: see `keys.first_life`.
+    return not (isinstance(life, int) and life < 0)
 
 
 def format_1_keys(records: History) -> frozenset[str]:
@@ -67,7 +69,7 @@ def checkpoint_count(records: History, step: str) -> int:
     return count_numbered(records, keys.CHECKPOINT, f":{step}")
 
 
-# Markers of passes. A marker holds only until a pass records something else.
+# The `began:` markers of passes. A marker is valid only until a pass records something else.
 
 
 class CrashCount(Value):
@@ -98,7 +100,7 @@ def crash_count(records: History) -> CrashCount | None:
 
 
 def requeue_key(token: int) -> str:
-    """Returns the key of the marker of a pass that has run, and is requeued with its lapses."""
+    """Returns the key that marks a pass which is requeued with its count of lease expiries."""
     return f"{keys.BEGAN}{token}, requeued"
 
 
@@ -108,7 +110,7 @@ def requeue_record(lapses: int) -> dict[str, object]:
 
 
 def loss_record(records: History, lapses: int) -> dict[str, object]:
-    """Returns the marker of a lost worker. It repeats the crash count, or would void that."""
+    """Returns the marker for a lost worker. It copies the last crash count to keep it valid."""
     last = crash_count(records)
     count = {} if last is None else last.as_record()
     return count | {"lost": lapses}
@@ -142,9 +144,10 @@ def noted_losses(records: History) -> dict[str, int]:
 
 
 def unnoted_losses(records: History, lapses: int) -> int:
-    """Returns how many of a delivery's lapses no marker has yet: each is a lost worker.
+    """Returns how many of a delivery's lease expiries no marker counts yet. Each is a lost worker.
 
-    The count of lapses starts over with each acknowledgement but a requeue.
+    The store's count, `lapses`, starts over whenever a worker acknowledges the workflow, unless it
+    requeues it.
     """
     for key in reversed([key for key in records if key.startswith(keys.BEGAN)]):
         match records[key]:

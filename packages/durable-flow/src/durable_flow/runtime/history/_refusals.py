@@ -1,4 +1,4 @@
-"""Why a retry of a failed workflow repeats nothing, and the request that overrides this.
+"""Records why a plain retry must not repeat a failure, and the forced retry that overrides this.
 
 | Key | Written by | Value |
 | --- | --- | --- |
@@ -24,24 +24,24 @@ from durable_flow.runtime.history.reasons import split_reason
 
 REFUSED = "life:followed:"
 FIRST_REFUSAL = f"{REFUSED}1"
-NOT_RETRIED = ". It is not retried without force, because "  # follows the reason of the failure
+NOT_RETRIED = ". It is not retried without force, because "  # appended to a failure's reason
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A step or a child has followed a failure, and may have compensated for it.
+    """Why a plain retry is refused: a step or child ran after the failure, and may have undone it.
 
     Attributes:
         calls: The failed calls that only a forced retry runs again. It is empty if the workflow
             function has raised the exception itself, and then only a forced retry runs the
             function.
-        follower: The first step or child that has followed.
+        follower: The first step or child that ran after the failure.
         may_force: Whether a forced retry overrides the refusal. It does not reopen an undone saga.
         is_futile: Whether a plain retry is known to fail again. Otherwise the handler of the
             failure has raised another exception, and a plain retry gets past that after a fix.
         failure: The reason of the failure, if a retry does not run the function.
         is_in_cleanup: Whether the cleanup of a cancellation had begun, so that another
-            cancellation changes nothing. The order of the records says so.
+            cancellation changes nothing. It is derived from the order of the records.
     """
 
     calls: tuple[str, ...]
@@ -53,12 +53,16 @@ class Refusal:
 
     @property
     def keeps_function_from_running(self) -> bool:
-        """Whether the exception has no record, so that a replay of fixed code would go on."""
+        """Whether a plain retry must not even call the workflow function.
+
+        That is so if the function raised the exception itself. The exception then has no record, so
+        a replay of fixed code would continue past it.
+        """
         return self.may_force and not self.calls
 
     @property
     def reason(self) -> str:
-        """What has happened, as a clause."""
+        """Why the retry is refused, as text that can follow "because"."""
         if not self.may_force:
             return "its saga is undone"
         failure = "an exception of the workflow function"
@@ -79,7 +83,7 @@ class Refusal:
         return f"If it has, {end}. Otherwise use `durable retry --force`"
 
     def add_to(self, failure: str, most: int) -> str:
-        """Returns the reason of a failure, which ends with this refusal, in `most` characters."""
+        """Returns a failure's reason with this refusal appended, in at most `most` characters."""
         return self.remove_from(failure)[: most - len(self._addition)] + self._addition
 
     def remove_from(self, failure: str) -> str:
@@ -102,7 +106,7 @@ def next_refusal_key(records: History) -> str:
 
 
 def last_refusal_key(records: History) -> str:
-    """Returns the key before `next_refusal_key`. It has no record if nothing was ever refused."""
+    """Returns the key of the latest refusal. It has no record if nothing was ever refused."""
     return f"{REFUSED}{count_numbered(records, REFUSED)}"
 
 
@@ -111,7 +115,8 @@ def standing_refusal(records: History) -> Refusal | None:
     key = last_refusal_key(records)
     match records[key] if key in records else None:
         case {"follower": follower} if follower == BLOCKED:  # pyright: ignore[reportUnknownVariableType]
-            return None  # a stored history may have this, although that step has done nothing
+            # A stored history may name a saga's `BLOCKED` step here, which compensates for nothing.
+            return None
         case {
             "calls": names,  # pyright: ignore[reportUnknownVariableType]
             "follower": str(follower),
@@ -119,7 +124,7 @@ def standing_refusal(records: History) -> Refusal | None:
             "futile": bool(is_futile),
             "failure": str(failure),
         }:
-            calls = tuple(cast("list[str]", names))  # as the failing pass wrote it
+            calls = tuple(cast("list[str]", names))  # `Refusal.as_record` wrote the names
             is_in_cleanup = may_force and keys.CANCELLED in takewhile(key.__ne__, records)
             return Refusal(calls, follower, may_force, is_futile, failure, is_in_cleanup)
         case _:
@@ -127,7 +132,9 @@ def standing_refusal(records: History) -> Refusal | None:
 
 
 def unrecorded_refusal(records: History, reason: str) -> Refusal | None:
-    """Returns the refusal for a stored failure that has reopened a call beside a followed one.
+    """Returns the refusal that a stored history lacks, if a step has run after its failure.
+
+    This is needed if the failing pass has also reset the attempts of a parallel call:
 
         try:
             await asyncio.gather(send("a"), send("b"))  # "b" fails while the refund for "a" runs
@@ -152,9 +159,9 @@ def unrecorded_refusal(records: History, reason: str) -> Refusal | None:
 
 
 def refusal_to_run(records: History) -> Refusal | None:
-    """Returns the refusal for which a workflow fails again without a pass, if it has to.
+    """Returns the refusal that makes a workflow fail again without running its function, if any.
 
-    A cancellation has to get to the cleanup, unless that had begun before the failure.
+    A cancelled workflow still runs, to reach its cleanup, unless that had begun before the failure.
     Test: `test_a_cancellation_that_has_met_the_bug_gets_to_its_cleanup_after_the_fix`.
     """
     refusal = standing_refusal(records)
@@ -164,7 +171,7 @@ def refusal_to_run(records: History) -> Refusal | None:
 
 
 def force_request() -> tuple[str, None]:
-    """Returns the key and the value of a new request, which also serves as that of `revive`."""
+    """Returns the key and value of a forced retry's request, which also counts as a plain one."""
     return FORCED + os.urandom(8).hex(), None
 
 

@@ -1,4 +1,4 @@
-"""Where a run's history has its reply to a request. The engine writes it, and `ask` may read it."""
+"""The name of the step in which a workflow replies to `ask`, which may read the reply there."""
 
 from durable_core import keys
 

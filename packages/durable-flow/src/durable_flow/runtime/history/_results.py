@@ -1,4 +1,4 @@
-"""Which keys show that a call has begun or ended. The answer depends on who asks.
+"""Which keys show that a call has begun or ended. A pass and a fork need different answers.
 
 A pass asks what a call returns now. A sleep has its record from the beginning, and only the clock
 ends it. Which failure counts depends on those that the pass has raised. So a pass looks under
@@ -15,11 +15,11 @@ from durable_flow.runtime.history._lost_attempts import read_begun_key
 from durable_flow.runtime.history._order import open_calls_in
 
 VALUE_PREFIXES = ("", keys.CLOCK, keys.READ)
-"""Before a call's name: the value that the call returns."""
+"""The prefixes that, with a call's name, form the key of the value that the call returns."""
 RESULT_PREFIXES = (*VALUE_PREFIXES, keys.FAILED, keys.SLEEP)
-"""Before a call's name: a record that fixes the call's outcome."""
+"""The prefixes that, with a call's name, form the key of a record that fixes the call's outcome."""
 WAITING_PREFIXES = (keys.SLEEP, keys.UNTIL, keys.CHILD)
-"""Before a call's name: what a sleep, a wait with a timeout or a child records before it waits."""
+"""The key prefixes of what a sleep, a wait with a timeout or a child records before it waits."""
 
 _PROGRESS_PREFIXES = (keys.START, keys.UNTIL, keys.CHILD, keys.WAITS_FOR)
 _WORK_PREFIXES = (keys.CHILD, keys.START, keys.AGAIN, keys.FAILED)
@@ -38,12 +38,12 @@ def has_result(records: History, call: str) -> bool:
 
 
 def progress_keys(call: str) -> set[str]:
-    """Returns the candidates for a call's first record, other than its `result_keys`."""
+    """Returns the keys that a call may record first, other than its `result_keys`."""
     return {attempt_key(call, 1), *(prefix + call for prefix in _PROGRESS_PREFIXES)}
 
 
 def call_at_work(key: str) -> str | None:
-    """Returns the step or the call of a child that a reserved key shows to have run, if any."""
+    """Returns the step or child call that a reserved key shows to have begun, if any."""
     if key.startswith(keys.ATTEMPT):
         return read_begun_key(key)[0]
     return keys.call_of(key) if key.startswith(_WORK_PREFIXES) else None

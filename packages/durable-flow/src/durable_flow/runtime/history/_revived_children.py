@@ -1,4 +1,4 @@
-"""What a parent notes of a child that has failed, and may run again. [RUN-REVIVED-ONCE]
+"""The markers that a parent writes about a failed child that may run again. [RUN-REVIVED-ONCE]
 
 A fork copies none of these markers.
 """
@@ -11,15 +11,20 @@ from durable_core.engines.records import History, attempt_count, exhausted_key, 
 from durable_flow.runtime.history._children import child_end_key, child_failure_kind
 
 AWAITED_SINCE = "life:revives:awaited"
-"""Since when a cancelled parent waits for the family of a failed child. [RUN-CANCEL-FAMILY]"""
+"""When a cancelled parent began to wait for a failed child's descendants. [RUN-CANCEL-FAMILY]"""
 FIRST_CHOICE = f"{AWAITED_SINCE}:chosen"
-"""The call that was to raise `Cancelled` when that wait began."""
+"""Holds the call that was chosen to raise `Cancelled` at the time in `AWAITED_SINCE`."""
 HAS_WARNED = f"{AWAITED_SINCE}:warned"
-"""A pass has logged that the wait is long."""
+"""Marks that a pass has logged that the wait for a failed child's descendants is long."""
 
 
 class Target(TypedDict):
-    """The child's `last_failure_id` unless that is newer than the revival, and when it was read."""
+    """The failure of a child that a parent's retry is meant for.
+
+    Attributes:
+        failure: The child's `last_failure_id`, or `None` if that failure is newer than the retry.
+        at: When the parent read it.
+    """
 
     failure: str | None
     at: str
@@ -28,13 +33,14 @@ class Target(TypedDict):
 def target_key(records: History, call: str) -> str:
     """Returns the key of the marker that has a call's `Target`.
 
-    The key moves on when the call revives the child, records a failure, or gets a new round.
+    The number in the key rises when the call retries the child, records a failure, or gets new
+    attempts.
     """
     return f"life:revives:{attempt_count(records, call)}:{call}"
 
 
 def crash_key(records: History, call: str) -> str:
-    """Returns the key of the marker of a crash. It moves on together with `target_key`."""
+    """Returns the key that marks a crash in a child's retry. It is numbered like `target_key`."""
     return f"life:revives:crash:{attempt_count(records, call)}:{call}"
 
 
@@ -52,13 +58,13 @@ def has_failed_child(records: History, call: str) -> bool:
 
 
 def is_reopened(records: History, call: str) -> bool:
-    """Returns whether a call has a new round, so that the first end of its child does not count."""
+    """Returns whether a call has new attempts, so that its child's first failure does not count."""
     has_round = attempt_count(records, call) > 0 and exhausted_key(records, call) is None
     return has_round and has_failed_child(records, call)
 
 
 def awaits_revived_child(records: History, call: str) -> bool:
-    """Returns whether a call has a new round, and no new end of its child.
+    """Returns whether a call has new attempts, and its child has not ended since.
 
     Unlike `is_reopened`, this does not ask whether the child's first end was a failure.
     """
@@ -72,4 +78,5 @@ def waiting_since(records: History, call: str) -> datetime | None:
     key = target_key(records, call)
     if key not in records:
         return next_attempt_due(records, call)
-    return datetime.fromisoformat(cast("Target", records[key])["at"])  # see `target_key`
+    # The record under `target_key` is always a `Target`.
+    return datetime.fromisoformat(cast("Target", records[key])["at"])

@@ -13,27 +13,39 @@ from durable_core.errors import TooLarge
 from durable_flow.runtime.history._cancellation import BEGUN, UNDOING, given_up
 
 UNDONE = "durable:undone "
-"""Followed by the number of a decision: its block has no undo left to run."""
+"""Name prefix, followed by the number of a decision to undo: the block has no undo left to run."""
 BLOCKED = "undo: (blocked)"
-"""The step that holds a block's undos while a `finish` may have taken effect. It only fails."""
+"""A step that always fails, so that no undo runs while a saga's `finish` may have taken effect."""
 COMPLETED = "life:saga:"
-"""Followed by the step of a block's first undo: the block is complete."""
+"""Key prefix that marks a saga's block as complete, followed by the name of its first undo."""
 AWAITS = "life:saga-signal:"
-"""Followed by the wait of a `finish_on`: which block has waited there."""
+"""Key prefix, followed by the wait of a `finish_on`. The value identifies the saga's block."""
 AT_FINISH = "life:saga-child:"
-"""Followed by the call of a child: the place of its block, which has called `finish` meanwhile."""
+"""Key prefix, followed by the call of a child. The value identifies the child's saga block.
+
+It is written if that block has called `finish` while the child was running.
+"""
 TIMED_OUT = {"timed out:": True}
 """The record of the wait of a `finish_on` that has timed out."""
 ENTERED = "life:saga-entered:"
-"""Followed by a number: the first undos of blocks that have opened. It is read like `LEFT_OPEN`."""
-LEFT_OPEN = "life:saga-open:"
-"""Followed by a number: which undos a failed pass has left owed, or no longer owes."""
-CLOSED = "life:saga-closed:"
-"""Followed by an undo in one of those two: its block has ended with another first undo."""
-ABANDONED = "life:saga-abandoned:"
-"""Followed by a number: the first undos of blocks whose bugs the workflow had caught.
+"""Key prefix, followed by a number. Lists the first undo of each saga block that has begun.
 
-Only stored histories have it. `LEFT_OPEN` lists such blocks now.
+The value has the same form as that of `LEFT_OPEN`.
+"""
+LEFT_OPEN = "life:saga-open:"
+"""Key prefix, followed by a number. A failing pass lists here the undos that have yet to run.
+
+Each record has only the changes since the one before it.
+"""
+CLOSED = "life:saga-closed:"
+"""Key prefix, followed by a block's first undo as `ENTERED` or `LEFT_OPEN` has listed it.
+
+It says that the block has ended, after a deploy changed which undo is its first.
+"""
+ABANDONED = "life:saga-abandoned:"
+"""Key prefix, followed by a number: the first undos of blocks whose bugs the workflow had caught.
+
+It is only read, from stored histories. Sagas list such blocks under `LEFT_OPEN`.
 """
 
 FIRST_DECISION = f"{UNDOING}1"
@@ -61,9 +73,12 @@ def _decided_undos(records: History) -> set[str]:
 
 
 def undone_calls(records: History) -> list[str]:
-    """Returns the calls by which the decisions know their blocks. The input is read anywhere."""
+    """Returns the calls by which the decisions to undo identify their saga blocks.
+
+    The input is left out, because a workflow may read it anywhere.
+    """
     named = (_field(records[key], "calls") for key in records if key.startswith(UNDOING))
-    # a step of data format 1 may have the name of a decision
+    # `is_dict` is needed because a step of data format 1 may have the name of a decision.
     return [str(call) for calls in named if is_dict(calls) for call in calls if call != keys.INPUT]
 
 
@@ -79,7 +94,10 @@ def _field(record: object, name: str) -> object:
 
 
 def _as_names(value: object) -> list[str]:
-    """A client may lack the codec, and a step of data format 1 may have the name of a marker."""
+    """Returns a stored list of names, or an empty list for any other value.
+
+    A client may lack the codec, and a step of data format 1 may have the name of a marker.
+    """
     return cast("list[str]", value) if isinstance(value, list) else []
 
 
@@ -88,7 +106,7 @@ def _series(records: History, prefix: str) -> Iterator[object]:
 
 
 def ends_with_decision(records: History) -> bool:
-    """Returns whether a block was undone, and none has completed since that decision."""
+    """Returns whether the last saga block to end was undone, rather than completed."""
     ends = [key for key in records if key.startswith((COMPLETED, UNDOING))]
     return bool(ends) and ends[-1].startswith(UNDOING)
 
@@ -108,9 +126,9 @@ def _past_no_return(records: History) -> set[object]:
 
 
 def places_at_no_return(records: History, signals: Collection[str]) -> list[object]:
-    """Returns the places of the blocks whose `finish` has succeeded, or still may.
+    """Returns the `place` that identifies each saga block whose `finish` has succeeded or may yet.
 
-    `signals` are the waits of `finish_on` that count, although no pass has recorded that.
+    `signals` are waits of `finish_on` that count as succeeded, although no pass has recorded that.
     """
     waived = given_up(records)
     steps = (key.removeprefix(BEGUN) for key in records if key.startswith(BEGUN))
@@ -123,7 +141,7 @@ def places_at_no_return(records: History, signals: Collection[str]) -> list[obje
 
 
 def left_open(records: History, series: str = LEFT_OPEN) -> dict[str, list[str]]:
-    """Returns the undos that a series of markers lists, unless their blocks have ended since.
+    """Returns the undos that the markers under `series` list, unless their blocks have since ended.
 
     Each comes with the fields that identify its block, beginning with the block's first undo.
     """

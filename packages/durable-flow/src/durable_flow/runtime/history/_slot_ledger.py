@@ -1,6 +1,7 @@
 """The records of the slots that groups of children hand to each other. [RUN-CHILDREN-STUCK]
 
-A *slot* is the right to run one child. A group has the `at_once` of its input, and its *gifts*.
+A *group* is a workflow that starts a part of a large `run.children`. A *slot* is the right to run
+one child. A group has as many slots as the `at_once` of its input, plus those that it was given.
 
 | Key | Written by | Value |
 | --- | --- | --- |
@@ -19,7 +20,8 @@ from typing import TypedDict, cast
 from durable_core.engines.records import History, count_numbered
 from durable_flow.runtime.history._children import NOTICE
 
-# These are notices, because a store takes those only for a workflow that exists and has not ended.
+# These keys begin with `NOTICE`, because a store accepts such a record only for a workflow that
+# exists and has not ended.
 SLOTS = f"{NOTICE}slots/"
 GIFT = f"{SLOTS}given/"
 RETURNED = f"{SLOTS}returned/"
@@ -30,7 +32,7 @@ UNWANTED = "life:slots:unwanted"
 
 
 class Gift(TypedDict):
-    """Slots for a group. `offer` tells the gift from every other."""
+    """Concurrency slots that one group of children hands to another. `offer` is a unique id."""
 
     offer: str
     slots: int
@@ -47,18 +49,18 @@ class Offer(TypedDict):
 def count_received(records: History) -> int:
     """Returns how many slots others have handed to a group."""
     values = [records[key] for key in records if key.startswith(SLOTS)]
-    gifts = cast("list[Gift | None]", values)  # as in the table
+    gifts = cast("list[Gift | None]", values)  # see the table at the top of this module
     return sum(gift["slots"] for gift in gifts if gift is not None)
 
 
 def count_given(records: History) -> int:
-    """Returns how many slots have left a group. One whose offer has no answer counts."""
+    """Returns how many slots a group has given away, including offers that have no answer yet."""
     offers = offers_in(records).items()
     return sum(offer["slots"] for number, offer in offers if not is_refused(records, number))
 
 
 def is_refused(records: History, offer: int) -> bool:
-    """Returns whether the slots of the offer with this number are known to have stayed."""
+    """Returns whether the offer with this number was refused, so that the group keeps the slots."""
     answer = f"{ANSWER}{offer}"
     return answer in records and not records[answer]
 
@@ -66,12 +68,12 @@ def is_refused(records: History, offer: int) -> bool:
 def offers_in(records: History) -> dict[int, Offer]:
     """Returns a group's offers by their numbers, oldest first."""
     numbers = range(1, count_numbered(records, OFFER) + 1)
-    # the cast is as in the table
+    # The cast holds because only `Offer` values are written under these keys.
     return {number: cast("Offer", records[f"{OFFER}{number}"]) for number in numbers}
 
 
 def next_gift_key(records: History) -> str | None:
-    """Returns the first key that is free for a gift, or `None` if the group has closed."""
+    """Returns the first key that is free for a `Gift`, or `None` if the group accepts no more."""
     used = count_numbered(records, GIFT)
     is_closed = used > 0 and records[f"{GIFT}{used}"] is None
     return None if is_closed else f"{GIFT}{used + 1}"

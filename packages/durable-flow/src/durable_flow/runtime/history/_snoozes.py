@@ -4,5 +4,6 @@ from durable_core import keys
 
 SNOOZE = "snooze"
 """The `type` of the `Wait` of a job that snoozes."""
-END_SNOOZE = f"{keys.ENDED}durable:snooze/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
-"""Followed by the due time of a snooze: somebody has asked to run the job now."""
+# The key begins with `ended:`, because every store accepts that from clients. [DUR-ARRIVE-ENGINE]
+END_SNOOZE = f"{keys.ENDED}durable:snooze/"
+"""Key prefix, followed by the due time of a snooze: somebody has asked to run the job now."""

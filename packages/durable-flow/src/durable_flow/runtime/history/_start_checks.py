@@ -89,7 +89,7 @@ def pairs_in[K, V](inputs: Mapping[K, V] | Iterable[tuple[K, V]]) -> Iterator[tu
     """Yields the id and the input of each workflow that `start_many` was given.
 
     Raises:
-        TypeError: An item is no pair. A text of two characters is none, nor a dict of two keys.
+        TypeError: An item is not a pair. A two-character string or a two-key dict does not count.
     """
     given = cast("object", inputs)
     if isinstance(given, Mapping):

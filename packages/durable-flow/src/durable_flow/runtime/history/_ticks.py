@@ -20,7 +20,7 @@ from typing import NotRequired, TypedDict
 
 
 class StoredTicks(TypedDict):
-    """A change of the order."""
+    """The entry in a `life:order:` record that stands for many timers that fired in a row."""
 
     ticks: list[str]
     count: int
@@ -39,11 +39,12 @@ class Ticks:
         self.at: int | None = None if is_appended else index
         self._index = index
         self._first_names: list[str] = []
-        self._upcoming: dict[str, int] = {}  # the next name of each loop, and its index
+        # Maps the name of each loop's next timer to the loop's index in `_first_names`.
+        self._upcoming: dict[str, int] = {}
         self._turns: list[int] = []
 
     def ends_at(self, index: int) -> bool:
-        """Returns whether an event at this index of the order directly follows these."""
+        """Returns whether an event at this index of the order directly follows these timers."""
         return index == self._index + len(self._turns)
 
     def add(self, name: str) -> None:
@@ -84,7 +85,7 @@ def names_of(change: StoredTicks) -> Iterator[str]:
 
 
 def _plain_turns(change: StoredTicks) -> Iterator[int]:
-    """Returns the turns of a change that does not state them."""
+    """Returns the loop of each tick if `turns` is missing: each loop once, then only the last."""
     loops = len(change["ticks"])
     return chain(range(loops), repeat(loops - 1, change["count"] - loops))
 

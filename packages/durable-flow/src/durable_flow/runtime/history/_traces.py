@@ -1,6 +1,7 @@
-"""How the stored texts of a failure name its step or its worker. A store has no such fields.
+"""Finds the step, or the missing function, that the stored text of a failure names.
 
-`reasons` takes the reason of a failed step apart.
+A store keeps only a reason and a traceback, with no such fields. `reasons` takes the reason of a
+failed step apart.
 """
 
 import re
@@ -29,7 +30,7 @@ def step_in_trace(trace: str) -> str | None:
 
 
 def trace_without_step(trace: str, step: str) -> str:
-    """Returns a traceback without that line, and without the `StepFailed` of the step."""
+    """Returns a traceback without its final `in step ...` line, and without the `StepFailed`."""
     ending = f"{_STEP_FAILED}|{_STEP_LINE}".format(step=re.escape(step))
     return re.sub(ending, "", trace, flags=re.M | re.S)
 
@@ -37,7 +38,8 @@ def trace_without_step(trace: str, step: str) -> str:
 def in_words_of_jobs(message: str, *, except_for: str = "") -> str:
     """Returns a stored message with "job 'a/1'" in place of "step 'run' of workflow 'a/1'".
 
-    That is a guess. `except_for` is a workflow that is known to be no job.
+    This guesses that a step named "run" is a job. `except_for` is a workflow that is known to be no
+    job.
     """
     of_step = f"step {JOB_STEP!r} of workflow "
     kept = f"{of_step}{except_for!r}"
@@ -45,5 +47,5 @@ def in_words_of_jobs(message: str, *, except_for: str = "") -> str:
 
 
 def needs_first_version(reason: str) -> bool:
-    """Returns whether a worker has left a run to others because it lacks version 1."""
+    """Returns whether a reason says that a worker lacks version 1 of the workflow's function."""
     return _POSTPONED_FIRST.match(reason) is not None

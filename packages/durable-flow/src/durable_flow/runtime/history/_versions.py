@@ -45,13 +45,17 @@ def version_by_records(records: History) -> int | None:
 
 
 def _shows_function(key: str) -> bool:
-    """A key that is not known to precede the function counts, so that a run is never switched."""
+    """Returns whether a key shows that the workflow function has run.
+
+    Any key that is not known to precede the function counts, so that a run never changes its
+    version.
+    """
     is_before = key in _EXACTLY_BEFORE or key.startswith(_BEFORE_FUNCTION)
     return not is_before or is_interruptions_key(key)
 
 
 def beginning_of(records: History, listed: Listed | None) -> Beginning:
-    """Returns how a run began. Only the catalog shows a first wait or step without a record."""
+    """Returns how a run began. A first wait or step without a record shows only in `listed`."""
     if (version := version_by_records(records)) is not None:
         return Beginning(version)
     if listed is not None and _lists_function(listed):
@@ -61,18 +65,29 @@ def beginning_of(records: History, listed: Listed | None) -> Beginning:
 
 
 def _lists_function(listed: Listed) -> bool:
-    """A postponement replaces the failure that it was made for, so its own reason counts."""
+    """Returns whether the listing shows that version 1 of the workflow function has run.
+
+    A worker that lacks version 1 postpones the run, and its reason replaces that of the earlier
+    failure. So that reason counts as evidence too.
+    """
     return any(map(_is_of_function, listed.waiting)) or needs_first_version(listed.reason or "")
 
 
 def _is_of_function(wait: Wait) -> bool:
-    """A slow step is listed as a time. Another time, such as a delay, may precede the function."""
+    """Returns whether a listed wait shows that the workflow function has run.
+
+    A slow step is listed as a wait for a time. Other such waits, like the delay of a start, may
+    precede the function.
+    """
     if wait.kind == "time":
         return wait.type in (RUNNING_STEP, OVERDUE_STEP)
     return wait.key != keys.INPUT
 
 
 def _shows_failure(listed: Listed) -> bool:
-    """The reason outlasts a revival, which resets the attempts."""
+    """Returns whether a listing shows a failed or lost pass.
+
+    A retry resets the count of attempts but keeps the reason, so this checks both.
+    """
     has_failed = listed.reason is not None and not listed.reason.startswith(POSTPONED)
     return has_failed or listed.lapses > 0 or (listed.attempt or 1) > 1

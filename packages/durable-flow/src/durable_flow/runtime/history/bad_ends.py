@@ -3,7 +3,8 @@
 A *bad end* is a permanent failure, or the end of a cancelled workflow. The worker notes a bad end
 under `life:bad end:<n>`, and starts the handler: a separate workflow. A pass that runs the workflow
 again after that failure notes `life:bad end:<n>, revived`.
-`durable_flow.jobs._worker.link` has the other half.
+
+`durable_flow.jobs._worker.link` writes these records.
 """
 
 from durable_core import keys
@@ -17,7 +18,7 @@ _BAD_END = f"{keys.LIFE}bad end:"
 
 
 class BadEnd(Value):
-    """How a workflow has ended.
+    """A permanent failure or a cancellation, as it is stored for the workflow's failure handler.
 
     Attributes:
         reason: As in `Failed`.
@@ -35,22 +36,22 @@ class BadEnd(Value):
 
 
 def bad_end_key(number: int) -> str:
-    """Returns the key of a bad end. Bad ends count from 1."""
+    """Returns the key of a `BadEnd`. The numbers begin at 1."""
     return f"{_BAD_END}{number}"
 
 
 def revival_key(number: int) -> str:
-    """Returns the key which says that the workflow has run again after that bad end."""
+    """Returns the key which says that the workflow has run again after this `BadEnd`."""
     return f"{bad_end_key(number)}, revived"
 
 
 def count_bad_ends(records: History) -> int:
-    """Returns how often the workflow has ended badly."""
+    """Returns how many `BadEnd` records a workflow has, for failures and cancellations."""
     return count_numbered(records, _BAD_END)
 
 
 def open_bad_end(records: History) -> BadEnd | None:
-    """Returns the last bad end, unless the workflow has run again since."""
+    """Returns the last `BadEnd`, unless the workflow has run again since."""
     count = count_bad_ends(records)
     if count == 0 or revival_key(count) in records:
         return None

@@ -32,7 +32,7 @@ class _NoStart:
 
 
 NO_START: Final[object] = _NoStart()
-"""The default of `start=`, where `None` is an input like any other."""
+"""The default of `start=`. It cannot be `None`, which is a valid input."""
 
 
 class Envelope(Value):
@@ -85,6 +85,6 @@ def replies_of(workflow: str) -> str:
 
 
 def _digest(text: str) -> str:
-    import hashlib  # costs more than the rest of the client, and few programs need it
+    import hashlib  # imported here, since it loads slower than the whole client and few need it
 
     return hashlib.sha256(text.encode()).hexdigest()[:32]

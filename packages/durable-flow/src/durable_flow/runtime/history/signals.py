@@ -1,20 +1,19 @@
 """How signals are stored, for the engine and for tools that read or copy a history. [RUN-SIGNAL]
 
-`durable_flow.runtime.client._signal` has the other half: how a signal is sent.
+`durable_flow.runtime.client._signal` sends them.
 
-A signal is an entry of the inbox that names the wait to be answered. The inbox is the one place
+A signal is an entry of the inbox that names the wait that it is for. The inbox is the one place
 that every store keeps across a restart, atomically, and writes to only while the workflow is
-unfinished. When the workflow asks, the pass records the value under the key of the wait, like an
-answer.
+unfinished. When the workflow reaches the wait, the pass records the value under the wait's key.
 
 A restart removes a prefix of the inbox. Where the removal would not leave exactly the unread
 signals, the pass first adds a *carrier*: an entry that holds the unread signals of that prefix, and
-withdraws the spent signals behind the prefix.
+withdraws the already used signals that follow the prefix.
 
-A *late* signal has no id, and was sent when the key had an answer. Only a later wait of that
+A *late* signal has no id, and was sent when its key already had a value. Only a later wait of that
 iteration may take the signal. A late signal is stored beside an empty carrier, so that a worker
-without late signals finds none, and neither passes the carrier to `receive` nor keeps it.
-[RUN-SIGNAL-LATE]
+that does not know late signals finds none, and neither passes the carrier to `receive` nor keeps
+it. [RUN-SIGNAL-LATE]
 """
 
 from collections.abc import Container, Sequence
@@ -52,7 +51,11 @@ __all__ = [
 def carrier(
     kept: Sequence[Signal], spent: Sequence[Signal] = (), life: object = None
 ) -> dict[str, object]:
-    """Returns an entry that holds `kept`, and withdraws `spent` once `life` has ended."""
+    """Returns an inbox entry that carries the signals in `kept` across a restart.
+
+    The entry also withdraws the signals in `spent`, once the iteration with the id `life` has
+    ended.
+    """
     messages = [{**signal.as_message(), "origin": signal.origin} for signal in kept]
     return {_CARRIER: messages, "spent": [signal.origin for signal in spent], "life": life}
 
@@ -65,7 +68,7 @@ class _SignalIndex:
         self._by_key: dict[str, dict[str, Signal]] = {}
 
     def add(self, records: History, entry: str) -> None:
-        """Takes an entry that holds signals. Entries have to come in key order."""
+        """Adds the signals in an inbox entry to the index. Entries have to come in key order."""
         for signal in signals_at(records, entry):
             if self.by_origin.setdefault(signal.origin, signal) is signal:
                 self._by_key.setdefault(signal.key, {})[signal.origin] = signal
@@ -93,7 +96,7 @@ class _SignalIndex:
 
 
 def _withdrawn_at(records: History, entry: str) -> list[str]:
-    """Returns the origins of the signals that a carrier of an earlier iteration has withdrawn."""
+    """Returns the original keys of the used signals that an earlier iteration's entry withdraws."""
     stored = records[entry]
     if not is_dict(stored) or not is_list(spent := stored.get("spent")):
         return []
@@ -120,7 +123,7 @@ def _index_of(records: History) -> _SignalIndex:
 
 
 def unread_signals(records: History, read: Container[str]) -> list[Signal]:
-    """Returns the undelivered signals. `read` has the keys whose answers the workflow has read.
+    """Returns the undelivered signals. `read` has the keys whose values the workflow has read.
 
     Signals for the engine do not count, and neither do signals that a restart discards.
     """
@@ -139,12 +142,12 @@ def _untaken_signals(
     unread: list[Signal] = []
     surplus: list[Signal] = []
     for key, signals in by_key.items():
-        # those before the last one that was taken were taken too, or of a wrong type
+        # Every signal before the last one that a wait took was also taken, or had a wrong type.
         taken = count_taken(records, positions, signals, ended_waits(read, key))
         for signal in signals[taken:]:
             if signal.has_id or key not in read:
                 is_kept = not isinstance(signal, LateSignal)
-            else:  # a repeat, unless it lost to the wait's timeout
+            else:  # a duplicate, unless the wait timed out without taking this signal
                 has_timed_out = not taken and UNTIL + key in records
                 is_kept = has_timed_out and positions[signal.entry] < positions[key]
             (unread if is_kept else surplus).append(signal)

@@ -1,7 +1,7 @@
 """The options of a start, and the record in which a workflow keeps the options.
 
 A start stores the input under the key `input`, and the options that the engine needs under
-`life:start`. `durable_flow.runtime.client._start` has the other half: how a start is sent.
+`life:start`. `durable_flow.runtime.client._start` sends the start to the store.
 
 [RUN-START-OPTIONS] A workflow keeps the options of the first start, also across `Again`. Invalid
     options, and options that the store cannot honour, are refused before anything is written. A

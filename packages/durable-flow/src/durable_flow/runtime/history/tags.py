@@ -28,7 +28,7 @@ def tags_as_text(workflow: str, tags: Mapping[str, TagValue]) -> dict[str, str]:
 
 
 def changes_as_text(workflow: str, tags: Mapping[str, TagValue | None]) -> dict[str, str | None]:
-    """Is `tags_as_text` for a change, in which `None` removes a tag."""
+    """Like `tags_as_text`, but for changes to tags, in which `None` removes a tag."""
     texts = {
         name: None if value is None else _as_text(workflow, name, value)
         for name, value in _items(workflow, tags)
@@ -38,7 +38,7 @@ def changes_as_text(workflow: str, tags: Mapping[str, TagValue | None]) -> dict[
 
 
 def tags_in(store: object) -> Tags:
-    """Returns a store as a store with tags. Raises `Misconfigured` for other stores."""
+    """Returns `store`, typed as `Tags`. Raises `Misconfigured` if it does not support tags."""
     if not offers(store, Tags):
         raise Misconfigured(
             f"{type(store).__name__} cannot keep or search tags: that needs a store with the "
@@ -53,7 +53,7 @@ def _items(workflow: str, tags: object) -> list[tuple[str, object]]:
             f"tags{_of(workflow)} must be a mapping such as {{'customer': 42}}, not "
             f"{type(tags).__name__}"
         )
-    named = cast("Mapping[str, object]", tags)  # `check_tags` refuses other names
+    named = cast("Mapping[str, object]", tags)  # `check_tags` later refuses non-string names
     return [(as_name(name), value) for name, value in named.items()]
 
 
@@ -61,7 +61,7 @@ def _as_text(workflow: str, name: str, value: object) -> str:
     if isinstance(value, Enum):
         value = value.value
     if isinstance(value, str):
-        return str.__str__(value)  # a store refuses a subclass
+        return str.__str__(value)  # makes a plain `str`, since a store refuses a subclass
     if isinstance(value, int) and not isinstance(value, bool):
         return str(int(value))
     if isinstance(value, UUID):

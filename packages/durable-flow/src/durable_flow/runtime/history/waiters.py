@@ -1,4 +1,4 @@
-"""How a wait for the end of a workflow that is no child is stored. [RUN-WAITERS]
+"""How `run.result_of`, a wait for the end of a workflow that is no child, is stored. [RUN-WAITERS]
 
 The waiter has an `Awaited` under `life:waits:NAME`, and an `end_record` as the result of the call.
 The awaited workflow has a signal with the key `durable:waiter`, which no wait reads.
@@ -18,14 +18,14 @@ from durable_flow.runtime.history._children import child_end_record
 __all__ = ["AWAITED_END", "Awaited", "awaited_by", "end_record", "read_end"]
 
 AWAITED_END = "result"
-"""The `type` of the `Wait` for such an end. `due` is when the waiter looks by itself."""
+"""The `type` of the `Wait` of a `run.result_of`. `due` is when the waiter next checks by itself."""
 
 _END = "durable:end"
 _SAGA = "saga"
 
 
 class Awaited(Value):
-    """What a call waits for.
+    """The workflow that a call of `run.result_of` waits for.
 
     Attributes:
         workflow: The id of the other workflow.
@@ -56,7 +56,7 @@ def awaited_by(records: History, call: str) -> Awaited | None:
 
 
 def end_record(ended: Finished[object] | Failed | None) -> dict[str, object]:
-    """Returns the result of such a call. `None` stands for the timeout."""
+    """Returns the value to record as the result of `run.result_of`. `None` stands for a timeout."""
     if ended is None:
         return {_END: None}
     saga = None
@@ -67,7 +67,7 @@ def end_record(ended: Finished[object] | Failed | None) -> dict[str, object]:
 
 
 def read_end(record: object) -> Finished[object] | Failed | None:
-    """Reads the result of such a call. Any other value is an answer that stands for a result."""
+    """Reads an `end_record`. Any other value was supplied from outside as the result."""
     if not is_dict(record) or _END not in record:
         return Finished(record)
     match record[_END]:
@@ -77,7 +77,7 @@ def read_end(record: object) -> Finished[object] | Failed | None:
             return Finished(value)
         case other:
             failure = read_failure(other)
-            assert failure is not None  # as `child_end_record` has written it
+            assert failure is not None  # `child_end_record` writes a result or a failure
             failed = Failed(failure.message, cancelled=failure.kind == "Cancelled")
             saga = other.get(_SAGA) if is_dict(other) else None
             return with_saga(attach_details(failed, details_in(other)), saga)

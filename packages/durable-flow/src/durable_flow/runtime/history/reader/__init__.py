@@ -1,8 +1,8 @@
 """Reads a history as calls and their endings. The console, forks and the test kit use it too.
 
-A tool that asks a `Reader`, and not for keys, keeps working when a release stores a call in another
-way. A reader does no I/O, and copies nothing: over a pass's `Notes`, it sees each new record. Where
-it names a key, the result of `checkpointer.history` has the time and the worker of that record.
+A tool that uses a `Reader` instead of record keys keeps working when a release stores a call in
+another way. A reader does no I/O, and copies nothing: over a pass's `Notes`, it sees each new
+record. Where it names a key, `checkpointer.history` has the time and the worker of that record.
 
 Example:
     reader = Reader(await store.checkpointer.load("order/1"))

@@ -108,13 +108,13 @@ class RecordedCall:
 
     @property
     def is_in_order(self) -> bool:
-        """Whether it has a place among parallel calls, perhaps without a record of its own.
+        """Whether the recorded order of parallel calls names this call, even if it has no record.
 
         This reads the whole history.
         """
         return names_call(self._records, self.name)
 
-    # Its end
+    # How the call has ended
 
     @property
     def ending(self) -> Ending | None:
@@ -123,7 +123,7 @@ class RecordedCall:
         A sleep may be over without an ending, and so may a call whose task was cancelled.
         """
         records, name = self._records, self.name
-        if (key := failure_key(records, name)) is not None:  # it outranks a result
+        if (key := failure_key(records, name)) is not None:  # a failure overrides a result
             return self._failure_at(key)
         for prefix in VALUE_PREFIXES:
             if prefix + name in records:
@@ -148,7 +148,7 @@ class RecordedCall:
 
     @property
     def child_ending(self) -> Ending | None:
-        """How its child has first ended, even if the call has ended otherwise."""
+        """How the call's child ended the first time, even if the call has ended otherwise."""
         records = self._records
         key = child_end_key(records, self.name)
         if key is None or key not in records:
@@ -164,7 +164,7 @@ class RecordedCall:
 
     @property
     def has_failed(self) -> bool:
-        """Whether a failure of its own is final. The first end of a child does not count."""
+        """Whether the call has failed permanently. Its child's first failure does not count."""
         return failure_key(self._records, self.name) is not None
 
     @property
@@ -178,18 +178,18 @@ class RecordedCall:
         records, name = self._records, self.name
         return keys.TOLD + name in records or has_raised_cancelled(records, name)
 
-    # While it is open
+    # While the call has not ended
 
     @property
     def attempts(self) -> list[Attempt]:
-        """Its failed attempts, oldest first, including those from before it was reopened."""
+        """The call's failed attempts, oldest first, including those before a workflow's retry."""
         records = self._records
         found = (read_attempt(records[key]) for key in attempt_keys(records, self.name))
         return [attempt for attempt in found if attempt is not None]
 
     @property
     def last_attempt(self) -> Attempt | None:
-        """Its last failed attempt, unless it was reopened since."""
+        """The call's last failed attempt, unless its attempts have been reset since."""
         return last_attempt(self._records, self.name)
 
     @property

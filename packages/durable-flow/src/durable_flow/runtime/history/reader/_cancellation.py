@@ -27,17 +27,17 @@ class Cancellation:
 
     @property
     def is_pending(self) -> bool:
-        """Whether it is requested, and has not landed yet."""
+        """Whether the cancellation is requested, and no call is chosen yet to raise `Cancelled`."""
         return is_cancellation_pending(self._records)
 
     @property
     def key(self) -> str | None:
-        """The key of the record with which it has landed."""
+        """The key of the record that says which call raises `Cancelled`, once one is chosen."""
         return keys.CANCELLED if keys.CANCELLED in self._records else None
 
     @property
     def call(self) -> str | None:
-        """The name of the call at which it has landed. A shield there puts `Cancelled` off."""
+        """The name of the call chosen to raise `Cancelled`. A shield delays the exception."""
         point = cancellation_point(self._records)
         return None if point is None else point.call
 
@@ -50,11 +50,11 @@ class Cancellation:
 
     @property
     def warnings(self) -> list[str]:
-        """A sentence for each sign that it has left work undone."""
+        """A sentence for each sign that the cancellation has left work undone."""
         return cancellation_warnings(self._records)
 
     @property
     def went_on(self) -> dict[str, str]:
-        """The calls that began after a `Cancelled` that was never raised, by their source lines."""
+        """The calls that began after the workflow swallowed `Cancelled`, by their source lines."""
         markers = (key for key in self._records if key.startswith(keys.WENT_ON))
         return {str(self._records[key]): key.removeprefix(keys.WENT_ON) for key in markers}

@@ -48,12 +48,13 @@ _KINDS: dict[str, Kind] = {
     keys.READ: "read",
     keys.UNTIL: "wait",
 }
-_BEFORE_RESULT = (keys.WAITS_FOR, keys.CHILD, keys.UNTIL)  # of calls that return under their name
+# The prefixes that show that a value under a call's plain name is not the result of a step.
+_BEFORE_RESULT = (keys.WAITS_FOR, keys.CHILD, keys.UNTIL)
 _BOOKKEEPING = (
     keys.INBOX,
     keys.ORDER,
-    IN_SHIELD,  # which step of a shield gets it depends on where a pass begins
-    ENTERED,  # and so does which blocks share one
+    IN_SHIELD,  # which of a shield's steps has this marker depends on where a pass begins
+    ENTERED,  # which saga blocks share one marker depends on where a pass begins
     AT_FINISH,
     keys.ASKED,
     keys.CHECKPOINT,
@@ -102,7 +103,7 @@ class Event(NamedTuple):
 
 
 def kind_of(records: History, call: str) -> Kind | None:
-    """Returns the kind of a call that has a record which no step has."""
+    """Returns the kind of a call, if one of its records shows that it is not a step."""
     return next((kind for prefix, kind in _KINDS.items() if prefix + call in records), None)
 
 
@@ -163,7 +164,8 @@ def _is_former_step(records: History, key: str, of_format_1: Container[str]) -> 
     """Returns whether a reserved key is the name of a step, as data format 1 allowed."""
     if key in of_format_1 and keys.is_former_name(key):
         return True
-    if key.startswith(keys.SLEEP):  # such a step may also have run after the migration
+    # A step with this prefix may also have run after the migration. Its result is then no time.
+    if key.startswith(keys.SLEEP):
         try:
             moment_at(records, key)
         except ValueError:
@@ -173,8 +175,10 @@ def _is_former_step(records: History, key: str, of_format_1: Container[str]) -> 
 
 def shows_path(records: History, key: str) -> bool:
     """Returns whether a record tells what the workflow did."""
-    if key.startswith(keys.READ):  # an empty read is recorded only when something follows from it
+    # An empty read is recorded only when something follows from it, so it is left out.
+    if key.startswith(keys.READ):
         return not is_empty_read(records[key])
-    if key.startswith(IN_HANDLER):  # or it marks a call that no replay has to make
+    # With a true value, this marker is for a call that no replay has to make.
+    if key.startswith(IN_HANDLER):
         return not records[key]
     return not key.startswith(_BOOKKEEPING)

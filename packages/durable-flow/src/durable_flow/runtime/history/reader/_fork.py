@@ -52,7 +52,10 @@ def records_of_fork(
 
 
 def steps_of_unknown_side(history: Mapping[str, Written], wait: str) -> list[str]:
-    """Returns the steps behind an answer that may precede its wait, which has no position yet."""
+    """Returns the steps that were stored after a wait's signal, and may yet precede the wait.
+
+    Which came first is unknown until a pass has recorded where it reached the wait.
+    """
     if wait not in answer_keys(history) or wait not in history:
         return []
     if keys.ASKED + wait in history or keys.OUTCOME in history:
@@ -72,7 +75,8 @@ def copied_before(
 ) -> dict[str, object]:
     """Returns the records that a fork copies, in order.
 
-    `preceding` are records that lie behind an early answer and precede the answer's wait.
+    `preceding` are the keys that were stored after an early signal, but before the workflow reached
+    the signal's wait.
     """
     cut = _fork_point(source, records, before)
     taken = {
@@ -90,7 +94,8 @@ def copied_before(
             raise EffectTorn(source, key, value.reason)
     keep_pending_signals(taken, copied, before)
     copied |= _end_of_order(source, records, copied)
-    if keys.FORMAT in records:  # if it lies behind the cut, all copies are of the old format
+    # If the migration's marker follows the fork point, all copied records are of data format 1.
+    if keys.FORMAT in records:
         copied.setdefault(keys.FORMAT, records[keys.FORMAT])
     return copied
 
@@ -124,7 +129,7 @@ def _fork_point(source: str, records: Mapping[str, object], before: str) -> int:
 def _candidate_keys(
     records: Mapping[str, object], cut: int, preceding: frozenset[str], layer: LayerMarkers
 ) -> list[str]:
-    """Returns the keys before the cut, `preceding`, and the messages and markers among those."""
+    """Returns the keys before index `cut`, plus `preceding` and the messages and markers there."""
     names = list(records)
     taken = names[:cut]
     if not preceding:
@@ -134,9 +139,11 @@ def _candidate_keys(
         if key in remaining:
             taken.append(key)
             remaining.remove(key)
-        elif key.startswith(layer.block_end):  # that block may contain the wait
+        # that saga block may contain the wait at the fork point
+        elif key.startswith(layer.block_end):
             continue
-        elif key.startswith((keys.INBOX, keys.LIFE)):  # it belongs to the whole workflow
+        # Messages and markers belong to the whole workflow, and not to one call.
+        elif key.startswith((keys.INBOX, keys.LIFE)):
             if remaining or key.startswith(PATH_MARKERS):
                 taken.append(key)
         elif not remaining:
@@ -145,9 +152,10 @@ def _candidate_keys(
 
 
 def _is_copied(key: str, taken: Mapping[str, object], layer: LayerMarkers) -> bool:
-    """Returns whether a key before the cut is copied. [CKP-KEY-RESERVED]"""
+    """Returns whether a key before the fork point is copied. [CKP-KEY-RESERVED]"""
     if key.startswith(layer.requests):
         return False
-    if key.startswith(layer.step_begun):  # or the fork would run that step even if it is cancelled
+    # With this marker and no result, the fork would run the step even after a cancellation.
+    if key.startswith(layer.step_begun):
         return has_result(taken, key.removeprefix(layer.step_begun))
     return key.startswith(layer.block_end) or is_copied_by_fork(key, taken)

@@ -19,8 +19,8 @@ def keep_pending_signals(
 ) -> None:
     """Removes the copied signals that no wait could take, and the signals for the fork point.
 
-    A key with a pending signal keeps the earlier signals, each in position: a later wait finds its
-    signal by counting the signals that the recorded answers have taken. [RUN-AWAIT-AGAIN]
+    If a key has a pending signal, its earlier signals stay too, each in its position. A later wait
+    finds its signal by counting those that the recorded waits have taken. [RUN-AWAIT-AGAIN]
     """
     unread, late = _untaken_signals(taken, taken)
     pending = {signal.key for signal in (*unread, *late)} - {signal_of(before)}

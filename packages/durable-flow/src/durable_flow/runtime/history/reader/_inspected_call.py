@@ -34,11 +34,11 @@ from durable_flow.runtime.history.reader._call import RecordedCall
 
 
 class Try(NamedTuple):
-    """One position among the attempts of a call.
+    """One numbered entry in the series of a call's attempts and resets.
 
     Attributes:
-        begun: The key of the record that an attempt with `count_lost` has begun.
-        ended: The key of the attempt's failure, or of the reopening that has taken its position.
+        begun: The key of the record which says that an attempt with `count_lost` has begun.
+        ended: The key of the attempt's failure, or of the reset that has taken its number.
         failure: That failure.
         is_lost: Whether the failure is the loss of a worker.
     """
@@ -51,7 +51,7 @@ class Try(NamedTuple):
 
 
 def first_attempt_key(call: str) -> str:
-    """Returns a key that a store can search for, to find the calls that `was_tried` is true of."""
+    """Returns the key of a call's first failed attempt or reset, for a store to search for."""
     return attempt_key(call, 1)
 
 
@@ -63,11 +63,11 @@ class InspectedCall(RecordedCall):
     def _recorded(self, key: str | None) -> str | None:
         return key if key is not None and key in self._records else None
 
-    # Where its records are
+    # The keys of the call's records
 
     @property
     def start_key(self) -> str | None:
-        """The key of the record that an `at_most_once` step has begun."""
+        """The key of the record which says that an `at_most_once` step has begun, if it has."""
         return self._recorded(keys.START + self.name)
 
     @property
@@ -77,7 +77,7 @@ class InspectedCall(RecordedCall):
 
     @property
     def result_key(self) -> str | None:
-        """The key of what `has_result` finds."""
+        """The key of a step's result or a wait's signal, if that is recorded."""
         return self._recorded(self.name)
 
     @property
@@ -86,13 +86,13 @@ class InspectedCall(RecordedCall):
         return self._recorded(keys.FAILED + self.name)
 
     def has_checkpoint(self, position: int) -> bool:
-        """Returns whether the step has saved its progress so many times."""
+        """Returns whether the step has saved its progress at least `position` times."""
         return checkpoint_key(self.name, position) in self._records
 
     # Attempts
 
     def tries(self) -> Iterator[Try]:
-        """Yields each position that has ended, and then the current one."""
+        """Yields each failed attempt and each reset, oldest first, and then the current attempt."""
         for position in range(1, self.ended_tries + 2):
             begun = self._recorded(f"{keys.ATTEMPT}{position}:{self.name}")
             ended = self._recorded(attempt_key(self.name, position))
@@ -101,24 +101,25 @@ class InspectedCall(RecordedCall):
 
     @property
     def ended_tries(self) -> int:
-        """How many attempts have failed, plus how often the call was reopened."""
+        """How many attempts have failed, plus how often the call's attempts were reset."""
         return attempt_count(self._records, self.name)
 
     @property
     def was_tried(self) -> bool:
-        """Whether an attempt has failed, or the call was reopened."""
+        """Whether an attempt has failed, or the call's attempts were reset."""
         return first_attempt_key(self.name) in self._records
 
     @property
     def reopenings(self) -> int:
-        """How often the call was reopened."""
+        """How often the call's attempts were reset, so that it could run again."""
         return self.ended_tries - len(self.attempts)
 
     @property
     def attempt_number(self) -> int:
         """The number of the current attempt, or of the last one if that has failed the workflow."""
         ended = [one.failure for one in self.tries() if one.ended]
-        if len(ended) > 1 and ended[-1] is None:  # the failing pass has prepared for a `revive`
+        # The failing pass ends with a reset for a later `revive`, which is not an attempt.
+        if len(ended) > 1 and ended[-1] is None:
             ended.pop()
         last = ended[-1] if ended else None
         if last is None:
@@ -135,7 +136,7 @@ class InspectedCall(RecordedCall):
 
     @property
     def noted_result_type(self) -> str:
-        """The type of its result as in `Wait.type`, if the marker of an attempt names that."""
+        """The call's result type as in `Wait.type`, if an attempt's marker names it, or else ""."""
         return noted_result_type(self._records, self.name)
 
     def ending_of_backoff(self) -> dict[str, object]:
@@ -144,7 +145,7 @@ class InspectedCall(RecordedCall):
             return {}
         return {next_attempt_key(self._records, self.name): None}
 
-    # Failures, and what a retry of the workflow makes of them
+    # Failures, and how a retry of the workflow treats them
 
     @property
     def first_failure_key(self) -> str | None:
@@ -166,14 +167,14 @@ class InspectedCall(RecordedCall):
 
     @property
     def is_prepared_for_retry(self) -> bool:
-        """Whether a failing pass has reopened the call, and nothing has failed since."""
+        """Whether a failing pass has reset the call's attempts, and none has failed since."""
         return ends_with_reset(self._records, self.name)
 
-    # Its child
+    # The call's child
 
     @property
     def child_end_key(self) -> str | None:
-        """The key of the first end of its child."""
+        """The key under which the call's child has reported its first end, if it has."""
         return self._recorded(child_end_key(self._records, self.name))
 
     @property
@@ -183,7 +184,7 @@ class InspectedCall(RecordedCall):
 
     @property
     def child_failure(self) -> str:
-        """Either "Failed", "Cancelled" or "Deleted" if that was the first end of its child."""
+        """How the call's child first ended: "Failed", "Cancelled" or "Deleted", and else ""."""
         key = self.child_end_key
         return "" if key is None else child_failure_kind(self._records[key])
 
@@ -194,15 +195,15 @@ class InspectedCall(RecordedCall):
 
     @property
     def has_reopened_child(self) -> bool:
-        """Whether it `has_failed_child`, and that failure no longer counts."""
+        """Whether the call's child has failed, and the call has since got new attempts."""
         return is_reopened(self._records, self.name)
 
     @property
     def awaits_revived_child(self) -> bool:
-        """Whether it was reopened, and knows no new end of its child."""
+        """Whether the call has got new attempts, and its child has not ended since."""
         return awaits_revived_child(self._records, self.name)
 
     @property
     def follows_child(self) -> bool:
-        """Whether it waits for a child that somebody else has revived."""
+        """Whether the call waits for a child that somebody else has retried."""
         return is_following(self._records, self.name)

@@ -46,12 +46,12 @@ class Inspection(Reader):
     """A reader with the details that the timeline and the console's advice need."""
 
     def call(self, name: str) -> InspectedCall:
-        """See `Reader`."""
+        """Returns what is recorded about a call, with more details than `Reader.call` has."""
         return InspectedCall(self._records, name)
 
     @property
     def cancellation(self) -> InspectedCancellation:
-        """See `Reader`."""
+        """The workflow's cancellation, with more details than `Reader.cancellation` has."""
         return InspectedCancellation(self._records)
 
     def refuse_later_release(self, workflow: str, action: str) -> None:
@@ -95,7 +95,7 @@ class Inspection(Reader):
 
     @property
     def late_signals(self) -> list[Signal]:
-        """Those that have come after their wait, and that no later wait has taken."""
+        """The signals that arrived after their wait had ended, and that no later wait has taken."""
         _, late = untaken_signals(self._records, self._records)
         return late
 
@@ -130,7 +130,7 @@ class Inspection(Reader):
             yield name
 
     def interruptions_in(self, key: str) -> Sequence[Interrupted]:
-        """Returns the attempts without an end that a record notes, if it is of that kind."""
+        """Returns the interrupted attempts in a record, or an empty list for any other record."""
         return read_interruptions(key, self._records[key])
 
     def is_caught(self, key: str) -> bool:
@@ -200,7 +200,7 @@ class Inspection(Reader):
 
     @property
     def open_parallel_calls(self) -> set[str]:
-        """Those that had neither returned nor raised when the workflow last ran."""
+        """The parallel calls that had neither returned nor raised when the workflow last ran."""
         if self._order is None:
             return set()
         return self._order.known - {entry.event.key for entry in self._order.entries}
@@ -209,7 +209,7 @@ class Inspection(Reader):
     def _order(self) -> StoredOrder | None:
         try:
             return StoredOrder("", self._records)
-        except NotParsed:  # no worker replays it either
+        except NotParsed:  # a worker cannot replay such an order either
             return None
 
     # Lost workers
@@ -237,7 +237,7 @@ class Inspection(Reader):
 
     @property
     def needs_revive(self) -> bool:
-        """Whether it has ever failed with a call that only `revive` runs again."""
+        """Whether the workflow has ever failed with a call that only `revive` runs again."""
         return NEEDS_REVIVE in self._records
 
     @property
@@ -247,20 +247,20 @@ class Inspection(Reader):
 
     @property
     def failed_since_retry(self) -> list[str]:
-        """Those of them that have run since the last retry, so that only another runs them."""
+        """The calls in `reopened_by_retry` that ran since the last retry, and so need another."""
         tried = tried_since_revival(self._records)
         return [call for call in self.reopened_by_retry if call in tried]
 
     @property
     def has_failure_waited(self) -> bool:
-        """Whether a failure has waited for other branches."""
+        """Whether a call's failure has ever waited for the workflow's other branches."""
         return HAS_WAITED in self._records
 
     # Cleanups
 
     @property
     def hold_up(self) -> HoldUp | None:
-        """What keeps a cancellation from ending."""
+        """The steps that keep a cancelled workflow from ending, if there are any."""
         return open_hold_up(self._records)
 
     @property
@@ -276,5 +276,5 @@ class Inspection(Reader):
 
 
 def is_of_cancellation(key: str) -> bool:
-    """Returns whether a record is the request to cancel, or says where that has landed."""
+    """Returns whether a key is the request to cancel, or names the call that raises `Cancelled`."""
     return key.startswith((keys.CANCEL, keys.CANCELLED))

@@ -49,17 +49,17 @@ class Reader:
         return self._records[event.key]
 
     def path(self) -> list[str]:
-        """Returns the keys that tell what the workflow did, so that no crash may change them."""
+        """Returns the keys that show what the workflow did. A crash must never change this list."""
         return [key for key in self._records if shows_path(self._records, key)]
 
     @property
     def cancellation(self) -> Cancellation:
-        """Whether the workflow is cancelled, and where that has landed."""
+        """Whether the workflow is cancelled, and which call raises `Cancelled`."""
         return Cancellation(self._records)
 
     @property
     def is_parallel(self) -> bool:
-        """Whether the order of events has decided anything, as after `gather` or a timer."""
+        """Whether the history has a recorded order of events, as after `gather` or a timer."""
         return has_order(self._records)
 
     @property

@@ -1,4 +1,4 @@
-"""The failures of a step with no success between. The end of a long history is enough for this."""
+"""Finds the steps that keep failing. It needs only the last records of a long history."""
 
 from collections.abc import Iterator, Mapping
 from datetime import datetime
@@ -10,7 +10,7 @@ from durable_core.errors import NotParsed
 
 
 class Streak(NamedTuple):
-    """The failures of one step, as positions in a series of records."""
+    """The consecutive failures of one step, numbered from `first` to `last` under `prefix`."""
 
     prefix: str
     step: str
@@ -24,14 +24,14 @@ class Streak(NamedTuple):
     def due(self, records: Mapping[str, object], position: int) -> datetime | None:
         """Returns when the retry after one of the failures was due, if `records` have that."""
         record = records.get(self.key(position))
-        if isinstance(record, str):  # a retry in the background
+        if isinstance(record, str):  # the retry of a step in a background task stores only a time
             return datetime.fromisoformat(record)
         attempt = read_attempt(record)
         return None if attempt is None else attempt.due
 
 
 def unreadable_streak(workflow: str) -> NotParsed:
-    """Returns the error for a failure that another codec has decoded as something else."""
+    """Returns the error for a failed attempt's record that was decoded with the wrong codec."""
     return NotParsed(workflow, keys.AGAIN, "", "it is not an attempt")
 
 
@@ -47,6 +47,8 @@ def open_streaks(records: Mapping[str, object]) -> Iterator[Streak]:
         streak = Streak(prefix, step, 1, last)
         if streak.due(records, last) is None or step in records or keys.FAILED + step in records:
             continue
-        if attempt := read_attempt(records[streak.key(last)]):  # a revival begins a new round
+        # A retry of the workflow restarts the attempt numbers, so count only the failures since
+        # then.
+        if attempt := read_attempt(records[streak.key(last)]):
             streak = streak._replace(first=max(1, last - attempt.number + 1))
         yield streak
