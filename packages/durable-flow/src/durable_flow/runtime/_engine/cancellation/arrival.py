@@ -1,4 +1,4 @@
-"""Keeps a sleep from returning if the cancellation has come before the sleep's end.
+"""Makes a sleep raise `Cancelled` if the cancellation arrived before the sleep ended.
 
     await run.step("charge", charge)
     try:
@@ -7,7 +7,9 @@
         await run.step("refund", refund)
         raise
 
-By the clock the sleep is over, and the charge would stay. Tests: `test_cancel_arrival.py`.
+When a worker is free again, the sleep is over by the clock. If it returned, the charge would never
+be refunded.
+Tests: `test_cancel_arrival.py`.
 
 [RUN-CANCEL-ARRIVAL] A cancellation counts from when it was stored, and a deadline from when it has
     passed, however late a worker comes. A sleep that ends after that moment raises `Cancelled`, in
@@ -35,18 +37,20 @@ from durable_flow.runtime.history._times import moment_at, sleep_end
 
 
 def has_come_before(records: Records, end: datetime) -> bool:
-    """Returns whether a pending cancellation is noted to count from before a moment."""
+    """Returns whether a pending cancellation has a recorded time, which is before `end`."""
     is_dated = COUNTS_FROM in records and history.is_cancellation_pending(records)
     return is_dated and moment_at(records, COUNTS_FROM) < end
 
 
 async def date_before_pass(records: Records) -> None:
-    """Notes from when the cancellation counts that a pass begins with, if a sleep ends later.
+    """Records the time of a cancellation found as a pass starts, if a sleep ends after it.
 
         await asyncio.gather(run.sleep("cooling off", DAY), run.child("ship", ...))
 
-    The choice waits for the child. Without the note, the next pass would take the writes of this
-    one for progress. Test: `test_a_sleep_stays_open_while_a_child_cleans_up`.
+    This pass cannot choose the call that raises `Cancelled` until the child has ended. Without the
+    recorded time, the next pass would take this pass's writes as a sign that the workflow had got
+    past the sleep.
+    Test: `test_a_sleep_stays_open_while_a_child_cleans_up`.
     """
     if COUNTS_FROM in records or not history.is_cancellation_pending(records):
         return
@@ -59,9 +63,10 @@ async def date_before_pass(records: Records) -> None:
 
 
 async def date_during_pass(records: Records, end: datetime, returned: Collection[datetime]) -> None:
-    """Notes from when a cancellation counts that a running pass has found, if before `end`.
+    """Records the time of a cancellation found during a pass, if that time is before `end`.
 
-    `returned` has the ends of the sleeps that the pass has gone past.
+    `returned` has the end times of the sleeps that have already returned in this pass. The recorded
+    time is no earlier than those, so that the same sleeps return in a replay.
     """
     if COUNTS_FROM in records or not history.is_cancellation_pending(records):
         return
@@ -72,7 +77,7 @@ async def date_during_pass(records: Records, end: datetime, returned: Collection
 
 
 async def has_come_after(records: Records, calls: Iterable[str]) -> bool:
-    """Returns whether the store has a cancellation that follows the results of these calls."""
+    """Returns whether the workflow is cancelled, and no result of `calls` was stored later."""
     written = await _read_history(records)
     results = (written[key].at for key in map(records.result_of, calls) if key and key in written)
     arrival = min(cancellations_in(written, records.claim.now()), default=None)
@@ -87,12 +92,12 @@ async def _arrival(records: Records, written: Mapping[str, Written]) -> datetime
     now = records.claim.now()
     ask = partial(cancelled_above, records.checkpointer, records.workflow, records, now)
     above = await records.claim.insist(None, ask)
-    # there is none if the workflow was just deleted
+    # The history has no cancellation if the workflow has just been deleted.
     return min([*cancellations_in(written, now), *above.values()], default=now)
 
 
 async def mark_overdue_sleeps(records: Records, at_gate: Iterable[str], now: datetime) -> None:
-    """Makes the sleeps at the gate raise `Cancelled` although they are over at the choice."""
+    """Records that the sleeps in `at_gate` raise `Cancelled`, even those that are over by `now`."""
     for key in at_gate:
         is_overdue = keys.SLEEP + key in records and sleep_end(records, key) <= now
         if is_overdue and keys.TOLD + key not in records:
@@ -100,7 +105,10 @@ async def mark_overdue_sleeps(records: Records, at_gate: Iterable[str], now: dat
 
 
 async def spare_children(records: Records, calls: Collection[str]) -> None:
-    """Lets the running children of these calls go on. [RUN-CANCEL-ARRIVAL-CHILD]"""
+    """Records that the running children of `calls` are not cancelled with their parent.
+
+    Clauses: [RUN-CANCEL-ARRIVAL-CHILD]
+    """
     if not calls or not history.is_cancellation_pending(records):
         return
     for key, child in records.children().items():

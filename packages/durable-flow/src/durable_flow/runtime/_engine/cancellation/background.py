@@ -1,4 +1,4 @@
-"""Finds the calls that do not get the first `Cancelled`, even after waiting longest.
+"""Finds the calls in background tasks, which should not be the first to raise `Cancelled`.
 
     reminders = asyncio.create_task(remind(run))
     try:
@@ -25,7 +25,11 @@ from durable_flow.runtime._introspection.unwinding import may_run_code
 
 
 def calls_in_background(calls: Calls, cancelled: Cancelled) -> Collection[str]:
-    """Returns the calls of an idle workflow that are chosen only if no other call waits."""
+    """Returns the waiting calls of the tasks that the workflow function does not await.
+
+    One of them is chosen to raise `Cancelled` only if no other call waits. The result is empty if a
+    background task has code that `Cancelled` would run, such as a `finally` block.
+    """
     foreground = tasks_awaited_by(calls.main_task)
     waiting = calls.all_waits()
     background = {*calls.lane.branches(), *(call.task for call in waiting)} - foreground

@@ -1,4 +1,4 @@
-"""`Cancellation`: finds out that the workflow is cancelled, and builds the parts that act."""
+"""`Cancellation`: detects that the workflow is cancelled, and builds the objects that react."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -31,12 +31,13 @@ from durable_flow.runtime._introspection.tasks import Task
 class Cancellation:
     """Looks for the request to cancel, in the records of a pass and in the store.
 
-    The parts act on that request. Few workflows are cancelled, so they are built on first use: on
-    the usual path of a call, test `is_noticed` first.
+    The objects that act on the request, such as `gate` and `chooser`, are built on first use,
+    because few workflows are cancelled. Code that runs for every call should test `is_noticed`
+    before it uses them.
 
     Attributes:
         is_noticed: Whether the pass knows that the workflow is cancelled.
-        is_known_from_start: Whether it has known that since it began.
+        is_known_from_start: Whether the request was already in the records when the pass began.
         cleanups: Knows which calls are in a cleanup.
     """
 
@@ -52,13 +53,18 @@ class Cancellation:
         self._records = records
         self._durable = durable
         self.cleanups = cleanups
-        # records the exceptions that the workflow has caught; until the pass is closed
+        # Awaited before a cleanup step runs, to record the exceptions that the workflow has caught.
+        # `close` sets it to `None`.
         self._before_cleanup: Callable[[], Awaitable[None]] | None = before_cleanup
-        self._context = copy_context()  # for the relay, whose task is no branch of the workflow
+        # `Relay` runs its task in this context, so that the task does not count as a branch of the
+        # workflow.
+        self._context = copy_context()
         self._attempts: Mapping[str, Stoppable] = {}
         self._cancellable: set[str] = set()
         self._has_deciding_wait = False
-        self._is_poll_due = False  # until the poll of a call has returned
+        # While this is true, each call polls the store for a cancellation, or waits for the poll in
+        # flight.
+        self._is_poll_due = False
         self._polling: asyncio.Lock | None = None
         self.is_noticed: bool = False
         self.is_known_from_start: bool = keys.CANCEL in records
@@ -70,16 +76,16 @@ class Cancellation:
         """Whether this pass has raised `Cancelled` in the workflow."""
         return self.is_noticed and self.stage.is_delivered
 
-    # The parts
+    # The objects that act on a cancellation
 
     @cached_property
     def stage(self) -> Stage:
-        """Knows the chosen call, and whether it has raised `Cancelled`."""
+        """Knows which call is chosen to raise `Cancelled` first, and whether it has done so."""
         return Stage(self._records, is_known_from_start=self.is_known_from_start)
 
     @cached_property
     def gate(self) -> Gate:
-        """Makes the new calls wait."""
+        """Keeps new calls waiting until one call has raised `Cancelled`."""
         return Gate(
             self._calls,
             self._records,
@@ -101,7 +107,7 @@ class Cancellation:
 
     @cached_property
     def chooser(self) -> Chooser:
-        """Chooses the call that raises it first."""
+        """Chooses the call that raises `Cancelled` first."""
         return Chooser(
             self._calls,
             self._records,
@@ -114,7 +120,7 @@ class Cancellation:
 
     @cached_property
     def delivery(self) -> Delivery:
-        """Ends the waits at the gate."""
+        """Raises `Cancelled` in the chosen call, and then releases the others that `gate` holds."""
         return Delivery(
             self._calls,
             self._records,
@@ -129,7 +135,7 @@ class Cancellation:
 
     @cached_property
     def waker(self) -> Waker:
-        """Raises `Cancelled` in the branches that are in no call."""
+        """Raises `Cancelled` in branches that wait outside a `run` call, such as on a queue."""
         return Waker(
             self._calls,
             self._records.workflow,
@@ -162,12 +168,12 @@ class Cancellation:
 
     @cached_property
     def shields(self) -> Shields:
-        """Decides when the shielded calls leave the gate."""
+        """Decides when the calls inside `asyncio.shield` may run despite the cancellation."""
         return Shields(self._calls, self._records, self._strays, self.cleanups, self._cancellable)
 
     @cached_property
     def relay(self) -> Relay:
-        """Cancels the children while a step runs."""
+        """Cancels the child workflows while a running step keeps the pass from suspending."""
         return Relay(self._calls, self._records, self.cleanups, self.shields, self._context)
 
     @cached_property
@@ -199,17 +205,21 @@ class Cancellation:
         self._cancellable.add(key)
 
     def watch_attempts(self, attempts: Mapping[str, Stoppable]) -> None:
-        """Lets `give_up` stop the running attempts, which `Steps` keeps by key."""
+        """Keeps the running attempts of `Steps`, so that `cancel(give_up=)` can stop one."""
         self._attempts = attempts
 
     def expect_deciding_wait(self) -> None:
-        """Declares a wait that the cancellation spares if its signal has come first."""
+        """Declares that the pass has a wait which returns if its signal preceded the cancellation.
+
+        Such a wait is made in `waits/deciding.py`. A pass that notices the cancellation after its
+        start then leaves it to the next pass to choose the call that raises `Cancelled`.
+        """
         self._has_deciding_wait = True
 
-    # Noticing
+    # Noticing the cancellation
 
     def notice(self) -> None:
-        """Acts on a cancellation, if the records that the pass knows have one."""
+        """Starts to handle a cancellation, if one is among the records that the pass has loaded."""
         if self.is_noticed:
             self.gate.end_reprieve()
             return
@@ -228,7 +238,10 @@ class Cancellation:
             self.relay.begin(self._durable, self._attempts)
 
     def _notice_between_polls(self) -> None:
-        """Acts on a cancellation that a call has loaded. [RUN-CANCEL-LOADED]"""
+        """Starts to handle a cancellation that a call has loaded along with other records.
+
+        Until the next poll, all calls inside a cleanup may still run. [RUN-CANCEL-LOADED]
+        """
         self.notice()
         self.cleanups.adopt(self._calls.all_tasks())
         self.gate.begin_reprieve()
@@ -237,11 +250,15 @@ class Cancellation:
         return self.cleanups.create_task(partial(self._strays.create_task, create))
 
     def request_poll(self) -> None:
-        """Makes the next `check` poll. A mere load would spare a call in an `except` block."""
+        """Makes the next `check` poll the store for a cancellation.
+
+        Reloading the records is not enough: a cancellation that is found that way does not stop a
+        call in an `except` block.
+        """
         self._is_poll_due = True
 
     async def poll_once(self) -> None:
-        """Polls for all calls that come meanwhile.
+        """Polls the store for a cancellation. Concurrent callers wait for the same poll.
 
             await asyncio.gather(run.step("a", a), run.step("b", b))  # "b" must not begin either
 
@@ -268,14 +285,16 @@ class Cancellation:
     def decide_protection(self, key: str, *, is_protectable: bool) -> None:
         """Decides whether a cleanup or a shield protects a call that the running task makes."""
         self.cleanups.protect_if_in_cleanup(key, is_protectable=is_protectable)
-        self.shields.protect_if_shielded(key)  # reads what `cleanups` has just noted
+        # This comes second, because it reads what the call to `cleanups` has just decided.
+        self.shields.protect_if_shielded(key)
         if self.is_delivered:
             self.reaction.check_handlers()
 
     async def check(self, call: Call, *, is_protectable: bool = False) -> Wait | None:
-        """Returns the gate if a call may not begin anything. A long pass polls the store here.
+        """Returns a wait that holds the call back if the workflow is cancelled, or else `None`.
 
-        `is_protectable` says that the call runs if in a cleanup.
+        A long pass also polls the store for a cancellation here. `is_protectable` says that the
+        call, like a step, runs despite a cancellation if it is inside a cleanup.
         """
         if not self.is_noticed or self.gate.has_reprieve:
             records = self._records
@@ -301,14 +320,16 @@ class Cancellation:
         return None
 
     async def _before_step(self, call: Call) -> None:
-        """Prepares an attempt of a step that may be protected, and checks for `give_up`.
+        """Prepares an attempt of a step in a cancelled workflow, and checks for `cancel(give_up=)`.
 
             except StepFailed:
                 await run.each("mail", send, addresses)  # is given up while it runs
 
         Test: `test_a_running_pass_learns_that_a_step_is_given_up`.
         """
-        self.cleanups.judge(call.key)  # it may have begun before the cancellation was noticed
+        # The step may have begun before the pass noticed the cancellation, and so not be judged
+        # yet.
+        self.cleanups.judge(call.key)
         before_cleanup = self._before_cleanup
         if before_cleanup is None:
             return
@@ -326,20 +347,23 @@ class Cancellation:
                 await self.reports.record()
 
     def gate_for(self, call: Call) -> Wait | None:
-        """Returns the gate if a call may not begin anything before the choice. It does not poll."""
+        """Returns a wait that holds the call back while no call is chosen to raise `Cancelled`.
+
+        Returns `None` if the call may begin. Unlike `check`, this does not poll the store.
+        """
         return self.gate.wait_before_choice(call) if self.is_noticed else None
 
     # At the end of the pass
 
     def close(self) -> None:
-        """Lets go of the tasks and frames of a pass that is over."""
+        """Drops the references to tasks and frames when the pass is over."""
         self._before_cleanup = None
         self.cleanups.forget()
         if not self.is_noticed:
             return
         if self._calls.state.has_returned:
             self._unfinished.collect()
-        elif not self._calls.state.is_over:  # the function has failed
+        elif not self._calls.state.is_over:  # the workflow function has failed
             self.shields.take_survey(self.stage.error_at(keys.CANCEL))
         self.reaction.close()
         self.shields.forget()
@@ -360,11 +384,14 @@ class Cancellation:
         return self._unfinished.at_gate if self.chooser.may_have_missed_cleanup() else ()
 
     async def choose_call(self) -> None:
-        """Records the choice for a suspended pass, and keeps trying while the store is down."""
+        """Records which call raises `Cancelled`, once the pass has suspended.
+
+        It retries while the store is unavailable.
+        """
         if self.is_noticed:
             record = partial(self.chooser.record_choice, has_deciding_wait=self._has_deciding_wait)
             await self._records.claim.insist(keys.CANCELLED, record)
 
     def stop_relay(self) -> list[asyncio.Task[None]]:
-        """Cancels and returns the task of the relay, if any."""
+        """Stops the background task that cancels the children, and returns it in a list."""
         return self.relay.stop() if self.is_noticed else []

@@ -36,27 +36,31 @@ async def cancel_children(
 
 
 class ExpectedChildren:
-    """The children of the calls at the gate. A pass that died may have started them."""
+    """The children that the calls held back by a cancellation would start.
+
+    An earlier pass may have started such a child, and crashed before recording that.
+    """
 
     def __init__(self, records: Records) -> None:
         self._records = records
-        self._children: dict[str, str] = {}  # ids, by the names of the calls
-        self._for_other_queues: set[str] = set()  # those of the names whose child has `queue=`
+        self._children: dict[str, str] = {}  # the id of each child, by the name of its call
+        self._for_other_queues: set[str] = set()  # the names of the calls that have `queue=`
 
     def add(self, key: str, child: str, queue: str) -> None:
-        """Adds the child that a call at the gate would start."""
+        """Adds the child that the call `key` would start if the workflow were not cancelled."""
         if queue:
             self._for_other_queues.add(key)
         self._children[key] = child
 
     async def record_started(self, durable: Durable) -> None:
-        """Records the children that a pass started just before dying, for cancelling too.
+        """Records the children that a crashed pass had started, so that they get cancelled too.
 
             await run.child("ship", "shipment/1", returns=str)  # runs, but has no record
 
         Test: `test_child_is_cancelled_though_nobody_recorded_that_it_was_started`.
 
-        The workflow would wait forever for three kinds of child, which never report an end:
+        Three kinds of child need special care. They never report an end, so the workflow would wait
+        for them forever:
 
         - The child of an earlier workflow with this id, while that child cleans up. Test:
           `test_a_parent_that_waits_for_the_cleanup_of_an_old_child_can_be_cancelled`.
@@ -72,15 +76,18 @@ class ExpectedChildren:
             child_records = await durable.checkpointer.load(child)
             if child_records.get(keys.PARENT) != self._records.parent_record(key):
                 continue
-            if is_left_over(child_records):  # of an earlier workflow with this id
+            if is_left_over(child_records):  # the child of an earlier workflow with this id
                 continue
             is_unstarted = keys.INPUT not in child_records
             if is_unstarted and key in self._for_other_queues:
-                # a cancellation would wake it in this queue, where no worker may know it
+                # Cancelling the child would wake it in the parent's queue, whose workers may not
+                # know its workflow function.
                 with self._records.crossing():
                     await durable.delete(child)
                 continue
-            if keys.OUTCOME in child_records:  # it may have reported to an earlier workflow
+            # The child has ended, but may have reported that to an earlier workflow with the
+            # parent's id.
+            if keys.OUTCOME in child_records:
                 end = history.child_end_record(Finished(child_records[keys.OUTCOME]))
                 with thresholds.copying():
                     await self._records.record(keys.ENDED + child, end)

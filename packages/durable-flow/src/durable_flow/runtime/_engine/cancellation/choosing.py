@@ -21,10 +21,10 @@ from durable_flow.runtime.history._revived_children import AWAITED_SINCE
 
 
 class Chooser:
-    """Lets shielded calls and children end, and then records the choice.
+    """Waits for shielded calls and children to end, then records which call raises `Cancelled`.
 
     Attributes:
-        expected: The children to record before they are cancelled.
+        expected: The children whose start may lack a record. They are recorded, then cancelled.
     """
 
     def __init__(
@@ -45,13 +45,20 @@ class Chooser:
         self._shields = shields
         self._relay = relay
         self.expected: ExpectedChildren = ExpectedChildren(records)
-        self._in_background: Collection[str] = ()  # calls, when the workflow was last idle
-        self._waits_at_choice: tuple[Wait, ...] = ()  # before the next pass was made due
+        # The names of the calls that waited in background tasks when the workflow was last idle.
+        self._in_background: Collection[str] = ()
+        # The waits of the suspended pass, before `record_choice` replaced them with an immediate
+        # wakeup.
+        self._waits_at_choice: tuple[Wait, ...] = ()
 
     # While the pass runs
 
     def release_shielded(self, at_gate: list[Call]) -> bool:
-        """Lets shielded calls continue: the awaited ones, or all while the choice is held up."""
+        """Lets shielded calls run before a call is chosen to raise. Returns whether any does.
+
+        Normally only the calls that `Cancelled` has to wait for run. If the choice has to wait
+        anyway, such as for a child, all shielded calls run.
+        """
         shields = self._shields
         cancelled = self._stage.error_at(keys.CANCEL)
         self._in_background = calls_in_background(self._calls, cancelled)
@@ -80,12 +87,13 @@ class Chooser:
         ends = (f"{keys.ENDED}{child}" for key, child in children if key not in survey.protected)
         return AWAITED_SINCE in self._records or any(end not in self._records for end in ends)
 
-    # Once it has suspended
+    # After the pass has suspended
 
     async def record_choice(self, *, has_deciding_wait: bool) -> None:
         """Records which call of a suspended pass raises `Cancelled`, and makes the next pass due.
 
-        `has_deciding_wait` is as for `Cancellation.expect_deciding_wait`.
+        `has_deciding_wait` says whether `Cancellation.expect_deciding_wait` was called in this
+        pass.
 
             receipt = await run.child("pay", "payment/1", returns=str)  # finishes all the same
 
@@ -97,7 +105,8 @@ class Chooser:
                 await run.step("give back", give_back, retry=RETRY)  # raises once
 
         The pass also records no choice while a protected step waits for a retry or for a limit, or
-        the step would be chosen. Test: `test_keeps_its_retries`.
+        the step would be chosen.
+        Test: `test_keeps_its_retries`.
         """
         if keys.CANCELLED in self._records:
             return
@@ -150,12 +159,15 @@ class Chooser:
         return has_children
 
     def _is_outdated(self, *, has_deciding_wait: bool) -> bool:
-        """Returns whether the next pass has to choose, knowing more of children, shields or waits.
+        """Returns whether this pass knows too little to choose the call that raises `Cancelled`.
+
+        The next pass then chooses, with newer information on children, shields or waits:
 
             await asyncio.gather(run.child("pay", ...), run.step("pack", pack))  # "pay" finishes
 
-        The pass has not given that result to the workflow, which needs the result to undo the
-        payment. Test: `test_a_child_that_finishes_all_the_same_gives_its_result`.
+        This pass has not returned the result of "pay" to the workflow, which needs the result to
+        undo the payment.
+        Test: `test_a_child_that_finishes_all_the_same_gives_its_result`.
         """
         if self._relay.cancelled:
             return True
@@ -187,18 +199,18 @@ class Chooser:
     # What the suspended pass waits for
 
     def calls_at_gate(self) -> list[str]:
-        """Returns the calls that wait at the gate in a suspended pass."""
+        """Returns the names of the calls that the cancellation holds back in a suspended pass."""
         waits = self._waits_at_choice or self._calls.state.suspended
         return [wait.key for wait in waits if is_gate(wait)]
 
     def waiting_cleanup_steps(self) -> list[str]:
-        """Returns the protected steps for whose retry or limit a suspended pass waits."""
+        """Returns the cleanup steps and shielded steps that wait for a retry or a limit."""
         protected = self._cleanups.protected.keys() | self._shields.survey.awaited
         waits = (wait for wait in self._calls.state.suspended if wait.key in protected)
         return [wait.key for wait in waits if is_for_step(self._records, wait)]
 
     def open_waits_of_sagas(self) -> list[str]:
-        """Returns the waits below a point of no return at which a pass is suspended."""
+        """Returns the open waits for signals or messages in sagas past their point of no return."""
         protected = self._shields.of_sagas & self._shields.waits
         waits = self._calls.state.suspended
         return [wait.key for wait in waits if wait.key in protected and not is_gate(wait)]

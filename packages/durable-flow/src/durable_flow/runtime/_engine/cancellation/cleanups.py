@@ -1,13 +1,13 @@
-"""Finds the *protected* steps: the steps of a cleanup, on which no cancellation lands.
+"""Finds the *protected* steps: those in a cleanup, which run despite a cancellation.
 
     try:
         await run.step("train", train)  # the workflow is cancelled meanwhile
     finally:
         await run.step("give back", give_back)
 
-A protected step runs before the choice of a call is recorded. So a replay finds the step's result
-like any earlier result, and the history is the same as after a later cancellation. Tests:
-`test_cancel_cleanup.py`.
+A protected step runs before the engine records which call raises `Cancelled`. So a replay finds the
+step's result like any earlier result, and the history is the same as after a later cancellation.
+Tests: `test_cancel_cleanup.py`.
 
 [RUN-CANCEL-CLEANUP] A step called in `finally`, in `except` or in `__exit__`, or in a task created
     there, is *protected*: the step runs in spite of a cancellation, with all retries. So does
@@ -67,17 +67,20 @@ from durable_flow.runtime.history._cancellation import GIVE_UP, given_up
 from durable_flow.runtime.history._deadlines import is_cancelled_by_deadline
 from durable_flow.runtime.history._revivals import PUT_OFF
 
-_MOST_STEPS = 1_000  # that are protected; see `Cleanups.judge`
+# The most steps that cleanups protect from a cancellation. `Cleanups.judge` says why.
+_MOST_STEPS = 1_000
 
 
 class Cleanups:
-    """Knows which calls of one pass are in a cleanup. Looks at no code before `begin`.
+    """Tracks which calls of one pass are in a cleanup: `except`, `finally` or `__exit__`.
+
+    It inspects no frames until `begin`, which is called when the pass notices a cancellation.
 
     Attributes:
         protected: The protected steps by key, except steps that ended before the cancellation.
         protectable: The keys of the steps that a cleanup would protect.
         shielded: The steps and children in a shield whose failure a retry may cure.
-        admitted: The calls in a shield that have been let through the gate.
+        admitted: The calls in a shield that have been allowed to run despite the cancellation.
         has_unknown_task: A step's task is older than `begin`, and may belong to a cleanup.
     """
 
@@ -91,13 +94,18 @@ class Cleanups:
         self._thread: FrameType | None = None
         self.has_unknown_task: bool = False
         self._judged: set[str] = set()
-        self._failed_earlier: set[str] = set()  # steps of a cleanup, before the cancellation
+        # The steps of cleanups that had failed before the workflow was cancelled.
+        self._failed_earlier: set[str] = set()
         self._given_up: set[str] = set()
-        self._searched = 0  # how many of the refreshed records, for a `give_up`
+        # How many entries of `records.refreshed` have been searched for a `give_up` request.
+        self._searched = 0
         self._steps_left = 0
-        self._before_request: set[str] = set()  # the keys that precede `cancel:`
-        self._starting: list[Cleanup | None] = []  # an eager task runs before its creator knows it
-        self._of_each: dict[str, Cleanup | None] = {}  # see `around_call`
+        self._before_request: set[str] = set()  # the keys of the records older than `cancel:`
+        # The cleanups of the tasks that are being created. An eager task starts to run before
+        # `create_task` can add it to `_created_in`.
+        self._starting: list[Cleanup | None] = []
+        # The cleanup that all items of a `run.each` share: see `around_call`.
+        self._of_each: dict[str, Cleanup | None] = {}
 
     @cached_property
     def _created_in(self) -> WeakKeyDictionary[Task, Cleanup | None]:
@@ -120,7 +128,7 @@ class Cleanups:
         return self._steps_left > 0
 
     def forget(self) -> None:
-        """Lets go of the frames of a pass that is over."""
+        """Drops the reference to the thread's frame when the pass is over."""
         self._thread = None
 
     def follow_thread(self, frame: FrameType | None) -> None:
@@ -130,7 +138,7 @@ class Cleanups:
     # Where a call is made
 
     def adopt(self, tasks: Iterable[Task]) -> None:
-        """Counts the tasks that are older than `begin` as part of a cleanup that waits for them.
+        """Counts each task created before `begin` as part of the cleanup that awaits it, if any.
 
             finally:
                 await asyncio.gather(look_and_refund(run))  # its read loads the cancellation
@@ -161,7 +169,7 @@ class Cleanups:
         return task
 
     def declare(self, task: Task, line: str | None) -> None:
-        """Puts a task into a cleanup at that line, or into none, wherever the task was created."""
+        """Treats a task as part of a cleanup at `line`, or of none, wherever it was created."""
         no_blocks: frozenset[Never] = frozenset()
         cleanup = Cleanup(line, no_blocks, no_blocks, False, line) if line else None
         self._created_in[task] = cleanup
@@ -172,8 +180,9 @@ class Cleanups:
             finally:
                 await run.each("give back", give_back, range(1000), retry=RETRY)  # some fail once
 
-        An item in its backoff creates the task of a later item, from inside its call, where
-        `create_task` does not see that. So all items share the cleanup of the first.
+        An item that waits for a retry creates the task of a later item. It does so inside the
+        engine, where `create_task` cannot see the `finally`. So all items share the cleanup of the
+        first item.
         Test: `test_items_of_an_each_that_begin_during_a_backoff_are_protected`.
         """
         if (each := self._calls.each_of.get(key)) is None:
@@ -187,7 +196,7 @@ class Cleanups:
         return cleanup_in(waiting_frames(task)) or self._created_in.get(task)
 
     def is_created_in_cleanup(self, task: Task) -> bool:
-        """Returns whether a cleanup has created a task, or an ancestor."""
+        """Returns whether the task, or one of its ancestors, was created inside a cleanup."""
         return self._created_in.get(task) is not None
 
     def _around_caller(self) -> Cleanup | None:
@@ -212,13 +221,17 @@ class Cleanups:
         return frames
 
     def line_of_call(self, creator: Task | None) -> str:
-        """Returns the line of the current call or, for a whole task, a creator's line."""
+        """Returns the source line of the current call.
+
+        If the call is a task by itself, with no application code around it, this returns the line
+        at which `creator` waits.
+        """
         frames = self.frames_of_caller()
         frames += [] if creator is None else waiting_frames(creator)
         return first_line_of([*frames, *frames_from(self._thread)])
 
     def line_to_report(self) -> str:
-        """Returns the line of the running task's call, or the line that has made it a task."""
+        """Returns the source line of the current call, or else the line that created its task."""
         place = branch.get(None)
         created_at = "" if place is None or place.site is None else line_at(place.site)
         line = self.line_of_call(None) or created_at
@@ -227,7 +240,7 @@ class Cleanups:
     # Which steps are protected
 
     def protect_if_in_cleanup(self, key: str, *, is_protectable: bool) -> None:
-        """Decides whether a call that the running task begins is protected."""
+        """Decides whether a new call is in a cleanup, and so runs despite the cancellation."""
         self.protected.pop(key, None)
         self._judged.discard(key)
         if scope.get() is not self._calls.mark:
@@ -237,7 +250,7 @@ class Cleanups:
             self.judge(key)
 
     def judge(self, key: str) -> None:
-        """Decides whether the running task's step is protected, unless that is decided.
+        """Protects the running task's step if it is in a cleanup. Decides only once for a call.
 
             except StepFailed:
                 for number in count():
@@ -258,7 +271,7 @@ class Cleanups:
             self.protected[key] = cleanup
 
     def unprotect(self, key: str) -> None:
-        """Lets a cancellation land on a step, if it is protected."""
+        """Removes the protection of a step, so that it can raise `Cancelled`."""
         self.protected.pop(key, None)
 
     def add_shielded(self, key: str) -> None:
@@ -266,36 +279,41 @@ class Cleanups:
         self.shielded.add(key)
 
     def admit(self, key: str) -> None:
-        """Marks a call in a shield as let through the gate."""
+        """Marks a call in a shield as allowed to run despite the cancellation."""
         self.admitted.add(key)
 
     def withdraw_admission(self, key: str) -> None:
-        """Takes back `admit`, because the name is used for another call."""
+        """Undoes `admit`, because a new call uses the same name."""
         self.admitted.discard(key)
 
     def served_by(self, key: str) -> Cleanup | None:
-        """Returns the cleanup around a call, unless that is only an `except` around its saga."""
+        """Returns the cleanup that a call is in, unless it is only an `except` around its saga."""
         cleanup = self.around_call(key)
         if cleanup is None or self._calls.sagas is None:
             return cleanup
         return None if self._calls.sagas.is_fallback(cleanup.blocks) else cleanup
 
     def is_for_protected_step(self, wait: Wait) -> bool:
-        """Returns whether a wait is that of a protected step, for its retry or its limit."""
+        """Returns whether `wait` belongs to a protected step that waits for a retry or a limit."""
         return wait.key in self.protected and is_for_step(self._records, wait)
 
     def precedes_request(self, key: str) -> bool:
-        """Returns whether a call has a result, or a deadline, from before the cancellation."""
+        """Returns whether a call's result, or a sleep's end time, was recorded before `cancel`."""
         return not self._before_request.isdisjoint([self._records.result_of(key), keys.SLEEP + key])
 
     def is_exempt(self, step: str) -> bool:
-        """Returns whether no cleanup protects a step. Only a person gives up one, no deadline."""
+        """Returns whether a step raises `Cancelled` even inside a cleanup.
+
+        That is so if `cancel(give_up=)` names the step, or if the workflow had failed at the step
+        before `cancel`. The latter does not apply if the workflow's deadline has cancelled it,
+        because only a person may decide to drop a cleanup step.
+        """
         return self.is_given_up(step) or (
             self._had_failed_at(step) and not is_cancelled_by_deadline(self._records)
         )
 
     def read_given_up(self) -> None:
-        """Takes the protection from the steps that are given up, in the records known so far."""
+        """Stops protecting the steps that a `cancel(give_up=)` in the loaded records names."""
         self._given_up = set(given_up(self._records))
         for step in list(filter(self.is_given_up, self.protected)):
             del self.protected[step]
@@ -308,11 +326,11 @@ class Cleanups:
             self.read_given_up()
 
     def is_given_up(self, key: str) -> bool:
-        """Returns whether a call, or the call's `each`, is given up."""
+        """Returns whether `cancel(give_up=)` has named a call, or the `run.each` that it is in."""
         return bool(self._given_up) and self.name_of(key) in self._given_up
 
     def name_of(self, key: str) -> str:
-        """Returns the name that the workflow has given to a call, or to its `each`."""
+        """Returns the workflow's name for a call, or for the `run.each` that the call is in."""
         return self._calls.ordered_as(key).removeprefix(keys.EACH)
 
     def _had_failed_at(self, step: str) -> bool:
@@ -325,7 +343,8 @@ class Cleanups:
         """
         if keys.FAILED_AT + step in self._before_request:
             return True
-        # such a failure gives a step with `retry` a new round of attempts
+        # When the workflow fails at a step with `retry`, the step gets a new round of attempts. So
+        # look for a round that began before the cancellation and has no attempt yet.
         last = history.attempt_key(step, history.attempt_count(self._records, step))
         is_earlier = not self._before_request.isdisjoint([last, PUT_OFF + last])
         return is_earlier and history.last_attempt(self._records, step) is None
@@ -345,7 +364,7 @@ class Cleanups:
         return any(step not in records and keys.FAILED + step not in records for step in steps)
 
     def among(self, steps: list[str]) -> list[str]:
-        """Returns the failed steps that belong to a cleanup. `revive` runs only these again.
+        """Returns those of the failed `steps` that are in a cleanup. `revive` reruns only these.
 
             async with AsyncExitStack() as undo:
                 undo.push_async_callback(run.step, "flight", unbook)  # `cancel` comes meanwhile
@@ -359,7 +378,7 @@ class Cleanups:
 
 
 def is_for_step(records: Records, wait: Wait) -> bool:
-    """Returns whether a wait is that of a step, for its retry or its limit."""
+    """Returns whether `wait` belongs to a step that waits for a retry or a limit."""
     is_sleep = keys.SLEEP + wait.key in records
     return wait.kind == "time" and not is_sleep and not is_gate(wait)
 

@@ -16,10 +16,12 @@ from durable_flow.runtime.history._cancellation import PASSED_OVER
 
 
 class Delivery:
-    """Ends the waits at the gate whenever the workflow is idle. It is the `CancellationGate`.
+    """Releases the calls that a cancellation holds back, whenever the workflow is idle.
+
+    It implements the protocol `CancellationGate`.
 
     Attributes:
-        waker: Reaches the branches that are in no call.
+        waker: Raises `Cancelled` in branches that wait outside a `run` call, such as on a queue.
     """
 
     def __init__(
@@ -50,7 +52,7 @@ class Delivery:
         return self._stage.is_delivered
 
     def next_released(self, at_gate: Collection[Call]) -> list[str]:
-        """Returns the keys of the calls at the gate that continue once the workflow is idle."""
+        """Returns the keys of the blocked calls that will be released once the workflow is idle."""
         if self._stage.chosen_call is None:
             return []
         if self._is_cleanup_waiting():
@@ -61,7 +63,7 @@ class Delivery:
         return names
 
     def _is_cleanup_waiting(self) -> bool:
-        """Returns whether a protected step waits for its retry or a limit, after the delivery.
+        """Returns whether `Cancelled` was raised, and a cleanup step waits for a retry or a limit.
 
             async with asyncio.TaskGroup() as group:
                 group.create_task(rent(run, "a"))  # has `Cancelled`, and retries in its `finally`
@@ -73,10 +75,10 @@ class Delivery:
         return self._stage.is_delivered and any(map(self._cleanups.is_for_protected_step, waits))
 
     def release(self, at_gate: list[Call], branches: Collection[Task]) -> bool:
-        """Lets calls at the gate continue, as the workflow is idle. Returns whether any did."""
+        """Releases blocked calls when the workflow is idle. Returns whether it released any."""
         if (
             self._stage.chosen_call is None
-        ):  # the pass suspends, and `Chooser.record_choice` follows
+        ):  # no call is chosen yet: `Chooser.record_choice` follows the suspension
             return self._chooser.release_shielded(at_gate)
         is_too_late = self._calls.state.has_returned and not self._stage.is_delivered
         if not at_gate or is_too_late:
@@ -93,10 +95,10 @@ class Delivery:
         return True
 
     def _release_after_delivery(self, at_gate: list[Call]) -> bool:
-        """Lets the calls at the gate continue, or only the shielded ones.
+        """Releases the blocked calls after `Cancelled` was raised, or only the shielded ones.
 
-        The shielded calls have left the gate while a cleanup step ran, and the other calls only
-        after the step. A replay has to release the calls in the same order.
+        In the original pass, the shielded calls were released while a cleanup step ran, and the
+        other calls only after that step. A replay has to release them in the same order.
         Test: `test_a_heartbeat_goes_on_while_others_work`.
         """
         order = self._calls.order
@@ -134,13 +136,14 @@ class Delivery:
                 call.go_on(self._stage.error_at(call.key))
 
     def _substitute_among(self, at_gate: list[Call]) -> Call:
-        """Returns the call that stands for a chosen one which has not come to the gate.
+        """Returns the blocked call that raises `Cancelled` if the chosen call is not waiting.
 
             await asyncio.wait([paid, expired], ...)  # "paid" came just as "expired" was chosen
             expired.cancel()
 
-        A shielded call that has its result by now gets to the gate sooner than at first. So only
-        the order says which call raised. Test: `test_the_substitute_of_a_chosen_call_stays`.
+        In a replay, a shielded call may have its result, so its branch arrives here sooner than in
+        the original pass. Only the recorded order then says which call raised.
+        Test: `test_the_substitute_of_a_chosen_call_stays`.
         """
         order = self._calls.order
         unshielded = [call for call in at_gate if not self._shields.protects(call)]

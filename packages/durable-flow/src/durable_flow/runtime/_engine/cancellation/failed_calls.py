@@ -1,4 +1,4 @@
-"""Finds the calls behind the error with which the function of a cancelled workflow ends."""
+"""Finds the calls that caused the error with which a cancelled workflow's function ends."""
 
 from collections.abc import Collection
 
@@ -22,15 +22,16 @@ def failed_calls(
     *,
     may_be_outdated: bool,
 ) -> tuple[Wait, ...]:
-    """Returns the calls whose errors ended a cancelled workflow, as if waiting at the gate.
+    """Returns a wait for each call whose error ended the function of a cancelled workflow.
 
         try:
             await run.step("ship", ship, retry=RETRY)  # has used up its attempts
         except Cancelled:
             await run.step("refund", refund)
 
-    The workflow never gets past such calls, so one such call has to raise `Cancelled`. With
-    `may_be_outdated`, a record that this version cannot parse is left to another version.
+    The workflow never gets past these calls, so one of them has to raise `Cancelled`. The waits
+    make them candidates for that. With `may_be_outdated`, a call whose record cannot be parsed is
+    left out, because another version of the code may parse it.
     Test: `test_a_body_is_told_at_the_call_that_made_it_fail`.
     """
     if cancellation.is_delivered or not history.is_cancellation_pending(records):
@@ -38,7 +39,8 @@ def failed_calls(
     if cancellation.cleanups.has_failed(error):
         return ()
     given_up = filter(cancellation.cleanups.is_given_up, failed_steps_in(error))
-    # a recorded exception would be replayed first: see `WaysOn.prepare_next_pass`
+    # Leave out a step with a recorded failure, since a replay would raise that failure before
+    # `Cancelled`. `WaysOn.prepare_next_pass` handles such a step.
     names = [step for step in given_up if not history.exhausted_key(records, step)]
     for leaf in leaves(error):
         if isinstance(leaf, StepFailed) and leaf.key in just_failed:
@@ -51,12 +53,13 @@ def failed_calls(
 async def include_collected(
     cancellation: Cancellation, records: Records, failed: tuple[Wait, ...], collected: list[str]
 ) -> tuple[Wait, ...]:
-    """Makes all collected failures raise `Cancelled`, and not only those of `failed_calls`.
+    """Makes each failed call in `collected` raise `Cancelled`, not only those in `failed`.
 
         await asyncio.gather(book("a"), book("b"), book("c"), return_exceptions=True)
 
     "a" and "b" have failed, and each has an `except Cancelled`. The earliest failure is chosen,
-    since a replay comes to it first. Test: `test_twin_each_failed_branch_cleans_up`.
+    since a replay comes to it first.
+    Test: `test_twin_each_failed_branch_cleans_up`.
     """
     of_cleanups = cancellation.cleanups.among(collected)
     names = [name for name in collected if name not in of_cleanups]
@@ -80,7 +83,7 @@ def lets_others_clean_up(
 def exhausted_cleanups(
     cancellation: Cancellation, records: Records, error: BaseException | None
 ) -> set[str]:
-    """After `Cancelled`, returns the protected steps in an error that have no attempt left."""
+    """Returns the cleanup steps in `error` that have no attempt left, if `Cancelled` was raised."""
     if error is None or not cancellation.is_delivered:
         return set()
     steps = {leaf.key for leaf in leaves(error) if isinstance(leaf, StepFailed)}

@@ -1,12 +1,13 @@
-"""`FailedChildren`: a cancelled parent asks the store what has become of the children that failed.
+"""`FailedChildren`: a cancelled parent checks whether its failed children are running again.
 
     try:
         await run.child("deliver", "shipment/1", returns=str)  # was revived, and is shipping
     except Cancelled:
         await run.step("refund", refund)
 
-The history has only the first end of a child. Without a look, the refund would precede the
-shipment. Tests: `test_cancelled_families.py`.
+The parent's history has only the first end of a child, here its failure. Unless the parent asks the
+store, it would refund while the child is shipping.
+Tests: `test_cancelled_families.py`.
 
 [RUN-CANCEL-FAMILY] A cancelled parent waits while a child that has reported a failure, or a
     descendant of one, is in a turn or is due in the parent's queue. It looks again at intervals
@@ -50,11 +51,11 @@ _LATEST_LOOK = timedelta(minutes=1)
 
 
 class FailedChildren:
-    """One look of a cancelled workflow that has yet to choose a call.
+    """One check of the failed children, before a call is chosen to raise `Cancelled`.
 
     Attributes:
-        awaited: The name of a call for whose family the choice has to wait, or `""`.
-        has_results: Whether the look has recorded a result, which the next pass has to return.
+        awaited: The name of a call whose child, or a descendant, is still active, or `""`.
+        has_results: Whether the check has recorded a child's result, for the next pass to return.
     """
 
     def __init__(
@@ -63,14 +64,18 @@ class FailedChildren:
         self._records = records
         self._open_calls = set(open_calls)
         self._is_given_up = is_given_up
-        self._children: dict[str, str] = {}  # ids, by the names of the calls
+        self._children: dict[str, str] = {}  # the ids of the failed children, by call name
         self._finished: set[str] = set()
-        self._unknown: set[str] = set()  # the descendants that may be at work
+        # The descendants that may still be running, on a store that cannot list workflows.
+        self._unknown: set[str] = set()
         self.awaited = ""
         self.has_results = False
 
     async def look(self, durable: Durable, spared: Collection[str]) -> None:
-        """Asks the store. This comes before the children are cancelled, which makes them due."""
+        """Asks the store whether the failed children are active again.
+
+        Call this before cancelling the children, because a cancelled child is due and looks active.
+        """
         self._children = {
             call: str(child)
             for call, child in self._records.children().items()
@@ -80,12 +85,13 @@ class FailedChildren:
             await self._look_at(durable, call)
 
     async def look_at_woken(self, durable: Durable) -> None:
-        """Asks again for the children that were just cancelled, if their calls need their ends.
+        """Checks the failed children again after cancelling them, if their calls need them to end.
 
             await asyncio.gather(run.awaiting("paid", bool), deliver_or_restock(run))
 
         The second branch cleans up only if its child ends before the function does. A revived call
-        may also get a result. Test: `test_each_branch_cleans_up_whose_child_had_failed`.
+        may also get a result.
+        Test: `test_each_branch_cleans_up_whose_child_had_failed`.
         """
         if self.awaited or AWAITED_SINCE in self._records or not offers(durable, Catalog):
             return
@@ -95,7 +101,10 @@ class FailedChildren:
                 await self._look_at(durable, call)
 
     async def _look_at(self, durable: Durable, call: str) -> None:
-        """Reads the state before the result, so that an end between the two is not missed."""
+        """Checks whether the child of a call is active, and records its result if it was revived.
+
+        The state is read before the result, so that a child that ends in between is not missed.
+        """
         child = self._children[call]
         has_to_ask = not self.awaited and not self._is_given_up(call)
         if has_to_ask and await self._is_at_work(durable, child, self._records.workflow):
@@ -108,23 +117,28 @@ class FailedChildren:
 
     @property
     def undisturbed(self) -> Collection[str]:
-        """The calls whose children an earlier look has cancelled.
+        """The calls whose children an earlier pass has cancelled, and which must be left alone.
 
-        Another request would wake them. Behind a backlog, each look would then find one that is
-        due. Test: `test_a_look_wakes_no_child`.
+        Cancelling them again would wake them. If the queue has a backlog, each check would then
+        find a child that is due, and keep waiting.
+        Test: `test_a_look_wakes_no_child`.
         """
         return self._children if self.awaited and AWAITED_SINCE in self._records else ()
 
     def was_first_choice(self, call: str) -> bool:
-        """Returns whether a call would have been chosen without the wait.
+        """Returns whether a call was about to be chosen when the wait for the children began.
 
-        In a later pass the calls may reach the gate in another order.
+        The same call is chosen after the wait, although a later pass may make its calls in another
+        order.
         Test: `test_twin_the_wait_does_not_change_which_call_is_chosen`.
         """
         return self._records.get(FIRST_CHOICE) == call
 
     async def next_look(self, now: datetime, chosen: str) -> datetime:
-        """Returns when to look again, since a descendant that pauses wakes nobody."""
+        """Returns when to check the children again, and warns once if the wait is long.
+
+        The parent has to poll, because a descendant that suspends does not wake it.
+        """
         if AWAITED_SINCE not in self._records:
             await self._records.note(FIRST_CHOICE, chosen)
             await self._records.note(AWAITED_SINCE, now.isoformat())
@@ -141,7 +155,7 @@ class FailedChildren:
         return now + min(max(waited, _SOONEST_LOOK), _LATEST_LOOK)
 
     def warn(self, chosen: str) -> None:
-        """Logs what the cleanup does not know of."""
+        """Warns of work by the children that the parent's cleanup may not account for."""
         if self._children.get(chosen) in self._finished:
             log.warning(
                 "%s: gets Cancelled at %r, although its child %s was retried and has finished: "
@@ -159,7 +173,7 @@ class FailedChildren:
             )
 
     async def _is_at_work(self, durable: Durable, child: str, parent: str) -> bool:
-        """Returns whether a child or a descendant is in a turn, or is due in this queue."""
+        """Returns whether a child or a descendant is running, or is due in the parent's queue."""
         before = await _listed(durable, child)
         try:
             records = await durable.checkpointer.load(child)
@@ -175,13 +189,15 @@ class FailedChildren:
             self._unknown.add(child)
         if _is_active(before):
             return True
-        below = _open_children(records)  # also of a child that has ended without waiting for them
+        # Even a child that has ended may have left its own children running.
+        below = _open_children(records)
         for grandchild in below:
             if await self._is_at_work(durable, grandchild, child):
                 return True
         if before is None or not below:
             return False
-        # An end below may have woken the child, and the child may have started or revived another.
+        # Check the child again. A grandchild that ended meanwhile may have woken it, and it may
+        # have started or revived another grandchild.
         after = await _listed(durable, child)
         return after is not None and (_is_active(after) or after.moved != before.moved)
 

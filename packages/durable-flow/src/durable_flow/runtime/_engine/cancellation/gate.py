@@ -23,11 +23,12 @@ from durable_flow.runtime._engine.suspension import Call, Calls
 from durable_flow.runtime._engine.suspension.call import gate_wait, is_at_gate
 from durable_flow.runtime._introspection.cleanup_blocks import line_after_yield
 
-_LEFT_BEHIND = Wait("time", keys.CANCEL, None)  # for a call that the end of the pass will cancel
+# A wait that is never due, for a call that stays blocked until the end of the pass cancels it.
+_LEFT_BEHIND = Wait("time", keys.CANCEL, None)
 
 
 class Gate:
-    """Decides which calls may begin their work, and keeps the others waiting.
+    """Decides which calls of a cancelled workflow may begin, and keeps the others waiting.
 
     `Delivery` ends those waits once the workflow is idle.
     """
@@ -53,35 +54,38 @@ class Gate:
         self._strays = strays
         self._unreached = unreached
         self._landings = landings
-        self._preceded: set[str] = set()  # see `spare`
-        self._made_before_delivery: set[str] = set()  # the keys of such calls
-        self._reprieve: Reprieve | None = None  # while only a load has found the cancellation
+        self._preceded: set[str] = set()  # the keys of the calls that `spare` lets through
+        # The keys of the calls that were made before `Cancelled` was first raised in this pass.
+        self._made_before_delivery: set[str] = set()
+        # Set from when a call happens to load the cancellation until the next poll. It lets the
+        # calls of cleanups through.
+        self._reprieve: Reprieve | None = None
 
-    # Which calls pass
+    # Which calls may run
 
     def spare(self, key: str) -> None:
-        """Lets a call pass, because its signal has come before the cancellation."""
+        """Lets a call run, because its signal arrived before the cancellation."""
         self._preceded.add(key)
 
     def stop_sparing(self, key: str) -> None:
-        """Takes back `spare`."""
+        """Undoes `spare`."""
         self._preceded.remove(key)
 
     def spares(self, key: str) -> bool:
-        """Returns whether `spare` lets a call pass."""
+        """Returns whether `spare` has exempted a call from the cancellation."""
         return key in self._preceded
 
     def begin_reprieve(self) -> None:
-        """Lets all calls of a cleanup pass until the next poll. [RUN-CANCEL-LOADED]"""
+        """Lets all calls inside a cleanup run until the next poll. [RUN-CANCEL-LOADED]"""
         self._reprieve = Reprieve(self._cleanups)
 
     def end_reprieve(self) -> None:
-        """Takes back `begin_reprieve`."""
+        """Undoes `begin_reprieve`."""
         self._reprieve = None
 
     @property
     def has_reprieve(self) -> bool:
-        """Whether only a load has found the cancellation, and no poll."""
+        """Whether a call has happened to load the cancellation, and no poll has followed yet."""
         return self._reprieve is not None
 
     def _is_reprieved(self, key: str) -> bool:
@@ -114,7 +118,7 @@ class Gate:
     # Which calls wait
 
     def must_wait(self, key: str) -> bool:
-        """Returns whether a call waits at the gate before it looks for its record."""
+        """Returns whether the cancellation holds a call back before its record is looked up."""
         if key == keys.INPUT or self._is_outcome_unknown(key):
             return False
         if self._stage.is_delivered:
@@ -129,7 +133,7 @@ class Gate:
         return self._targets.was_open_at_choice(key)
 
     def admit(self, call: Call) -> Wait | None:
-        """Returns what a call has to wait for, or else lets it begin its work."""
+        """Returns the wait that holds a call back, or `None` if the call may begin its work."""
         wait = self.wait_before_choice(call) or self._hold_shielded(call)
         if wait is not None and not self._is_reprieved(call.key):
             return wait
@@ -138,7 +142,7 @@ class Gate:
         return None
 
     def wait_before_choice(self, call: Call) -> Wait | None:
-        """Returns the gate if a call may not begin anything before the choice is recorded."""
+        """Returns a wait that holds a call back while no call is chosen to raise, or `None`."""
         if keys.CANCELLED in self._records:
             return None
         if self.is_in_step_function(call) or self._is_outcome_unknown(call.key):
@@ -176,13 +180,18 @@ class Gate:
             return entries
         return messages_of_this_run(self._records, entries, is_needed=is_in_cleanup and may_wait)
 
-    # The wait, and its end
+    # Waiting at the gate
 
     async def wait(self, call: Call) -> None:
-        """Raises `Cancelled` in the chosen call, and then in the calls of strays."""
+        """Holds a call back, and then raises `Cancelled` in it or lets it continue.
+
+        The chosen call raises first, and then the calls of branches that have yet to get
+        `Cancelled`.
+        """
         if self.is_in_step_function(call):
             return
-        # not later: while an exception is thrown into a task, not all its frames show
+        # Inspect the frames before waiting. While an exception is thrown into a task, not all of
+        # its frames are visible.
         cleanup = None if self._stage.chosen_call is None else self._cleanups.served_by(call.key)
         after_yield = line_after_yield(self._cleanups.frames_of_caller())
         self._unreached.collect_from(self._cleanups.frames_of_caller())
@@ -202,8 +211,9 @@ class Gate:
                     await run.step("quote", quote)
             await run.step("ship", ship)
 
-        A timeout says nothing of the cancellation. So the branch stays a stray, or "ship" would
-        run. Test: `test_a_branch_whose_timeout_fires_meanwhile_still_gets_it`.
+        A timeout does not tell the branch of the cancellation. So the branch still has to get
+        `Cancelled` at its next call, or "ship" would run.
+        Test: `test_a_branch_whose_timeout_fires_meanwhile_still_gets_it`.
 
             mail = asyncio.shield(run.step("mail", send))  # is at the gate
             await run.awaiting("approved", bool)  # raises `Cancelled`, which ends the function
@@ -212,19 +222,21 @@ class Gate:
         not begin after the workflow function has ended.
         Test: `test_a_shielded_step_does_not_begin_after_the_function_has_ended`.
         """
-        # The order of a replay may let a call get here only after the delivery. It still waits, as
-        # it did in the first pass. Test: `test_a_replay_keeps_the_other_branches_waiting`.
+        # In a replay, the recorded order may delay a call until after `Cancelled` was raised. The
+        # call still waits, as it did in the original pass.
+        # Test: `test_a_replay_keeps_the_other_branches_waiting`.
         has_to_wait = not self._stage.is_delivered or call.key in self._made_before_delivery
         may_go_on = self._stage.is_delivered or self._stage.chosen_call is None
         if has_to_wait and self._shields.admit_beside_step(call, may_go_on=may_go_on):
             has_to_wait = False
         try:
-            # an eager task gets its shield only after its first step
+            # Yield at least once: an eager task is wrapped in its shield only after it has first
+            # paused.
             await (self._calls.wait_for(call, gate_wait(call.key)) if has_to_wait else sleep(0))
         except asyncio.CancelledError:
             is_timed_out = self._calls.lane.is_timing_out and not self._stage.has_former_rules
             if self._stage.is_delivered and not is_timed_out:
-                # its `TaskGroup` raises `Cancelled` next
+                # The task is cancelled by its `TaskGroup`, which raises `Cancelled` next.
                 self._strays.mark_reached(call.task)
             raise
         if self._targets.must_raise(call.key, is_shielded=self._shields.saga_protects(call)):
@@ -232,15 +244,16 @@ class Gate:
         self._strays.set_at_gate(call.task, False)
         is_left_behind = has_to_wait and self._calls.state.has_returned
         is_protected = call.key in self._cleanups.protected or self._shields.protects(call)
-        if is_left_behind and not is_protected:  # like any wait
+        # The workflow function has ended, so the call stays blocked like any other open wait.
+        if is_left_behind and not is_protected:
             await self._calls.wait_for(call, _LEFT_BEHIND)
 
     async def hold_sleep(self, call: Call, end: datetime, returned: Collection[datetime]) -> None:
-        """Sends a sleep that has just ended to the gate, if the cancellation has come before.
+        """Holds back a sleep that has just ended, if the cancellation arrived before its end.
 
             await asyncio.gather(cooling_off(run), run.step("export", export))  # takes hours
 
-        `returned` has the ends of the sleeps that the pass has gone past.
+        `returned` has the end times of the sleeps that have already returned in this pass.
         Test: `test_a_sleep_that_ends_beside_a_running_step_raises_it`. [RUN-CANCEL-ARRIVAL]
         """
         if self._calls.state.is_over:

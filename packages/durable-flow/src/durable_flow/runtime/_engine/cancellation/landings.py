@@ -1,4 +1,4 @@
-"""`Landings`: finds out when `Cancelled` lands in a cleanup, and so cuts it short."""
+"""`Landings`: reports a `Cancelled` that is raised inside a cleanup, and so cuts it short."""
 
 from durable_flow.runtime._engine.cancellation.cleanups import Cleanups
 from durable_flow.runtime._engine.cancellation.reports import Reports
@@ -18,7 +18,8 @@ class Landings:
         self._records = records
         self._cleanups = cleanups
         self._reports = reports
-        self._landed_in: dict[str, Cleanup] = {}  # by the call that has raised `Cancelled`
+        # The cleanups that were cut short, by the key of the call that raised `Cancelled`.
+        self._landed_in: dict[str, Cleanup] = {}
 
     def cleanup_of(self, key: str) -> Cleanup | None:
         """Returns the cleanup in which a call has raised `Cancelled`, if any."""
@@ -26,12 +27,13 @@ class Landings:
 
     def report(self, key: str, cleanup: Cleanup | None) -> None:
         """Warns that a call raises `Cancelled`, if it does so in a cleanup."""
-        if cleanup is not None and BEGUN + key not in self._records:  # which its saga reports
+        # A saga itself reports a cancellation of the step at its point of no return.
+        if cleanup is not None and BEGUN + key not in self._records:
             self._landed_in[key] = cleanup
             self._reports.report_landing(self._cleanups.name_of(key), cleanup.lines)
 
     def report_after_yield(self, key: str, line: str) -> None:
-        """Warns that a call raises `Cancelled` behind the `yield` of a context manager."""
+        """Warns that a call raises `Cancelled` after the `yield` of a context manager."""
         self._reports.report_landing_after_yield(self._cleanups.name_of(key), line)
 
     def report_cancelled_task(self, key: str) -> None:

@@ -1,10 +1,11 @@
-"""Records that a running child has come into a shield, or to a saga's point of no return.
+"""Records that a running child was shielded later, or that its saga began to finish.
 
     shipping = asyncio.create_task(run.child("ship", ...))
     await run.sleep("packing", HOUR)
     await asyncio.shield(shipping)  # then a deploy adds a bug above, and `cancel` comes
 
-That pass sees neither the call nor the shield, and would cancel the child.
+A pass that fails at the bug reaches neither the call nor the shield. Without the record it would
+cancel the child.
 Tests: `test_cancel_unreached_children.py`, `test_cancel_late_shields.py`.
 
 [RUN-CANCEL-LATE-SHIELD] If a running child comes into a shield, or the saga around it calls
@@ -31,10 +32,11 @@ from durable_flow.runtime.history._sagas import AT_FINISH, places_at_no_return
 
 
 class LateShields:
-    """Watches the running children of one pass that have no marker of a shield.
+    """Watches the running children that are not recorded as shielded, in case they become so.
 
-    To look at each child whenever the workflow moves would take quadratic time. So only a call of
-    `asyncio.shield`, which the loop's host sees by its future, or a saga, makes a look due.
+    Checking every child whenever the workflow makes progress would take quadratic time. So a check
+    is triggered only by a saga, or by a call of `asyncio.shield`, which is detected when it creates
+    its future.
     Test: `test_twin_the_end_of_a_child_causes_no_look_at_the_others`.
     """
 
@@ -43,7 +45,7 @@ class LateShields:
         self._records = records
         self._watched: dict[Call, Branch | None] = {}
         self._is_check_due = False
-        self._unsaved: dict[str, str | None] = {}  # the markers
+        self._unsaved: dict[str, str | None] = {}  # the records that `save` has yet to write
         self._saving: asyncio.Task[None] | None = None
 
     @cached_property
@@ -57,15 +59,16 @@ class LateShields:
         self._watched[child] = branch.get(None)
         self._calls.lane.call_when_shielding(self.check_soon)
         self._calls.call_before_suspension(self._check)
-        self._check_child(child)  # a shield may have come during the start, or earlier in a replay
+        # The task may have been shielded while the child was starting, or earlier in a replay.
+        self._check_child(child)
         self._save_soon()
 
     def forget(self, child: Call) -> None:
-        """Ends `watch`."""
+        """Stops watching a child."""
         self._watched.pop(child, None)
 
     def check_soon(self) -> None:
-        """Looks at the children once the running task has paused."""
+        """Schedules a check for newly shielded children, for when the running task has paused."""
         if self._watched and not self._calls.state.is_over:
             self._is_check_due = True
             self._save_soon()
@@ -92,7 +95,7 @@ class LateShields:
         return self._is_check_due or bool(self._unsaved)
 
     async def save(self) -> None:
-        """Writes the markers that are due."""
+        """Writes a record for each child that has been shielded, or whose saga is finishing."""
         self._check()
         async with self._writing:
             while self._unsaved:
@@ -106,12 +109,12 @@ class LateShields:
             self._saving = asyncio.Task(self._save_quietly(), context=Context())
 
     async def _save_quietly(self) -> None:
-        with suppress(Exception, Fenced):  # the next `save` meets it too
+        with suppress(Exception, Fenced):  # the next `save` raises the error again
             while self.is_unsaved:
                 await self.save()
 
     def stop(self) -> asyncio.Task[None] | None:
-        """Cancels the work in the background, and returns its task."""
+        """Cancels the task that saves in the background, if any, and returns it."""
         task, self._saving = self._saving, None
         if task is not None:
             task.cancel()
@@ -121,7 +124,9 @@ class LateShields:
 def unreached_in_shield(
     records: Records, called: Container[str], signals: Collection[str]
 ) -> list[str]:
-    """Returns the calls that a pass has not made, and whose running children it has to spare.
+    """Returns the calls that this pass has not reached, and whose children must keep running.
+
+    These children are recorded as shielded, or as in a saga at its point of no return.
 
     `signals` are the waits of `finish_on` whose signals have come before the cancellation.
     """

@@ -1,6 +1,8 @@
-"""A cancellation that a pass loads between two polls, as a read of the inbox does.
+"""Handles a cancellation that a call happens to load, as a read of the inbox does.
 
-Each load puts off the next poll, so a loop of reads never polls. Tests: `test_cancel_loaded.py`.
+A pass normally finds a cancellation by polling the store. But each load of the records postpones
+the next poll, so a loop of reads never polls.
+Tests: `test_cancel_loaded.py`.
 
 [RUN-CANCEL-LOADED] A cancellation or a `give_up` that a pass has loaded counts immediately, also
     for the read that has loaded it. Until the pass polls or suspends, that cancellation spares the
@@ -27,11 +29,11 @@ from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime.history._calls import start_of
 from durable_flow.runtime.history.messages import NO_START
 
-_MOST_CALLS = 1_000  # that are spared
+_MOST_CALLS = 1_000  # the most calls that one `Reprieve` lets run
 
 
 class Reprieve:
-    """Lets the unprotected calls of a cleanup pass the gate, from the load until the next poll.
+    """Lets all calls of a cleanup run after a call has loaded a cancellation, until the next poll.
 
         except StepFailed:  # `cancel` came during the step
             wants_voucher = await run.awaiting("voucher", bool, timeout=ZERO, default=False)
@@ -46,7 +48,7 @@ class Reprieve:
         self._spared: set[str] = set()
 
     def spares(self, key: str) -> bool:
-        """Returns whether a call of the running task passes the gate."""
+        """Returns whether the running task's call may run, because it is inside a cleanup."""
         cleanups = self._cleanups
         if key in cleanups.protected or cleanups.is_exempt(key):
             return False
@@ -57,14 +59,15 @@ class Reprieve:
 
 
 def messages_of_this_run(records: Records, entries: list[str], *, is_needed: bool) -> list[str]:
-    """Returns the entries that a read may take while `Cancelled` has yet to be raised.
+    """Returns the inbox entries that a cancelled workflow may read before it gets `Cancelled`.
 
         except StepFailed:
             payments = await run.pending("more", int, after=last)  # one has come for the next run
         await run.step("book", book, payments)  # raises `Cancelled`
 
-    No run would book that payment. Test: `test_twin_a_later_message_is_handled_once`.
-    `is_needed` says that a cleanup cannot continue without a message.
+    If this run read the payment, no run would book it.
+    Test: `test_twin_a_later_message_is_handled_once`. `is_needed` says that a cleanup cannot
+    continue without a message.
     """
     later = records.after(keys.CANCEL)
     earlier = list(takewhile(lambda entry: entry not in later, entries))

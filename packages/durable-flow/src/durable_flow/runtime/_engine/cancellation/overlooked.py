@@ -34,23 +34,28 @@ class Overlooked:
         self._races: list[_Race] = []
 
     def watch(self, branches: Collection[Task], own: Collection[Task]) -> None:
-        """Notes the races that the branches wait for. `own` are all tasks of the workflow."""
+        """Remembers each `asyncio.wait` that a branch is in. `own` has the workflow's tasks."""
         for task in branches:
             if is_in_wait(task) and (decided := awaited_by(task)) is not None:
                 self._races.append(_Race(decided, awaited_futures(task)))
         racing = {task for race in self._races for task in race.tasks}
-        for task in filter(racing.__contains__, own):  # others belong to the application
+        # Watch only the workflow's own tasks. A race may also have futures of the application.
+        for task in filter(racing.__contains__, own):
             self._readers.watch(task)
 
     @property
     def holders(self) -> list[object]:
-        """The holders of the races' futures, which do not make the futures shared."""
+        """The lists in which this object keeps the races' futures.
+
+        References from these lists do not count as a sign that a future is shared outside the
+        workflow.
+        """
         return [race.tasks for race in self._races]
 
     def take(self, must_wait: Callable[[Cancelled], bool]) -> Cancelled | None:
-        """Returns the cancellation if a race has ended with `Cancelled`, and nobody has looked.
+        """Returns a `Cancelled` that has ended an `asyncio.wait`, if the workflow has not read it.
 
-        The cancellation is returned only once, and not while `must_wait` says so.
+        It is returned only once, and not while `must_wait` returns true for it.
         """
         for race in self._races:
             if race.decided.done() and (overlooked := self._overlooked_in(race)) is not None:
@@ -61,7 +66,7 @@ class Overlooked:
         return None
 
     def forget(self) -> None:
-        """Lets go of the tasks, whose frames refer to the pass."""
+        """Drops the references to the tasks, whose frames would keep the pass alive."""
         self._races.clear()
 
     def _overlooked_in(self, race: _Race) -> Cancelled | None:

@@ -6,7 +6,8 @@
     except Cancelled:
         await run.step("refund", refund)
 
-`asyncio.wait` cannot raise in its place, because the workflow may read the winner in a later `try`.
+The engine cannot make `asyncio.wait` itself raise `Cancelled`, because the workflow may read the
+winner's result in a later `try`.
 Tests: `test_cancel_skipped_cleanup.py`.
 
 [RUN-CANCEL-RACE-SKIPPED] If `Cancelled` ends a task in `asyncio.wait`, and an `except Cancelled`
@@ -54,7 +55,10 @@ class HandlersOfRaces:
         self.skipped: str | None = None
 
     def watch(self, branches: Collection[Task]) -> None:
-        """Notes the handlers around each race, also in the tasks that await the racing one."""
+        """Collects the `except Cancelled` blocks around each `asyncio.wait` that a branch is in.
+
+        That includes the blocks in the tasks that await such a branch.
+        """
         racing = list(filter(is_in_wait, branches))
         handlers: dict[Task, set[Handler]] = {task: set() for task in racing}
         for task in branches if racing else ():
@@ -69,7 +73,11 @@ class HandlersOfRaces:
 
     @property
     def holders(self) -> list[object]:
-        """The holders of the races' futures, which do not make the futures shared."""
+        """The objects in which this one keeps the races' futures.
+
+        References from these objects do not count as a sign that a future is shared outside the
+        workflow.
+        """
         return [holder for race in self._races for holder in (race, race.tasks)]
 
     def drop_running_handlers(self) -> None:
@@ -78,7 +86,7 @@ class HandlersOfRaces:
             race.handlers = {handler for handler in race.handlers if not handler.is_running}
 
     def close(self, tasks: Iterable[object]) -> None:
-        """Decides by the errors that have ended the tasks, and lets go of all frames."""
+        """Sets `skipped` from the errors that have ended the tasks, and drops all frames."""
         self.drop_running_handlers()
         lost = list(filter(_is_decided_by_cancellation, self._races))
         self._races = []
@@ -96,5 +104,5 @@ def _is_decided_by_cancellation(race: _Race) -> bool:
 
 
 def _entered_by(errors: Iterable[BaseException]) -> set[Handler]:
-    """Returns the handlers that some errors, or their causes, have come to."""
+    """Returns the handlers that these errors, or their causes, have reached."""
     return cleanups_met_by(cause for error in errors for cause in with_causes(error))

@@ -60,24 +60,33 @@ class Reaction:
 
     @property
     def holders(self) -> list[object]:
-        """The holders of tasks that may have ended, which do not make the tasks' objects shared."""
+        """The containers in which this object keeps tasks, which may have ended.
+
+        References from them do not count as a sign that a task's objects are shared outside the
+        workflow.
+        """
         return [self._readers.tasks, *self._overlooked.holders, *self._races.holders]
 
     def watch(self, branches: Collection[Task], tasks: Collection[Task]) -> None:
-        """Looks at the tasks while all still wait, just before `Cancelled` is first raised."""
+        """Notes the races and handlers around the tasks, just before `Cancelled` is raised."""
         self._overlooked.watch(branches, tasks)
         self._races.watch(branches)
         self._skipped.handlers.collect_interruptible(self._calls.main_task, tasks)
 
-    # At each later call
+    # At each call after `Cancelled` was raised
 
     def check_handlers(self) -> None:
-        """Looks at the handlers that have run so far: the workflow may catch `Cancelled`."""
+        """Notes which handlers `Cancelled` has skipped or entered so far.
+
+        This cannot wait for the end of the pass, because the workflow may catch `Cancelled`.
+        """
         self._skipped.report(sys.exception())
         self._races.drop_running_handlers()
 
     def refuse_if_swallowed(self, call: Call | None) -> None:
-        """Fails the pass if a call, or with `None` the return, follows a swallowed `Cancelled`.
+        """Fails the pass if the workflow continues after it has got `Cancelled` as a value.
+
+        `call` is the workflow's next call, or `None` if the workflow function returns.
 
         Test: `test_going_on_after_it_was_only_returned_fails_the_workflow`. [RUN-CANCEL-WENT-ON]
         """
@@ -100,7 +109,7 @@ class Reaction:
         self._calls.state.raise_if_over()
 
     def _may_follow_swallowed(self, call: Call) -> bool:
-        """Returns whether a call runs however the workflow reacts to `Cancelled`.
+        """Returns whether a call may run even after the workflow has swallowed `Cancelled`.
 
         A saga undoes a block that has swallowed `Cancelled`, and then records its end.
         Test: `test_a_block_cannot_swallow_a_cancellation`.
@@ -159,7 +168,7 @@ class Reaction:
     # At the end of the pass
 
     def close(self) -> None:
-        """Looks at the exceptions with which the tasks have ended, and lets go of the tasks."""
+        """Reports the cleanups that `Cancelled` has cut short or skipped, and drops the tasks."""
         for cancelled, line in self._readers.raised_in_cleanups():
             self._reports.report_landing(self._cleanups.name_of(cancelled.key), line)
         for task in (self._calls.main_task, *self._readers.tasks):
@@ -168,7 +177,7 @@ class Reaction:
         self._overlooked.forget()
 
     def refusal_to_end(self) -> str | None:
-        """Returns why a closed pass must not end the workflow: a cleanup has been skipped.
+        """Returns why the workflow must stay failed if it has skipped a cleanup, or else `None`.
 
         Clauses: [RUN-CANCEL-RACE-SKIPPED] [RUN-CANCEL-PASSED-BY]
         """

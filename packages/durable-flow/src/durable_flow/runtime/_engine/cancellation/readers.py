@@ -35,7 +35,10 @@ _METHODS = ("result", "exception")
 
 @dataclass(slots=True)
 class _Reads:
-    """The fate of a future's exception. `sources` have passed the exception to this future."""
+    """Who has read the exception of a future, and how.
+
+    `sources` are the entries of the futures that have passed their exception on to this one.
+    """
 
     first_frame: int | None
     sources: list[_Reads] = field(default_factory=list["_Reads"])
@@ -66,11 +69,11 @@ class Readers:
         self._trusts_flag = False
 
     def trust_asyncio(self) -> None:
-        """Counts an exception as seen once asyncio marks it as retrieved."""
+        """Switches to counting an exception as seen as soon as asyncio marks it as retrieved."""
         self._trusts_flag = True
 
     def watch(self, task: Future) -> _Reads:
-        """Begins to note who reads a task."""
+        """Wraps `result` and `exception` of a task, to note who calls them."""
         if task not in self.tasks:
             first_frame = first_frame_id(task) if isinstance(task, asyncio.Task) else None
             self.tasks[task] = _Reads(first_frame)
@@ -89,15 +92,18 @@ class Readers:
             self.watch(read.passed_to).sources.append(self.tasks[task])
         if is_branch:
             return method()
-        if name == "result":  # not by the method, which would clear the flag and the traceback
+        # Raise the error directly. The real `result` would mark it as retrieved, and clear its
+        # stored traceback.
+        if name == "result":
             raise error
         return error
 
     def is_seen(self, task: Future) -> bool:
         """Returns whether the workflow can know how a task has ended.
 
-        Under the first `rules`, the program at the top of this module went on. If the stored choice
-        has those, a replay has to go on too, so it calls `trust_asyncio`.
+        If the stored `cancelled:` record has `rules` 1, the workflow was allowed to continue in the
+        example at the top of this module. Its replay has to continue too, so `trust_asyncio` is
+        called for it.
         Test: `test_a_choice_that_an_older_worker_has_recorded_replays_as_it_did`.
         """
         if has_unretrieved_error(task):
@@ -137,11 +143,11 @@ class Readers:
                     yield error, line
 
     def forget(self) -> None:
-        """Restores the methods, and lets go of the tasks, whose frames refer to the pass."""
+        """Unwraps the methods, and drops the tasks, whose frames would keep the pass alive."""
         for task, reads in self.tasks.items():
             for name in _METHODS:
                 delattr(task, name)
             has_cancelled = reads.sources and isinstance(error_in(task), Cancelled)
             if reads.is_read_by_callback or has_cancelled:
-                task.exception()  # or asyncio would log it as never retrieved
+                task.exception()  # otherwise asyncio logs the exception as never retrieved
         self.tasks.clear()

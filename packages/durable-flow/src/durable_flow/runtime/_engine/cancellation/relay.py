@@ -32,9 +32,11 @@ from durable_flow.runtime._operations.family import cancel_children_of
 from durable_flow.runtime.history._cancellation import cancel_reason, give_up_command
 from durable_flow.runtime.history._children import noted_children, starting_call
 
-_PAUSE = 0.25  # seconds; most passes have suspended by then, and cancel their children themselves
-_PATIENCE = 10.0  # seconds
-_POLL = 2.0  # seconds between two looks for `give_up`
+# The seconds before the relay acts. Most passes suspend sooner, and then cancel their children
+# themselves.
+_PAUSE = 0.25
+_PATIENCE = 10.0  # seconds for which a step may keep running before the warning
+_POLL = 2.0  # seconds between two checks for `cancel(give_up=)`
 
 
 class Stoppable(Protocol):
@@ -66,11 +68,12 @@ class Relay:
         self._attempts: Mapping[str, Stoppable] = {}  # the running ones, by the keys of the steps
         self._context = context
         self._task: asyncio.Task[None] | None = None
-        self._stopped: dict[str, int] = {}  # how often each one's task had been cancelled
+        # For each step that `give_up` has stopped, the value of `task.cancelling()` just before.
+        self._stopped: dict[str, int] = {}
         self.cancelled: set[str] = set()
 
     def begin(self, durable: Durable | None, attempts: Mapping[str, Stoppable]) -> None:
-        """Starts the task, for a pass that has noticed a cancellation before the choice."""
+        """Starts the background task, unless it is running or the workflow can have no children."""
         if durable is not None and self._task is None and self._records.may_have_children:
             self._attempts = attempts
             self._task = asyncio.Task(self._run(durable), context=self._context)
@@ -91,7 +94,9 @@ class Relay:
                 if self._calls.executing_keys and not self._calls.state.is_over:
                     running = await self._cancel_children(durable)
                     if not running:
-                        await sleep(_PATIENCE)  # until one has lost its shield
+                        # No child was cancelled. Try again later, when one may no longer be
+                        # shielded.
+                        await sleep(_PATIENCE)
         steps = set(self._calls.executing_keys)
         await sleep(_PATIENCE)
         if still_running := self._running_among(steps):
@@ -141,7 +146,9 @@ class Relay:
         spared = shielded | self._shields.spared | self.cancelled | (starts - children.keys())
         reason = cancel_reason(records)
         names = children.keys() - spared
-        self.cancelled |= names  # first: a request that the end of the pass interrupts may count
+        # Mark the children before the request is sent. It may take effect even if the end of the
+        # pass interrupts it.
+        self.cancelled |= names
         try:
             with records.crossing():
                 are_running = await cancel_children_of(

@@ -1,4 +1,4 @@
-"""Tells operators of a cancellation that may have left work undone: in the log and the history.
+"""Reports, in the log and the history, a cancellation that may have left work undone.
 
 [RUN-CANCEL-LANDED] If `Cancelled` is raised inside `finally`, `except` or `__exit__`, the worker
     warns once with the line, and the history gets a note for `durable show`. The same holds if the
@@ -18,12 +18,14 @@ from durable_flow.runtime.history._cancellation import AFTER_YIELD, IN_EXCEPT, g
 
 
 class Reports:
-    """The warnings of one pass. A marker in the history keeps a replay from repeating a warning."""
+    """Logs the warnings of one pass, and records each so that a replay does not repeat it."""
 
     def __init__(self, records: Records) -> None:
         self._records = records
         self._unrecorded: dict[str, object] = {}
-        self._last_ask: tuple[str, str] | None = None  # see `name_ask`
+        # For the latest `run.ask`: the name of its internal first call, and the workflow's name for
+        # it.
+        self._last_ask: tuple[str, str] | None = None
 
     @cached_property
     def has_gone_on(self) -> bool:
@@ -36,13 +38,14 @@ class Reports:
         return {self._records[key] for key in self._records if key.startswith(IN_EXCEPT)}
 
     def name_ask(self, hidden: str, name: str) -> None:
-        """Makes a warning name the latest `run.ask`, and not the hidden call that begins it."""
+        """Makes warnings use the `name` of a `run.ask` in place of its internal call `hidden`."""
         self._last_ask = hidden, name
 
     def report_going_on(self, call: str, line: str, waited_at: str) -> None:
-        """Reports a call, or with `""` the return, after a `Cancelled` that was never raised.
+        """Warns that the workflow continues after it has got `Cancelled` as a value.
 
-        Only a choice with the first rules lets a workflow go on like that. [RUN-CANCEL-WENT-ON]
+        `call` is the next call, or `""` if the function returns. The workflow may continue only if
+        its `cancelled:` record has `rules` 1. [RUN-CANCEL-WENT-ON]
         """
         self.has_gone_on = True
         log.warning(
@@ -74,7 +77,8 @@ class Reports:
                 f". If it undoes nothing, give it cancellable=True, or cancel with give_up={call!r}"
             )
             if (ask := self._last_ask) is not None and ask[0] == call:
-                call, advice = ask[1], ""  # neither applies to a `run.ask`
+                # `run.ask` takes no `cancellable=`, and `give_up` is not advised for it.
+                call, advice = ask[1], ""
             log.warning(
                 "%s: is cancelled, and still runs %r in %s, because that is an `except` block%s",
                 self._records.workflow,
@@ -114,7 +118,7 @@ class Reports:
         )
 
     def report_landing_after_yield(self, call: str, line: str) -> None:
-        """Reports that a call raises `Cancelled` at the good end of a generator's `with`.
+        """Reports a `Cancelled` after the `yield` of a context manager whose `with` has succeeded.
 
             yield
             await run.step("give back", give_back)  # may as well be meant to commit
@@ -131,14 +135,17 @@ class Reports:
             )
 
     def _mark(self, marker: str, line: str) -> bool:
-        """Keeps a marker for `record`, and returns whether it is new."""
+        """Queues a marker for `record` to write, unless it exists. Returns whether it is new."""
         if marker in self._records or marker in self._unrecorded:
             return False
         self._unrecorded[marker] = keys.storable(line)
         return True
 
     async def record(self) -> None:
-        """Writes the markers. Writing is separate, because a write must not delay `Cancelled`."""
+        """Writes the queued markers.
+
+        They are not written with the warnings, because a write must not delay `Cancelled`.
+        """
         while self._unrecorded:
             marker = next(iter(self._unrecorded))
             await self._records.note(marker, self._unrecorded.pop(marker))

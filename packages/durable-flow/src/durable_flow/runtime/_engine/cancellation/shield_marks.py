@@ -30,9 +30,9 @@ from durable_flow.runtime.history._cancellation import IN_SHIELD
 
 
 async def mark_shield(step: Call, records: Records, state: PassState) -> None:
-    """Records the marker if the running task's step is the first that a shield runs in this pass.
+    """Records that a shield has begun, if the running task's step is its first in this pass.
 
-    Each step comes here, so this does without `Strays`, which follows tasks only after a
+    This runs for every step, so it cannot use `Strays`, which tracks tasks only after a
     cancellation.
     """
     shielded = _shielded_place(await _own_place(state))
@@ -45,12 +45,13 @@ async def mark_shield(step: Call, records: Records, state: PassState) -> None:
 
 
 async def mark_child(child: Call, records: Records, calls: Calls) -> None:
-    """Records the marker if the running task's child is about to start in a shield.
+    """Records that the running task's child is shielded, if it is, before the child starts.
 
         address = order["adress"]  # a deploy adds the bug, and `cancel` comes
         await asyncio.shield(run.child("ship", ...))  # is running
 
-    That pass does not see the shield. Tests: `test_cancel_unreached_children.py`.
+    A pass that fails at the bug never reaches the shield, and would otherwise cancel the child.
+    Tests: `test_cancel_unreached_children.py`.
     """
     is_shielded = is_in_shield(child.task, await _own_place(calls.state), calls)
     if is_shielded and IN_SHIELD + child.key not in records:
@@ -59,7 +60,7 @@ async def mark_child(child: Call, records: Records, calls: Calls) -> None:
 
 
 def is_in_shield(task: Task, place: Branch | None, calls: Calls) -> bool:
-    """Returns whether a task is in a shield of the application, or past a point of no return."""
+    """Returns whether the application has shielded a task, or its saga can no longer be undone."""
     if _shielded_place(place) is not None or own_shielded_scopes(task):
         return True
     return calls.sagas is not None and calls.sagas.shields(task)
@@ -68,13 +69,13 @@ def is_in_shield(task: Task, place: Branch | None, calls: Calls) -> bool:
 async def _own_place(state: PassState) -> Branch | None:
     place = branch.get(None)
     if place is not None and place.is_starting:
-        await sleep(0)  # an eager task gets its shield only once it has paused
+        await sleep(0)  # an eager task is wrapped in its shield only after it has paused
         state.raise_if_over()
     return place
 
 
 def _shielded_place(place: Branch | None) -> Branch | None:
-    """Returns the nearest place, upwards from this one, whose task the application has shielded."""
+    """Returns this branch or its nearest ancestor whose task the application has shielded."""
     while place is not None and (creator := place.living_creator()) is not None:
         task = place.living_task
         if task and has_shield(task) and not _is_awaited_by_framework(task, creator.living_task):

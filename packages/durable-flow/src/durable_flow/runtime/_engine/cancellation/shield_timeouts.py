@@ -2,8 +2,9 @@
 
     await asyncio.wait_for(asyncio.shield(run.child("approval", ...)), 5)  # nobody approves
 
-`Cancelled` waits for the shield, and a timer yields to `Cancelled`, so each would wait for the
-other. Tests: `test_cancel_shield_timeouts.py`. [RUN-CANCEL-SHIELD-TIMEOUT]
+`Cancelled` is raised only once the shield has ended, and timers normally do not fire before
+`Cancelled` is raised. So each would wait for the other forever.
+Tests: `test_cancel_shield_timeouts.py`. [RUN-CANCEL-SHIELD-TIMEOUT]
 """
 
 from collections.abc import Collection, Iterable
@@ -18,12 +19,12 @@ from durable_flow.runtime._introspection.unwinding import awaits_only_once
 
 
 class ShieldTimeouts:
-    """The timers around the shielded calls of one pass.
+    """Tracks the timeouts around the shielded calls of one pass.
 
     Attributes:
-        below: For each timer, the tasks that the timer's task has awaited. A timer stays after its
-            end, because a function that has ended still waits for some shields.
-        with_steps: The tasks in which, or below which, a step was called.
+        below: For each timer, the tasks that the timer's task has awaited. A timer stays here after
+            it ends, because the workflow waits for some shields after its function has ended.
+        with_steps: The tasks that have called a step, and their ancestors.
     """
 
     def __init__(self, timers: Timers, strays: Strays) -> None:
@@ -33,20 +34,23 @@ class ShieldTimeouts:
         self.with_steps: WeakSet[Task] = WeakSet()
 
     def mark_step_in(self, task: Task) -> None:
-        """Marks a task that calls a step, and the tasks above it."""
+        """Adds a task that calls a step, and its ancestors, to `with_steps`."""
         self.with_steps.update(self._strays.lineage(task))
 
     def forget(self) -> None:
-        """Lets go of the timers, which refer to the pass."""
+        """Drops the references to the timers, which would keep the pass alive."""
         self.below.clear()
 
     def collect_pending(self) -> None:
-        """Collects the timers of an idle workflow."""
+        """Notes which tasks each pending timer limits. Call this when the workflow is idle."""
         for timer in self._timers.pending.values():
             self._collect(timer)
 
     def collect_above(self, task: Task) -> None:
-        """Collects the timers above a task now, as a replay may end them before it is idle."""
+        """Notes which tasks the timers of `task` and of its ancestors limit.
+
+        This cannot wait until the workflow is idle, because a replay may end the timers sooner.
+        """
         for above in self._strays.lineage(task):
             for timer in self._timers.set_by(above):
                 if task not in self.below.get(timer, ()):
@@ -56,7 +60,7 @@ class ShieldTimeouts:
         self.below[timer] = WeakSet(tasks_awaited_by(timer.task) - {timer.task})
 
     def limiting(self, calls: Collection[Call]) -> dict[Timer, list[Call]]:
-        """Returns the timers that may end all the calls that they are around, with those calls."""
+        """Returns each timer that is allowed to end all `calls` inside it, with those calls."""
         around = {timer: self._inside(timer, calls) for timer in self.below}
         return {
             timer: inside
@@ -69,7 +73,9 @@ class ShieldTimeouts:
         return [call for call in calls if call.task is timer.task or call.task in below]
 
     def _may_end(self, timer: Timer, call: Call) -> bool:
-        """Returns whether a call might wait forever, and a timer would cut no branch in half.
+        """Returns whether a timeout may end a shielded call.
+
+        It may if the call could wait forever, and no shielded branch would be left half done:
 
             await asyncio.wait_for(asyncio.shield(both_sides()), 5)  # "debit", a child, "credit"
 

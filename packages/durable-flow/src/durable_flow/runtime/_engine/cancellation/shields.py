@@ -2,8 +2,9 @@
 
     await asyncio.shield(both_sides())  # "debit", then "credit"; `cancel` comes in between
 
-The calls of such a branch leave the gate before the choice is recorded, as protected steps do. So
-the history is the same as after a later cancellation. Tests: `test_cancel_shields.py`.
+The calls of such a branch run before the engine records which call raises `Cancelled`, as the steps
+of a cleanup do. So the history is the same as after a later cancellation.
+Tests: `test_cancel_shields.py`.
 
 [RUN-CANCEL-SHIELD] A branch in `asyncio.shield`, or in a shielded scope of anyio, does not get
     `Cancelled`, and the branch's children are not cancelled with the parent. If the workflow
@@ -59,14 +60,19 @@ from durable_flow.runtime._introspection.unwinding import may_run_code, used_lat
 from durable_flow.runtime.history._cancellation import IN_SHIELD
 from durable_flow.runtime.history._interruptions import read_interruptions
 
-# A shielded branch may be an endless loop. Test: `test_an_endless_shield_does_not_last_forever`.
-_MOST_CALLS = 1_000  # since the request, while the function waits for nothing else
-_MOST_BESIDE = 100  # while other calls wait for `Cancelled`, or after the function has ended
+# A shielded branch may loop forever, so its calls after a cancellation are limited. The first limit
+# applies while the workflow function waits for nothing but shields.
+# Test: `test_an_endless_shield_does_not_last_forever`.
+_MOST_CALLS = 1_000
+# The limit while other calls wait to raise `Cancelled`, or after the workflow function has ended.
+_MOST_BESIDE = 100
 
 
 @dataclass(slots=True)
 class Survey:
-    """The names of the shielded calls of a pass, when the pass was last idle before the choice.
+    """The names of the shielded calls that waited when a cancelled workflow was last idle.
+
+    It is updated only until a call is chosen to raise `Cancelled`.
 
     Attributes:
         protected: The calls that do not raise `Cancelled`.
@@ -78,12 +84,13 @@ class Survey:
 
 
 class Shields:
-    """Decides when the shielded calls of one pass leave the gate.
+    """Decides when the shielded calls of one pass may run, although the workflow is cancelled.
 
     Attributes:
-        waits: The keys of the waits for an answer or a message, in a cancelled workflow.
-        of_sagas: The keys of the calls that a saga has shielded, below its point of no return.
-        failed_earlier: The shielded steps and children that had failed before the request.
+        waits: The keys of the waits for a signal or a message, in a cancelled workflow.
+        of_sagas: The keys of the calls that are shielded because their saga is past its point of no
+            return.
+        failed_earlier: The shielded steps and children that had failed before the cancellation.
     """
 
     def __init__(
@@ -104,28 +111,39 @@ class Shields:
         self.failed_earlier: set[str] = set()
         self.survey: Survey = Survey()
         self.timeouts: ShieldTimeouts = ShieldTimeouts(calls.lane.timers, strays)
-        self._timed_at_delivery: WeakSet[Task] = WeakSet()  # by a timeout around a shield
-        self._begun: set[object] = set()  # the tasks and scopes in which a call has begun
-        self._held: dict[Call, None] = {}  # the shielded calls that have come to the gate
-        self._since_request: set[str] = set()  # the names of the shielded calls
-        self._after_end: set[str] = set()  # those that came after the function had ended
+        # The tasks that had a timeout around a shield when `Cancelled` was raised, and their
+        # ancestors.
+        self._timed_at_delivery: WeakSet[Task] = WeakSet()
+        self._begun: set[object] = set()  # the tasks and anyio scopes in which a call has begun
+        self._held: dict[Call, None] = {}  # the shielded calls that wait to be let through
+        # The names of the shielded calls that had no result when the workflow was cancelled.
+        self._since_request: set[str] = set()
+        # The names of the shielded calls that may run after the workflow function has ended.
+        self._after_end: set[str] = set()
         self._awaited_at_delivery: set[Task] = set()
 
     @property
     def holders(self) -> list[object]:
-        """The holders of tasks that may have ended, which do not make the tasks' objects shared."""
+        """The containers in which this object keeps tasks, which may have ended.
+
+        References from them do not count as a sign that a task's objects are shared outside the
+        workflow.
+        """
         return [self._begun, self._awaited_at_delivery, self.timeouts.below]
 
     # Which calls are protected
 
     def adopt(self, tasks: Collection[Task]) -> None:
-        """Notes the tasks that are older than the notice. Their shields count as begun."""
+        """Registers the tasks that exist when the pass notices the cancellation.
+
+        Their shields count as having begun before the cancellation.
+        """
         self._strays.adopt(tasks)
         for task in tasks:
             self._mark_begun(task)
 
     def add_wait(self, key: str) -> None:
-        """Marks a call as a wait for an answer or a message."""
+        """Marks a call as a wait for a signal or a message."""
         self.waits.add(key)
 
     def protect_if_shielded(self, key: str) -> None:
@@ -176,7 +194,10 @@ class Shields:
 
     @property
     def spared_by_failure(self) -> set[str]:
-        """The same for a pass that fails. Its error may have ended a shield that a retry has again.
+        """The names of the calls whose children are not cancelled if the pass fails.
+
+        This includes more than `spared`, because the error may have ended a shield that the retry
+        will enter again:
 
             await asyncio.shield(asyncio.gather(run.child("room", ...), run.step("mail", send)))
 
@@ -215,22 +236,24 @@ class Shields:
         return is_in_cleanup or self._may_have_begun_unrecorded()
 
     def saga_protects(self, call: Call) -> bool:
-        """Returns whether a saga is that shield."""
+        """Returns whether a call is protected because its saga is past the point of no return."""
         return self._is_in_finished_saga(call.task) and not self._is_exempt(call.key)
 
     def _is_exempt(self, key: str) -> bool:
         if key in self._cancellable or self._cleanups.is_exempt(key):
             return True
-        return self._child_failure(key) == "Cancelled"  # by an operator, or by an older worker
+        # An operator, or a worker with an older release, may have cancelled the child despite the
+        # shield.
+        return self._child_failure(key) == "Cancelled"
 
     def _may_have_begun_unrecorded(self) -> bool:
-        """Returns whether the first step of a shield may have run before the request.
+        """Returns whether the first step of a shield may have run, unrecorded, before `cancel`.
 
             await asyncio.shield(both_sides())  # the worker dies in "debit"; then `cancel` comes
 
-        A stored history may lack `IN_SHIELD`. The step has left no record only if the pass was cut
-        off or has failed. A shield also begins after a step that has failed since the request,
-        because it may be the refund. [RUN-CANCEL-SHIELD-BEGUN]
+        A stored history may lack the `IN_SHIELD` record that says so. A step leaves no record only
+        if its pass was interrupted or has failed. This also returns true if a step has failed since
+        the cancellation, because the shield may hold the refund for it. [RUN-CANCEL-SHIELD-BEGUN]
         Test: `test_a_shield_whose_first_step_met_a_crash_runs_to_its_end`.
         """
         records = self._records
@@ -258,15 +281,16 @@ class Shields:
         """Returns the given calls that a shield `protects`."""
         return list(filter(self.protects, calls))
 
-    # While other calls work
+    # Running shielded calls while other branches work
 
     def admit_beside_step(self, call: Call, *, may_go_on: bool = True) -> bool:
-        """Lets a shielded call through while another branch runs a step, and says whether it did.
+        """Lets a shielded call run if another branch is running a step. Returns whether it may.
 
             renewing = asyncio.shield(keep_lease())
             await run.step("train", train)  # takes hours, and `cancel` comes meanwhile
 
-        If not, or without `may_go_on`, the call waits for the next `admit_held`.
+        If no other branch runs a step, or `may_go_on` is false, the call waits for the next
+        `admit_held`.
         Test: `test_a_heartbeat_goes_on_while_others_work`.
         """
         if call.key not in self._cleanups.admitted and self.protects(call):
@@ -280,13 +304,13 @@ class Shields:
         return call.key in self._cleanups.protected or not self.is_shielded(call.task)
 
     def admit_held(self, call: Call) -> None:
-        """Lets the shielded calls leave the gate, if a call of another branch begins its work."""
+        """Releases the waiting shielded calls, if `call` is a cleanup step or is unshielded."""
         if self._held and self._is_other_work(call):
             held, self._held = self._held, {}
             self.admit(one for one in held if one.wait is not None)
 
     def admit(self, calls: Iterable[Call]) -> None:
-        """Lets calls through the gate."""
+        """Lets shielded calls run despite the cancellation."""
         for call in calls:
             self._held.pop(call, None)
             self._cleanups.admit(call.key)
@@ -300,10 +324,10 @@ class Shields:
             self._after_end.add(name)
         return name in self._after_end
 
-    # When the workflow is idle before the choice
+    # When the workflow is idle, and no call is chosen to raise `Cancelled` yet
 
     def take_survey(self, cancelled: Cancelled) -> None:
-        """Finds out which calls of an idle workflow are protected, and which have to end first."""
+        """Notes in `survey` which calls are shielded, and which must end before `Cancelled`."""
         waiting = self._calls.all_waits()
         protected = self.protected_among(waiting)
         self.survey = Survey({call.key for call in protected})
@@ -338,7 +362,7 @@ class Shields:
         return self.saga_protects(call) and any(map(members_of_groups, lineage))
 
     def _is_awaited(self, call: Call, foreground: Collection[Task], used: Collection[int]) -> bool:
-        """Returns whether `Cancelled` waits for the end of a call's shield.
+        """Returns whether `Cancelled` is delayed until the shield around a call has ended.
 
             try:
                 await asyncio.shield(polling)
@@ -349,10 +373,14 @@ class Shields:
         Tests: `test_a_handler_that_uses_the_task_gets_it_at_the_shield`,
         `test_a_shielded_wait_does_not_hold_up_the_cancellation`.
         """
-        if self.saga_protects(call):  # its block may wait at an event, for a task of its own
+        # Always wait for a saga, even in a task that nothing awaits: its block may wait for that
+        # task through an event.
+        if self.saga_protects(call):
             return True
         shielded = self._strays.shielded_tasks(call.task)
-        if not shielded:  # a scope of anyio has no outside while it lasts
+        # The shield is an anyio scope. It has no separate `await` outside it that could raise
+        # `Cancelled`.
+        if not shielded:
             return call.task in foreground
         outermost = shielded[-1]
         if outermost not in foreground:
@@ -364,7 +392,7 @@ class Shields:
             return False
         return id(outermost) not in used
 
-    # From the delivery on
+    # Once `Cancelled` is raised
 
     def remember_awaited(self) -> None:
         """Remembers the shields that the workflow function waits for as `Cancelled` is raised."""
@@ -375,7 +403,7 @@ class Shields:
                 self._timed_at_delivery.update(self._strays.lineage(timer.task))
 
     def is_timeout_of_shield(self, branch: Task, error: BaseException) -> bool:
-        """Returns whether the error of a branch only ends the wait for a shield, and no cleanup.
+        """Returns whether a branch's error is only a timeout around a shield, not a failed cleanup.
 
             try:
                 await asyncio.gather(asyncio.wait_for(asyncio.shield(shipping), 5), paid)
@@ -387,7 +415,10 @@ class Shields:
         return is_timeout and branch in self._timed_at_delivery
 
     def is_still_awaited(self, call: Call) -> bool:
-        """Returns whether a call is in such a shield, or in that of a cleanup.
+        """Returns whether the workflow waits for a shielded call after its function has ended.
+
+        It does if the function was awaiting the shield when `Cancelled` was raised, or if the call
+        is in a cleanup:
 
             await asyncio.gather(convert("a"), convert("b"))  # raises as soon as "a" has cleaned up
 
@@ -405,7 +436,7 @@ class Shields:
         return [timer for timer in limiting if any(call.key in awaited for call in limiting[timer])]
 
     def timed_out(self, calls: Collection[Call], is_over: Callable[[Timer], bool]) -> set[Call]:
-        """Returns the calls for which a function that has ended no longer waits.
+        """Returns the shielded calls whose timeouts are over, after the function has ended.
 
             finally:
                 with suppress(TimeoutError):
@@ -442,7 +473,7 @@ class Shields:
                 return
 
     def forget(self) -> None:
-        """Lets go of the tasks, whose frames refer to the pass."""
+        """Drops the references to the tasks, whose frames would keep the pass alive."""
         self._begun.clear()
         self._held.clear()
         self.timeouts.forget()

@@ -1,4 +1,4 @@
-"""Finds a cleanup that `Cancelled` has passed by.
+"""Finds an `except asyncio.CancelledError` that was skipped, because it misses `Cancelled`.
 
     try:
         await run.awaiting("shipped", bool)
@@ -23,10 +23,10 @@ from durable_flow.runtime._introspection.habits import SkippedHandlers
 
 
 class SkippedCleanups:
-    """The skipped cleanups of one pass.
+    """Warns of the `except asyncio.CancelledError` blocks that `Cancelled` skips in one pass.
 
     Attributes:
-        with_work: The line of the first one that would have begun a step or a child.
+        with_work: The line of the first such block that would have begun a step or a child.
     """
 
     def __init__(self, workflow: str, habits: Habits) -> None:
@@ -36,7 +36,7 @@ class SkippedCleanups:
         self.with_work: str | None = None
 
     def report(self, error: BaseException | None) -> None:
-        """Warns of the cleanups that an error has passed so far, if it is a cancellation."""
+        """If `error` is or contains `Cancelled`, warns of the handlers that it has skipped."""
         if error is None or not any(isinstance(leaf, Cancelled) for leaf in leaves(error)):
             return
         for handler in self.handlers.passed_by(error):

@@ -10,11 +10,12 @@ from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime.history._cancellation import cancel_reason
 from durable_flow.runtime.history._deadlines import is_cancelled_by_deadline
 
-RULES = 2  # see `CancellationPoint.rules`
+# The version of the rules for raising `Cancelled`. It is stored as `CancellationPoint.rules`.
+RULES = 2
 
 
 class Stage:
-    """What a pass knows of the choice, and whether it has raised `Cancelled`.
+    """Knows which call is chosen to raise `Cancelled`, and whether this pass has raised it.
 
     | stage | `cancelled:` | `chosen_call` | `is_delivered` | after |
     | --- | --- | --- | --- | --- |
@@ -28,7 +29,7 @@ class Stage:
     Attributes:
         is_known_from_start: Whether the records had the cancellation when the pass began.
         chosen_call: The call that raises `Cancelled` first, if an earlier pass has chosen it.
-        chosen_at: When it was chosen, or else when this pass noticed the cancellation.
+        chosen_at: When that call was chosen, or else when this pass noticed the cancellation.
         has_former_rules: Whether the record of the choice has lower `rules` than `RULES`.
         is_delivered: Whether this pass has raised `Cancelled` in the workflow.
     """
@@ -40,10 +41,10 @@ class Stage:
         self.chosen_at: datetime = records.claim.holder.at
         self.has_former_rules: bool = False
         self.is_delivered: bool = False
-        self._after_choice: set[str] = set()  # the keys that were recorded later
+        self._after_choice: set[str] = set()  # the keys of the records newer than `cancelled:`
 
     def read_choice(self) -> None:
-        """Reads the choice of an earlier pass, if any, as the cancellation is noticed."""
+        """Reads which call an earlier pass has chosen to raise `Cancelled`, if any."""
         point = history.cancellation_point(self._records)
         if point is None:
             self.chosen_at = self._records.claim.now()
@@ -54,7 +55,7 @@ class Stage:
             self.has_former_rules = point.rules < RULES
 
     def precedes_choice(self, record: str | None) -> bool:
-        """Returns whether a record exists, and is older than the choice."""
+        """Returns whether a record exists, and predates the choice of the call that raises."""
         return record is not None and record in self._records and record not in self._after_choice
 
     @property
@@ -67,7 +68,7 @@ class Stage:
         return Cancelled(self._records.workflow, key, self.reason)
 
     def mark_delivered(self) -> None:
-        """Enters the last stage, because the chosen call is about to raise."""
+        """Sets `is_delivered`, because the chosen call is about to raise `Cancelled`."""
         self.is_delivered = True
 
     def deliver_at_input(self, refused: NotParsed) -> None:

@@ -53,14 +53,15 @@ class _Node:
     """A task in the tree of a workflow's tasks.
 
     Attributes:
-        reporting: The tasks created by this task in which, or below which, `Cancelled` was raised.
+        reporting: The tasks that this task has created, if `Cancelled` was raised in them or in
+            their descendants.
         is_of_framework: A framework has created the task, so a shield around the task is the
             framework's.
-        is_at_gate: The task has been at the gate since before the first `Cancelled`.
+        is_at_gate: The task has been held back in a call since before the first `Cancelled`.
         awaited: What the task waited for at the first `Cancelled`. See `has_run`.
         awaits_peer: `awaited` was a queue or the like, to which a callback can pass an exception.
         is_told: `Cancelled` was raised in this task itself.
-        line: Where the task waited when `Cancelled` was first raised below the task.
+        line: Where the task waited when `Cancelled` was first raised in one of its descendants.
     """
 
     creator: _Node | None
@@ -71,38 +72,42 @@ class _Node:
     awaits_peer: bool = False
     is_told: bool = False
     line: str = ""
-    # weak: what an ended task refers to would count as shared with the application
+    # These references are weak. Otherwise the objects that an ended task refers to would seem to be
+    # shared with code outside the workflow.
     reference: ref[Task] | None = None
     awaited: ref[asyncio.Future[object]] | None = None
     reporting: dict[_Node, None] = field(default_factory=dict["_Node", None])
 
     @property
     def task(self) -> Task | None:
-        """The task, unless it is gone."""
+        """The task, or `None` if it has been garbage collected."""
         return None if self.reference is None else self.reference()
 
     @property
     def has_run(self) -> bool:
-        """Whether the task has left the place at which it waited as `Cancelled` was raised.
+        """Whether the task has resumed since `Cancelled` was first raised.
 
             approval = asyncio.create_task(approve(run))  # ends with `Cancelled`
             asyncio.create_task(follow(approval))  # reads that exception
             await run.step("ship", ship)  # is at the gate all the time
 
-        A task that has not run cannot be the reader. So the task stays a stray, or "ship" would
-        begin. Test: `test_a_function_in_a_call_gets_it_although_another_task_has_read_it`.
+        A task that has not resumed cannot be the one that read the exception. So it still has to
+        get `Cancelled`, or "ship" would begin.
+        Test: `test_a_function_in_a_call_gets_it_although_another_task_has_read_it`.
         """
         awaited = None if self.awaited is None else self.awaited()
         return not self.is_at_gate and (awaited is None or awaited.done())
 
 
 class Strays:
-    """Follows the tasks of a pass in which `Cancelled` is raised."""
+    """Tracks the tasks of a cancelled workflow, to know which have yet to get `Cancelled`."""
 
     def __init__(self, readers: Readers) -> None:
         self._readers = readers
         self._nodes: WeakKeyDictionary[Task, _Node] = WeakKeyDictionary()
-        self._starting: list[_Node] = []  # an eager task runs before its creator knows it
+        # The nodes of the tasks that are being created. An eager task starts to run before
+        # `create_task` can add it to `_nodes`.
+        self._starting: list[_Node] = []
 
     def create_task(self, create: Callable[[], Task]) -> Task:
         """Creates a task for the calling branch."""
@@ -126,14 +131,16 @@ class Strays:
         return self._nodes[task]
 
     def _unseen(self, task: Task) -> _Node:
-        """Returns the node of a task whose creation nobody has seen.
+        """Returns a node for a task that was not created through `create_task`.
 
             asyncio.Task(work(), eager_start=True)  # as LangGraph does
 
-        Such a task bypasses the loop, and has the place of its creator, whose shield it shares.
+        Such a task bypasses the loop's `create_task`, and so inherits the `Branch` of its creator.
+        That is how the creator is found, whose shield the task shares.
         Test: `test_a_task_that_bypasses_the_loop_is_in_the_shield_of_its_creator`.
         """
-        if waiting_frames(task):  # the engine's own tasks share a place too
+        # Skip tasks without application code: the engine's own tasks also inherit a `Branch`.
+        if waiting_frames(task):
             place = task.get_context().get(branch)
             for known, creator in self._nodes.items():
                 if known.get_context().get(branch) is place and waiting_frames(known):
@@ -143,18 +150,21 @@ class Strays:
     def adopt(self, tasks: Collection[Task]) -> None:
         """Puts the tasks into the tree that were created before the pass noticed a cancellation.
 
-        Nobody has seen who created the tasks. So a task counts as a framework's if awaited there,
-        or else if the task runs nothing but the framework.
+        The code that created these tasks was not observed. So a task counts as a framework's if its
+        creator awaits it in the framework's code. If its creator does not await it, it counts if it
+        runs only the framework's code.
         Test: `test_a_shield_of_a_framework_does_not_run_beside_a_step`.
         """
         places = {task: task.get_context().get(branch) for task in tasks}
         by_path = {place.path: task for task, place in reversed(places.items()) if place}
-        awaited: dict[Task, set[object]] = {}  # by each creator, which may have thousands of tasks
+        # Caches what each creator awaits, since one creator may have thousands of tasks.
+        awaited: dict[Task, set[object]] = {}
         for task, place in places.items():
-            if self._node_of(task).creator is not None:  # it has the place of an older task
+            # The task shares the `Branch` of an older task, so `_unseen` has found its creator.
+            if self._node_of(task).creator is not None:
                 continue
             above = None if place is None else place.parent
-            while above and above not in by_path:  # its creator has ended
+            while above and above not in by_path:  # skip the ancestors that have ended
                 above = above.rpartition("/")[0]
             if above is None or above not in by_path:
                 continue
@@ -180,7 +190,7 @@ class Strays:
         ]
 
     def keep_shield(self, task: Task) -> None:
-        """Lets the shield of a task, if it has one, count after its owner has been cancelled."""
+        """Keeps treating a shielded task as shielded, even after its awaiter is cancelled."""
         self._node_of(task).is_shielded |= has_shield(task)
 
     def shields_around(self, task: Task) -> list[object]:
@@ -192,7 +202,10 @@ class Strays:
         return bool(self.shields_around(task))
 
     def waiting_for(self, shielded: Collection[Task]) -> dict[Task, asyncio.Future[object]]:
-        """Returns the strays that wait for the shield of some tasks, and what each stray awaits."""
+        """Returns the branches that await a shield around a task in `shielded`, with their futures.
+
+        Only branches that have yet to get `Cancelled` are included.
+        """
         waiting: dict[Task, asyncio.Future[object]] = {}
         for task in filter(self.is_stray, self.living()):
             awaited = awaited_by(task)
@@ -207,17 +220,18 @@ class Strays:
         for task in branches:
             node = self._node_of(task)
             node.is_stray = True
-            node.is_shielded = has_shield(task)  # a shield is gone once its owner is cancelled
+            # Remember the shield, since it disappears when the task that awaits it is cancelled.
+            node.is_shielded = has_shield(task)
             if (awaited := awaited_by(task)) is not None:
                 node.awaited = ref(awaited)
                 node.awaits_peer = _awaits_peer(task)
 
     def set_at_gate(self, task: Task, is_at_gate: bool) -> None:
-        """Marks a task that waits at the gate as `Cancelled` is first raised, or has left it."""
+        """Sets whether a task still waits in the call it was in when `Cancelled` was raised."""
         self._node_of(task).is_at_gate = is_at_gate
 
     def mark_reached(self, task: Task) -> None:
-        """Marks a task in which `Cancelled` is raised, so that it is no stray any more."""
+        """Notes that `Cancelled` is raised in a task, also in the nodes of the task's ancestors."""
         node = self._node_of(task)
         node.is_stray = False
         node.is_told = True
@@ -230,7 +244,7 @@ class Strays:
             node = node.creator
 
     def is_stray(self, task: Task) -> bool:
-        """Returns whether a task has not heard of the cancellation, and is not shielded."""
+        """Returns whether a task has yet to learn of the cancellation, and is not shielded."""
         node = self._node_of(task)
         return not (self._has_heard(node) or _is_in_shield(node) or own_shielded_scopes(task))
 
@@ -256,9 +270,9 @@ class Strays:
         return task.done() and self._readers.is_seen(task)
 
     def gone_on_from(self, task: Task) -> tuple[Task | None, str] | None:
-        """Returns the task, or an ancestor, that goes on after a `Cancelled` never raised there.
+        """Returns the task, or its ancestor, that got `Cancelled` as a value and did not raise it.
 
-        The result includes the line at which the task waited then. [RUN-CANCEL-WENT-ON]
+        The result also has the line at which that task waited for the value. [RUN-CANCEL-WENT-ON]
         """
         node: _Node | None = self._node_of(task)
         while node is not None and not self._was_raised_in(node):
@@ -283,7 +297,7 @@ class Strays:
         return self._was_raised_in(node)
 
     def is_caller_stray(self) -> bool:
-        """Returns whether the running task is a stray, and is not unwinding.
+        """Returns whether the running task has yet to get `Cancelled`, and is not unwinding.
 
             finally:  # of a stray, and another exception is passing through
                 await run.sleep("grace", HOUR)
@@ -312,13 +326,14 @@ class Strays:
 
 
 def _awaits_peer(task: Task) -> bool:
-    """As `waits_for_peer`, but looks through `wait`, `gather` and `shield`.
+    """Returns whether a task waits on a queue or the like, even via `wait`, `gather` or `shield`.
 
         approval.add_done_callback(lambda task: error.set_result(task.exception()))
         await asyncio.gather(error)
 
     This branch gets `Cancelled` through the future, and the branch's next call must not raise
-    `Cancelled` again. Test: `test_a_callback_may_pass_it_on_to_a_gathered_future`.
+    `Cancelled` again.
+    Test: `test_a_callback_may_pass_it_on_to_a_gathered_future`.
     """
     futures = awaited_futures(task)
     if awaited_by(task) in futures:

@@ -3,8 +3,9 @@
     await asyncio.gather(run.awaiting("paid", bool), return_exceptions=True)  # is cancelled
     await run.step("tickets", send_tickets)  # must not run, because nobody has paid
 
-To raise `Cancelled` at that step would be wrong too: the step may be a refund, which would be
-skipped in silence. Tests: `test_cancel_seen.py`.
+Raising `Cancelled` at that step would be wrong too: the step may be a refund, which would be
+skipped silently.
+Tests: `test_cancel_seen.py`.
 
 [RUN-CANCEL-WENT-ON] If the workflow has got `Cancelled` from a task without raising it, as from
     `gather(return_exceptions=True)`, its next new call or its `return` fails it permanently with
@@ -19,7 +20,11 @@ from durable_flow.runtime.history._cancellation import dismiss_command
 
 
 class CancellationSwallowed(Swallowed):
-    """`keys` has the call that was refused, or nothing for a `return`. `hidden` is a line."""
+    """The error of a workflow that continues after it has got `Cancelled` as a value.
+
+    `keys` has the refused call, or is empty for a `return`. `hidden` is the source line at which
+    the workflow got the value.
+    """
 
     def __str__(self) -> str:
         following = f"go on with {self.keys[0]!r}" if self.keys else "return"

@@ -16,7 +16,8 @@ from durable_flow.runtime.history._results import VALUE_PREFIXES
 from durable_flow.runtime.history._revived_children import is_reopened
 from durable_flow.runtime.history._times import sleep_end
 
-_MOST_RAISES = 100  # of one call that is given up; see `Targets.is_abandoned`
+# How often a call named by `cancel(give_up=)` raises `Cancelled`: see `Targets.is_abandoned`.
+_MOST_RAISES = 100
 
 
 class Targets:
@@ -37,26 +38,27 @@ class Targets:
         self._cleanups = cleanups
         self._shields = shields
         self._strays = strays
-        self._told: Counter[str] = Counter()  # how often calls have raised it in this pass
+        # How often each call has raised `Cancelled` through `raise_in` in this pass.
+        self._told: Counter[str] = Counter()
 
-    # Before the chosen call has raised
+    # Before the chosen call has raised `Cancelled`
 
     def was_open_at_choice(self, key: str) -> bool:
-        """Returns whether a call is the chosen one, or had no result at the choice.
+        """Returns whether a call was chosen to raise `Cancelled`, or had no result at that time.
 
             for number in range(5):
                 with suppress(ConnectionError):
                     await run.step("ship", ship)  # raises the first time, and is chosen the second
                 await run.awaiting(f"again {number}", bool)
 
-        The choice is only a name. So the recorded exceptions of "ship" come first, or the first
-        attempt would raise `Cancelled`.
+        The record of the choice has only the call's name. So the recorded exceptions of "ship" are
+        replayed first, or the first attempt would raise `Cancelled`.
         Test: `test_a_cancellation_during_a_loop_replays_its_earlier_attempts`.
         """
         records = self._records
         caught = records.caught.upcoming(records, key)
         if caught and self._stage.precedes_choice(caught[0]):
-            return False  # a later call of that name may be the chosen one
+            return False  # this call replays its exception; a later one may be the chosen one
         is_collected = self._stage.chosen_call is not None and self._stage.precedes_choice(
             keys.TOLD + key
         )
@@ -75,7 +77,7 @@ class Targets:
         )
 
     def _interrupts_sleep(self, key: str, end: datetime) -> bool:
-        """Returns whether the running task's sleep is over only by the clock."""
+        """Returns whether a sleep that ends at `end` is interrupted by an earlier cancellation."""
         return arrival.has_come_before(self._records, end) and self.may_interrupt_sleep(key)
 
     def may_interrupt_sleep(self, key: str) -> bool:
@@ -89,7 +91,7 @@ class Targets:
         return order is not None and order.expects_return(key)
 
     def _was_cancelled_with_parent(self, child_end: str) -> bool:
-        """Returns whether a child ended because of this cancellation: that is no result.
+        """Returns whether a child was cancelled with this workflow, which counts as no result.
 
             try:
                 await run.child("ship", "shipment/1", returns=str)  # must raise `Cancelled`
@@ -108,7 +110,7 @@ class Targets:
         is_by_deletion = is_deleting and records.is_after(child_end, keys.DELETING)
         return is_by_deletion or records.is_after(child_end, keys.CANCEL)
 
-    # Afterwards
+    # After the chosen call has raised `Cancelled`
 
     def must_raise(self, key: str, *, is_shielded: bool = False) -> bool:
         """Returns whether a call raises `Cancelled` too, after the chosen call."""
@@ -120,7 +122,7 @@ class Targets:
         return self._lacks_result(key) or self._was_sleeping_at_choice(key)
 
     def is_abandoned(self, key: str) -> bool:
-        """Returns whether a call raises `Cancelled` because it is given up.
+        """Returns whether a call raises `Cancelled` because `cancel(give_up=)` has named it.
 
             finally:  # `Cancelled` is on its way out
                 await run.step("unlock", unlock)  # keeps failing
@@ -128,12 +130,13 @@ class Targets:
         Test: `test_a_step_can_be_given_up_after_cancelled_was_raised`.
 
         A loop that repeats the call for each `Cancelled` would spin. So after `_MOST_RAISES` the
-        call runs. Test: `test_a_workflow_that_insists_on_the_step_does_not_spin`.
+        call runs.
+        Test: `test_a_workflow_that_insists_on_the_step_does_not_spin`.
         """
         return self.is_given_up(key) and self._lacks_result(key)
 
     def is_given_up(self, key: str) -> bool:
-        """Returns whether a call is given up, and the workflow does not insist on it."""
+        """Returns whether `give_up` names a call that has not yet raised `_MOST_RAISES` times."""
         return self._cleanups.is_given_up(key) and self._told[key] < _MOST_RAISES
 
     def _was_told(self, key: str) -> bool:
@@ -166,12 +169,13 @@ class Targets:
             return sleep_end(records, key) > records.claim.now()
         child_end = history.child_end_key(records, key)
         if child_end is not None and self._was_cancelled_with_parent(child_end):
-            # an earlier pass gave the workflow that end, and the order has its position
+            # The child's end still counts as a result if the recorded order shows that an earlier
+            # pass gave it to the workflow.
             return self._calls.order is None or not self._calls.order.expects_return(key)
         return records.result_of(key) is None
 
     def _was_sleeping_at_choice(self, key: str) -> bool:
-        """Returns whether a sleep that was open at the choice has never returned.
+        """Returns whether a sleep was running when a call was chosen to raise, and never returned.
 
             await asyncio.gather(pay(run, "tea"), pay(run, "jam"))  # each sleeps
 
@@ -185,7 +189,10 @@ class Targets:
         ) > self._stage.chosen_at and not self._has_sleep_returned(key)
 
     async def raise_in(self, call: Call) -> None:
-        """Raises `Cancelled` in the call of a stray, which may yet get an answer."""
+        """Raises `Cancelled` in a call other than the chosen one, and records that first.
+
+        With the record, a replay raises there too, even if the call gets a result later.
+        """
         self._calls.state.raise_if_over()
         marker = self.told_key(call.key)
         if marker not in self._records:

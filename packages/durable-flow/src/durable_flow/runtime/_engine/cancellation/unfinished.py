@@ -65,7 +65,7 @@ class Unfinished:
         self.at_gate = tuple(filter(is_gate, waiting.values()))
 
     def _collect_shielded(self) -> None:
-        """Adds the shielded retries and children that a function which has ended waits for.
+        """Adds the shielded retries and children to wait for after the function has ended.
 
             await asyncio.gather(asyncio.shield(run.child("ship", ...)), run.awaiting("paid", bool))
 
@@ -93,14 +93,15 @@ def _calls_in_cleanups(calls: Calls, cleanups: Cleanups) -> set[Call]:
         finally:
             await asyncio.wait_for(run.awaiting("returned", bool), 60)
 
-    The pass does not suspend as usual, so this also has such a timeout wake the workflow.
+    The workflow function has ended, so the pass does not suspend in the usual way. This function
+    therefore also schedules a wakeup for such a timeout.
     Test: `test_the_workflow_waits_for_the_cleanup_of_its_slower_branch`.
     """
     cleaning = set(filter(_handles_cancellation, calls.lane.paths()))
     awaited = set[Task]().union(*map(tasks_awaited_by, cleaning))
 
     def is_part_of_cleanup(task: Task) -> bool:
-        # `awaited` lacks the task in a shield
+        # `awaited` does not include a task inside a shield, so also check who created the task.
         is_helper = cleanups.is_created_in_cleanup(task) and _has_creator_in(task, cleaning)
         return is_helper or task in awaited
 

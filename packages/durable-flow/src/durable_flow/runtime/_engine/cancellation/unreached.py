@@ -25,17 +25,17 @@ from durable_flow.runtime._introspection.handlers import handler_around, handler
 
 
 class UnreachedHandlers:
-    """The handlers of one pass of a cancelled workflow."""
+    """Finds the `except Cancelled` blocks that a failure keeps from running, in one pass."""
 
     def __init__(self) -> None:
         self._around_gate: str | None = None
 
     def collect_from(self, frames: Iterable[FrameType]) -> None:
-        """Keeps the frames of a call that waits for `Cancelled`, which a failure may prevent.
+        """Remembers the `except Cancelled` around a blocked call, in case the workflow fails first.
 
             await asyncio.gather(rent(run), check_stock(run))  # `check_stock` raises `GiveUp`
 
-        The handler in `rent` is in no traceback.
+        The handler in `rent` cannot be found from the traceback of `GiveUp`.
         Test: `test_the_handler_of_another_branch_keeps_it_failed`.
         """
         if self._around_gate is None:
@@ -50,7 +50,7 @@ class UnreachedHandlers:
 
 
 def with_causes(error: BaseException) -> Iterator[BaseException]:
-    """Yields an error, the members of its groups, and the errors that these have replaced."""
+    """Yields an error, the members of its groups, and their causes and contexts."""
     pending, seen = [error], set[int]()
     while pending:
         if id(one := pending.pop()) not in seen:

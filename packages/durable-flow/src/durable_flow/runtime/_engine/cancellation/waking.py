@@ -1,4 +1,4 @@
-"""`Waker`: raises `Cancelled` in the branches that wait outside a call of the run."""
+"""`Waker`: raises `Cancelled` in branches that wait outside a `run` call, such as on a queue."""
 
 import asyncio
 from collections.abc import Collection
@@ -45,7 +45,7 @@ class Waker:
 
     @property
     def may_hang(self) -> bool:
-        """Whether a branch may wait, outside the run, for another that `Cancelled` has ended."""
+        """Whether a branch may wait forever, such as on a queue, for one that `Cancelled` ended."""
         return self._is_main_task_stray or bool(self._waiting_cleanups())
 
     @property
@@ -57,9 +57,10 @@ class Waker:
         return self._stage.is_delivered and self._strays.is_stray(main_task)
 
     def _waiting_cleanups(self) -> list[Task]:
-        """Returns the branches that have heard of the cancellation, and may wait for a stray.
+        """Returns the branches that know of the cancellation, and wait on a queue or the like.
 
-        The task of a `def` workflow waits for its thread, however long that takes.
+        They may be waiting for a branch that `Cancelled` has ended. The task of a `def` workflow is
+        left out: it waits for its thread, however long that takes.
         Test: `test_slow_code_in_a_cleanup_loses_no_later_step`.
         """
         if not self._targets.has_raised or self._calls.state.has_returned:
@@ -86,7 +87,7 @@ class Waker:
         return is_any_woken or self._wake_cleanups()
 
     def _wake_cleanups(self) -> bool:
-        """Raises `Cancelled` in the cleanups that wait for a stray, and returns whether any do.
+        """Raises `Cancelled` in cleanups that wait for a cancelled branch. Returns whether any did.
 
             except Cancelled:
                 queue.put_nowait("release")  # for a task that gets `Cancelled` at its step
@@ -107,7 +108,7 @@ class Waker:
         return bool(cleanups)
 
     def pass_over(self, chosen: Call, branches: Collection[Task]) -> bool:
-        """Raises `Cancelled` outside the shield of the chosen call, and says whether it could.
+        """Raises `Cancelled` where the chosen call's shield is awaited. Returns whether it could.
 
             try:
                 await asyncio.shield(booking)  # a task, whose next step is chosen
@@ -115,7 +116,8 @@ class Waker:
                 await booking
 
         If no branch waits for the shield, the branches waiting at a queue, an event or a future get
-        `Cancelled`. Test: `test_a_function_at_an_event_beside_a_shield_gets_it`.
+        `Cancelled`.
+        Test: `test_a_function_at_an_event_beside_a_shield_gets_it`.
         """
         waiting = self._strays.waiting_for(self._strays.shielded_tasks(chosen.task))
         for task in () if waiting else filter(self._strays.is_stray, branches):
@@ -130,7 +132,7 @@ class Waker:
         return bool(waiting)
 
     def _raise_at(self, task: Task, awaited: asyncio.Future[object]) -> None:
-        """Raises `Cancelled` in a task that waits outside the run."""
+        """Raises `Cancelled` in a task, by setting it as the exception of the future it awaits."""
         key = self._stage.chosen_call or keys.CANCEL
         self._landings.report(key, self._cleanups.around_task(task))
         awaited.set_exception(self._stage.error_at(key))

@@ -1,4 +1,4 @@
-"""A cancellation waits for a cleanup step. A person decides: retry or give up the step.
+"""Handles a cancellation that waits for a failing step, which an operator retries or gives up.
 
     except StepFailed:
         await run.step("second carrier", ship)  # is down; nothing shows that this is no refund
@@ -57,7 +57,7 @@ from durable_flow.runtime.history._revived_children import (
 
 
 class WaysOn:
-    """Looks at a pass of a cancelled workflow that has ended, with an error or without."""
+    """After a pass of a cancelled workflow, applies or requests an operator's decision."""
 
     def __init__(
         self,
@@ -67,9 +67,12 @@ class WaysOn:
         error: BaseException | None,
         asking: Collection[str] = (),
     ) -> None:
-        """`asking` has the steps of `run.ask`. To give one up would skip the undo that follows.
+        """Collects the failed steps from `error`, which is `None` if the pass did not fail.
 
         `is_refused` says whether only a forced retry repeats a call. [RUN-RETRY-FOLLOWED]
+
+        `asking` has the steps of `run.ask`. The warning does not advise giving them up, because
+        that would skip the undo that follows.
         """
         self._records = records
         self._is_refused = is_refused
@@ -82,16 +85,19 @@ class WaysOn:
         )
         self._has_failed_in_cleanup = error is not None and self._cleanups.has_failed(error)
 
-    # What somebody has decided
+    # Applying an operator's decision
 
     @property
     def has_new_request(self) -> bool:
-        """Whether a step was given up since the workflow was last held up."""
+        """Whether a `cancel(give_up=)` has arrived since the last report to the operator."""
         loaded = self._records.loaded
         return len(given_up(loaded)) > last_hold_up(loaded).requests
 
     async def prepare_next_pass(self, *, is_redelivered: bool) -> bool:
-        """Voids the failures that somebody has decided on. Returns whether to run another pass."""
+        """Voids the failures of steps that an operator has retried or given up.
+
+        Returns whether to run another pass.
+        """
         records = self._records
         await records.refresh()
         if len(given_up(records)) > len(given_up(records.loaded)):
@@ -105,7 +111,11 @@ class WaysOn:
         return any(voided)
 
     def _was_revived(self) -> bool:
-        """Returns whether the workflow had failed before: it has, or it has done nothing new."""
+        """Returns whether the workflow had failed before this pass.
+
+        Either a record says so, or the pass has reached no cleanup step that runs after `cancel`,
+        and so has only replayed an earlier failure.
+        """
         return keys.FAILED_SINCE_CANCEL in self._records.loaded or not self._cleanups.protected
 
     def _has_failed_earlier(self, step: str) -> bool:
@@ -116,10 +126,10 @@ class WaysOn:
         return [step for step in self.failed_cleanup_steps() if not self._is_refused(step)]
 
     def failed_cleanup_steps(self) -> list[str]:
-        """Returns the cleanup steps whose recorded failures keep the cancellation out.
+        """Returns the cleanup steps whose recorded failures keep `Cancelled` from being raised.
 
-        `cancel` ends a workflow that had failed at such a step before. The workflow's deadline does
-        not.
+        A step that had failed before the cancellation is included only if the workflow's deadline
+        has cancelled it. After `cancel`, such a failure does not keep the workflow from ending.
         """
         records = self._records
         if self._cancellation.is_delivered:
@@ -133,12 +143,15 @@ class WaysOn:
         ]
 
     def _is_caught(self, step: str) -> bool:
-        """Returns whether the failure is an exception, which `revive` voids. [RUN-CAUGHT-FINAL]"""
+        """Returns whether a step's final failure is recorded as an exception, which `revive` voids.
+
+        Clauses: [RUN-CAUGHT-FINAL]
+        """
         key = history.exhausted_key(self._records, step)
         return key is not None and read_caught(self._records[key]) is not None
 
     async def _void_failure(self, step: str) -> bool:
-        """Keeps a replay from raising the failure of a step. Returns whether it would have."""
+        """Keeps a replay from raising a step's recorded failure. Returns whether it would have."""
         records = self._records
         if history.exhausted_key(records, step) is not None:
             await records.note(history.next_attempt_key(records, step), dict(NEW_ROUND))
@@ -149,10 +162,10 @@ class WaysOn:
             return True
         return False
 
-    # What somebody has to decide
+    # Asking an operator for a decision
 
     async def report_pause(self) -> None:
-        """Reports the protected steps for which a suspended pass waits, or else the waits."""
+        """Reports the cleanup steps that a suspended pass waits for, or else its sagas' waits."""
         waits = self._cancellation.chooser.open_waits_of_sagas()
         waiting = [
             step
@@ -245,19 +258,19 @@ class WaysOn:
         log.warning("%s: its cancellation %s. %s", workflow, hold_up.summary, ways_on)
 
     def _names_among(self, steps: list[str], chosen: set[str]) -> tuple[str, ...]:
-        """Returns the names of the chosen steps, in the order of all."""
+        """Returns the names of those `steps` that are in `chosen`, in order and without repeats."""
         names = (self._cleanups.name_of(step) for step in steps if step in chosen)
         return tuple(dict.fromkeys(names))
 
     def _running_child(self, name: str) -> object:
-        """Returns the id of a call's child, or `None` unless that has yet to end."""
+        """Returns the id of a call's child if that child has not ended, or else `None`."""
         end = history.child_end_key(self._records, name)
         return None if end is None or end in self._records else self._records[keys.CHILD + name]
 
     def _has_taken_effect(self, name: str) -> bool:
-        """Returns whether the call of a name has raised `Cancelled`, or waits to do so."""
+        """Returns whether `give_up=name` has had an effect, such as making the call raise."""
         if name == kind_of(self._records).name_of_whole:
-            return True  # it names no call, and lets the cancellation apply
+            return True  # this name stands for the whole workflow, not for one call
         if name in unseen_calls(self._records):  # [RUN-ADDED-UNSEEN]
             return True
         is_at_gate = name in map(self._cleanups.name_of, self._cancellation.chooser.calls_at_gate())
