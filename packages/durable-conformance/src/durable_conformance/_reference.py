@@ -55,7 +55,7 @@ from durable_core.keys import (
 STATES: Final[tuple[ListedState, ...]] = get_args(ListedState)
 _ZERO = timedelta(0)
 _LATELY = timedelta(minutes=5)
-# how long a message that went with a restart is known [DUR-RESTART-ONCE]
+# How long a message's id is remembered after a restart has removed the message. [DUR-RESTART-ONCE]
 _REMEMBERED, _REMEMBERED_BY_ENTITY = timedelta(days=7), timedelta(days=1)
 
 
@@ -69,16 +69,17 @@ class Refusal(Enum):
 FENCED: Final = Refusal.FENCED
 UNREAD: Final = Refusal.UNREAD
 type Answer = Recorded | Torn | Refusal
-"""Of a write: what the store holds, or that the key is torn, or why it was refused; the last two
-changed nothing.
+"""The result of a write: the stored value, or else why nothing changed.
+
+`Torn` marks a key whose transactional step failed halfway, on a store that cannot roll back.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Unasked:
-    """Nobody waits for what was sent.
+    """The refusal of a signal or message that the workflow is not waiting for.
 
-    It has the state of the workflow, `None` for an unknown one, and the keys that it waits for.
+    It has the workflow's state (`None` for an unknown one), and the keys that it does wait for.
     """
 
     state: ListedState | None
@@ -87,11 +88,12 @@ class Unasked:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The grant of a pass: it expires at the earlier of `seen + alive` and `until`.
+    """A pass's claim on a workflow. It expires at the earlier of `seen + alive` and `until`.
 
     Clauses: [CKP-CLAIM-LAPSE]
 
-    `moved` is when it was granted and, once it is released, when that was.
+    `seen` is the last heartbeat, and `alive` the lease duration. `moved` is when the claim was
+    granted or, once it is released, when that happened.
     """
 
     token: int
@@ -104,13 +106,13 @@ class Claim:
 
     @property
     def lapses_at(self) -> datetime:
-        """When it expires without another heartbeat."""
+        """When the claim expires unless another heartbeat comes."""
         return min(later(self.seen, self.alive), self.until)
 
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """What the last pass said when it ended: what it waits for, and its failure.
+    """What the last pass reported when it ended: what it waits for, and its failure.
 
     Clauses: [DUR-PAUSE-SAID] [DUR-FAIL-SAID]
     """
@@ -121,11 +123,12 @@ class Said:
 
 @dataclass(frozen=True, slots=True)
 class Ledger:
-    """The checkpointer's half. `issued`, the workflow's last token, outlives everything.
+    """What the checkpointer stores of one workflow.
 
-    `sent` are messages that went with a restart, with its time for theirs, and `gone` is the
-    highest number of an inbox at a restart; `stream` is what the workflow published, and `queue` is
-    where it paused last. `ahead` and `tags` are as in `Start`.
+    `issued` is the last fencing token, which survives even a deletion. `sent` has the messages that
+    restarts have removed, each dated by its restart, and `gone` is the highest inbox number at a
+    restart. `stream` is what the workflow published, and `queue` is where it paused last. `ahead`
+    and `tags` are as in `Start`.
     """
 
     records: Records = Records()  # noqa: RUF009 - a value
@@ -152,12 +155,12 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Wakeup:
-    """The scheduler's half: the right to run from `due` on.
+    """What the scheduler stores of one workflow: that it may run from `due` on.
 
-    With a receipt it is taken, and is due again at `due` unless it is acknowledged.
+    With a `receipt`, a worker has taken it, and it is due again at `due` unless acknowledged.
 
-    `newer` says that something made it due since it was taken or failed; `reason` is there when
-    it has failed.
+    `newer` says that something made the workflow due after it was taken or failed. `reason` is set
+    when it has failed permanently.
     """
 
     due: datetime
@@ -198,7 +201,7 @@ def record(
     encoded: object,
     took: timedelta | None = None,
 ) -> tuple[State, Answer]:
-    """Writes as the holder.
+    """Writes a record for the pass that holds the claim.
 
     Clauses: [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-LAPSED] [CKP-RECORD-LIVE]
     """
@@ -216,7 +219,7 @@ def record(
 
 
 def recall(state: State, now: datetime, holder: Pass, key: str) -> tuple[State, Answer | None]:
-    """Returns the result of `transact` without its effect, or `None` when it runs.
+    """Returns what `transact` returns without running its effect, or `None` if that must run.
 
     Clauses: [CKP-TRANSACT-RECORDED] [CKP-TRANSACT-LIVE]
     """
@@ -236,7 +239,7 @@ def transact(
     encoded: object,
     took: timedelta | None = None,
 ) -> tuple[State, Answer]:
-    """Commits an effect that gave `encoded`; `first` says whether it counts, or is to be undone.
+    """Records the result of an effect. If the reply's `first` is false, the effect must be undone.
 
     Clauses: [CKP-TRANSACT-ATOMIC]
     """
@@ -251,7 +254,7 @@ def tear(state: State, now: datetime, holder: Pass, key: str, reason: str) -> tu
     Clauses: [CKP-TRANSACT-TORN]
     """
     claim, answer = _claim_of(state, holder), ask(state, holder, key)
-    # No case: a store that does not undo runs nothing beside an effect.
+    # No case: a store that cannot roll back runs no other call during an effect.
     if claim is None or answer is not None:
         return state, answer or FENCED
     torn = Torn(reason)
@@ -259,7 +262,7 @@ def tear(state: State, now: datetime, holder: Pass, key: str, reason: str) -> tu
 
 
 def mend(state: State, key: str, encoded: object) -> tuple[State, bool]:
-    """Replaces a torn mark by what was found to be true. [CKP-TRANSACT-TORN]"""
+    """Replaces the mark of a half-applied effect with its real result. [CKP-TRANSACT-TORN]"""
     records = state.ledger.records
     if not isinstance(records.get(key), Torn):
         return state, False
@@ -279,11 +282,11 @@ def supply(state: State, now: datetime, key: str, encoded: object) -> tuple[Stat
 def append(
     state: State, now: datetime, encoded: object, once: str | None = None, number: int | None = None
 ) -> tuple[State, Entry[object]]:
-    """Adds an entry, under a number above every one there; `number` is the store's choice.
+    """Adds a message under a number above all earlier ones. A store may choose the `number`.
 
     Clauses: [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE]
 
-    Raises: `ValueError` when there is no number left, or the store chose one that is not above.
+    Raises: `ValueError` when there is no number left, or the store chose one that is too low.
     """
     records = state.ledger.records
     sent = None if once is None else records.sent(once)
@@ -293,7 +296,7 @@ def append(
     if gone is not None:
         return state, Entry(gone.key, encoded)  # [DUR-RESTART-ONCE]
     last = max(records.inbox, state.ledger.gone)
-    # No case: only a comparison with another store gives its choice.
+    # No case: `number` is given only when another store is compared with this machine.
     number = last + 1 if number is None else number
     # No case: no workflow gets 2^53 messages.
     if not last < number < MAX_INBOX:
@@ -321,12 +324,12 @@ def claim(
     """
     held = state.ledger.claim
     if held is not None and held_until(state, now) is not None:
-        # if the clock was set back, the window is counted from this moment
+        # If the clock was set back, the lease is counted from this moment.
         return (_with_claim(state, replace(held, seen=now)) if held.seen > now else state), None
     issued = state.ledger.issued
-    # No case: only a comparison with another store gives its choice.
+    # No case: `token` is given only when another store is compared with this machine.
     token = issued + 1 if token is None else token
-    # No case: as above.
+    # No case: only a token that another store has chosen can be too low.
     if token <= issued:
         raise ValueError(
             f"token {token} of workflow {state.workflow!r} does not rise above {issued}"
@@ -356,7 +359,7 @@ def renew(state: State, now: datetime, holder: Pass, alive: timedelta) -> tuple[
 
 
 def release(state: State, now: datetime, holder: Pass) -> State:
-    """Takes the claim back; the fence stays. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
+    """Releases the claim. Older passes stay fenced. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
     claim = _claim_of(state, holder)
     if claim is None or not claim.held:
         return state
@@ -366,7 +369,7 @@ def release(state: State, now: datetime, holder: Pass) -> State:
 def restart(
     state: State, now: datetime, holder: Pass, first: Mapping[str, object], after: str = ""
 ) -> tuple[State, Refusal | None]:
-    """Begins again with other first records, and takes the claim back.
+    """Replaces the history with `first`, keeps the unread messages, and releases the claim.
 
     Clauses: [CKP-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE]
     """
@@ -389,9 +392,9 @@ def restart(
 
 
 def remembered(ledger: Ledger, now: datetime, *, is_entity: bool = False) -> list[Record]:
-    """Returns the ids of earlier iterations that a restart keeps. [DUR-RESTART-ONCE]
+    """Returns the earlier runs' messages whose ids a restart keeps. [DUR-RESTART-ONCE]
 
-    `is_entity` is for an entity whose records may not show that.
+    Pass `is_entity` for an entity whose records may not show that it is one.
     """
     is_entity = is_entity or any(key.startswith(ENTITY_TURN) for key in ledger.records)
     oldest = earlier(now, _REMEMBERED_BY_ENTITY if is_entity else _REMEMBERED)
@@ -429,7 +432,7 @@ def publish(
     keep: int,
     first: int,
 ) -> tuple[State, int | Refusal]:
-    """Adds entries to the stream; the number of the `first` is the store's choice.
+    """Adds entries to the stream, numbered from `first`, which the store chooses.
 
     Clauses: [STR-PUBLISH-FENCED] [STR-PUBLISH-KEEP]
     """
@@ -455,14 +458,14 @@ def enter(
     most: int,
     lapses_at: Callable[[Place], datetime | None],
 ) -> tuple[Sequence[Place], timedelta | None]:
-    """Takes a slot among those of one name, or returns when one expires.
+    """Takes a slot of one limit. If all are taken, returns how long until one expires.
 
     Clauses: [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL]
 
     `lapses_at` says until when the pass of a slot holds its workflow, or `None` when it does not.
     """
     ends = {one: lapses_at(one) if one.until is None else one.until for one in places}
-    # No case: `Slots` removes those whose time is over, before it asks.
+    # No case: `Slots` removes expired slots before it calls this function.
     taken = {one: end for one, end in ends.items() if end is not None and end > now}
     if any(
         (one.workflow, one.token, one.step) == (place.workflow, place.token, place.step)
@@ -526,7 +529,7 @@ def next_delivery(
 def renew_delivery(
     state: State, now: datetime, delivery: Delivery, lease: timedelta
 ) -> tuple[State, Delivery]:
-    """Keeps a delivery for another lease. [SCH-RENEW-NAME] [SCH-RENEW-SILENT]"""
+    """Extends a delivery's lease. [SCH-RENEW-NAME] [SCH-RENEW-SILENT]"""
     wakeup = _taken(state, delivery)
     if wakeup is None:
         return state, delivery
@@ -551,7 +554,7 @@ def wake_at(
 
 
 def done(state: State, now: datetime, delivery: Delivery) -> State:
-    """Acknowledges. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE]"""
+    """Acknowledges a delivery. [SCH-DONE-ANSWERS] [SCH-DONE-NEWER] [SCH-DONE-STALE]"""
     wakeup = _taken(state, delivery)
     if wakeup is None:
         return state
@@ -584,7 +587,7 @@ def cancel(state: State) -> State:
 def unasked(
     state: State, now: datetime, key: str | None, once: str | None = None
 ) -> Unasked | None:
-    """Says why nobody waits for a value, or can read a message (`None`).
+    """Returns why the workflow refuses a signal, or a message if `key` is `None`, if it does.
 
     [DUR-ARRIVE-ASKED] [DUR-ARRIVE-ENGINE] [DUR-DELIVER-ASKED]
     """
@@ -672,12 +675,12 @@ def renew_turn(
 def finish(
     state: State, now: datetime, turn: Turn, encoded: object, seen: str | None = None
 ) -> tuple[State, Answer]:
-    """Records the outcome, releases, acknowledges; a wakeup that came meanwhile goes too.
+    """Records the outcome, releases the claim, and removes the wakeup, even a newer one.
 
     Clauses: [DUR-FINISH] [DUR-TURN-FENCED]
 
-    [DUR-FINISH-UNREAD] `seen` is the last inbox key that the pass knows; with a later one there it
-        is refused.
+    [DUR-FINISH-UNREAD] `seen` is the last inbox key that the pass knows. If there is a later
+        one, the call is refused.
     """
     claim, records = _claim_of(state, turn.holder), state.ledger.records
     if claim is None or not (claim.held or OUTCOME in records):
@@ -741,7 +744,7 @@ def pause(
     trace: str = "",
     queue: str | None = None,
 ) -> State:
-    """Releases and acknowledges, with the next wakeup when there is a due time.
+    """Releases the claim and acknowledges the delivery. With `due`, it sets the next wakeup.
 
     Clauses: [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-ARRIVE-QUEUE]
     """
@@ -763,7 +766,7 @@ def fail(
     trace: str = "",
     attempt: int | None = None,
 ) -> State:
-    """Releases, and acknowledges with the next or the given attempt, or fails permanently.
+    """Releases the claim, and schedules a retry or, without `again_in`, fails permanently.
 
     Clauses: [DUR-FAIL] [DUR-FAIL-SAID]
     """
@@ -776,7 +779,7 @@ def fail(
 
 
 def hand_back(state: State, now: datetime, turn: Turn, again_in: timedelta) -> State:
-    """Releases, and acknowledges with the counts unchanged. [DUR-HAND-BACK]"""
+    """Releases the claim, and requeues the workflow without counting an attempt. [DUR-HAND-BACK]"""
     state = release(state, now, turn.holder)
     return wake_at(
         state, now, turn.delivery, later(now, again_in), turn.delivery.attempt, turn.delivery.lapses
@@ -971,12 +974,12 @@ def _taken(state: State, delivery: Delivery) -> Wakeup | None:
 
 
 def _made(claim: Claim, key: str, value: object, now: datetime, took: timedelta | None) -> Record:
-    """A record with the pass that wrote it. [CKP-HISTORY-MAKER]"""
+    """Returns a record that names the pass which wrote it. [CKP-HISTORY-MAKER]"""
     return Record(key, value, now, None, took, claim.token, claim.worker)
 
 
 def _ended(state: State, now: datetime, turn: Turn, said: Said) -> State:
-    """Releases, and keeps what the pass said, unless the pass has lost its claim."""
+    """Releases the claim, and stores the pass's waits and failure, unless the claim is lost."""
     released = release(state, now, turn.holder)
     return (
         state
@@ -1025,7 +1028,7 @@ def _with_wakeup(state: State, wakeup: Wakeup | None) -> State:
 
 
 def _lapses(wakeup: Wakeup | None, now: datetime) -> int:
-    """Those of the delivery that is taken, or else of the next one. [QUE-LAPSES]"""
+    """Returns how many leases of a wakeup have expired, including the current one. [QUE-LAPSES]"""
     if wakeup is None:
         return 0
     has_lapsed = wakeup.receipt is not None and wakeup.due <= now
@@ -1033,7 +1036,7 @@ def _lapses(wakeup: Wakeup | None, now: datetime) -> int:
 
 
 def _listed_state(state: State, now: datetime, held: datetime | None) -> ListedState:
-    """The first that applies. A delivery that is out counts as running: a worker has it."""
+    """Returns the state that the catalog shows. An unacknowledged delivery counts as running."""
     if OUTCOME in state.ledger.records:
         return "finished"
     wakeup = state.wakeup

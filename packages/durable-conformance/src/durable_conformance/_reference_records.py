@@ -13,7 +13,7 @@ from durable_core.keys import INBOX, inbox_number
 class Record:
     """One record: `value` is an encoding, or `Torn`, and `once` the sender's id of a message.
 
-    `took`, `token` and `worker` are what `Written` tells of it.
+    `took`, `token` and `worker` are as in `Written`.
     """
 
     key: str
@@ -26,18 +26,18 @@ class Record:
 
 
 class _Log:
-    """What views share.
+    """The append-only list that several `Records` values share.
 
-    It only grows, and a key that stands at or past a view's length is not there for that view.
+    Each of them sees only as many items as its own length.
     """
 
     __slots__ = ("entries", "index", "items", "onces")
 
-    # No case: only `mend` and an older value begin with records.
+    # No case: `items` is non-empty only after `mend`, or when an older `Records` value grows.
     def __init__(self, items: list[Record]) -> None:
         self.items: list[Record] = items
         self.index: dict[str, int] = {record.key: position for position, record in enumerate(items)}
-        self.entries: list[int] = [  # the positions of the inbox
+        self.entries: list[int] = [  # the positions of the messages in `items`
             position for position, record in enumerate(items) if record.key.startswith(INBOX)
         ]
         self.onces: dict[str, int] = {
@@ -88,7 +88,7 @@ class Records(Mapping[str, object]):
             return False
         return self._log is other._log or self.since(0) == other.since(0)
 
-    # No case: as above.
+    # No case: only the search for a linearization hashes states.
     def __hash__(self) -> int:
         return self._hash
 
@@ -116,14 +116,14 @@ class Records(Mapping[str, object]):
         return [self.record(key) for key in sorted(wanted, key=log.index.__getitem__)]
 
     def sent(self, once: str) -> Record | None:
-        """Returns the entry that a sender's id made."""
+        """Returns the message that was sent with the id `once`, if there is one."""
         position = self._log.onces.get(once, self._length)
         return self._log.items[position] if position < self._length else None
 
     def with_record(self, record: Record) -> Records:
-        """Returns these and one more, whose key is not here."""
+        """Returns a new value with one more record, whose key must be new."""
         log = self._log
-        # No case: only a state that is taken up again grows an older value.
+        # No case: an older value grows only if a caller continues from an earlier state.
         if not self._length or len(log.items) != self._length:
             log = _Log(log.items[: self._length])
         log.items.append(record)

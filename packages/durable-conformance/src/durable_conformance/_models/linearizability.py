@@ -16,7 +16,7 @@ NEVER: Final = 10**9
 
 
 class Unknown:
-    """The answer of a call that did not return: it may take effect now, later or never."""
+    """The result of a call that did not return: it may take effect now, later or never."""
 
     def __repr__(self) -> str:
         return "no answer"
@@ -27,9 +27,9 @@ UNKNOWN: Final = Unknown()
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One call: its caller, its request, its answer, and when it began and ended.
+    """One call: its caller, its request, its result, and when it began and ended.
 
-    Those two moments are positions in the order of all such moments.
+    `began` and `ended` are not times, but positions in the order of all such events.
     """
 
     client: str
@@ -66,7 +66,7 @@ def after(state: State, call: Call) -> State | None:
         return _unanswered(state, call)
     try:
         return _STEPS[call.method](state, call)
-    except ValueError:  # the store chose a token or a number that does not rise
+    except ValueError:  # the store's token or inbox number has not increased
         return None
 
 
@@ -221,7 +221,7 @@ def explained(calls: Sequence[Call]) -> bool:
 
 
 def until(calls: Iterable[Call], moment: int) -> list[Call]:
-    """Returns the history as it was at a moment: what had not ended had no answer."""
+    """Returns the history as of a moment. Calls that were in flight get an unknown result."""
     begun = (call for call in calls if call.began <= moment)
     return [
         call if call.ended <= moment else replace(call, ended=NEVER, answer=UNKNOWN)

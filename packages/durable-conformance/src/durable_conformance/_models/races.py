@@ -38,21 +38,21 @@ WAKEUPS: Mapping[str, int] = {
 
 
 class Stores(Protocol):
-    """What a client works with."""
+    """The two parts of a store that a racing client calls."""
 
     @property
     def checkpointer(self) -> Checkpointer[object]:
-        """Its checkpointer."""
+        """The part that stores records and claims."""
         ...
 
     @property
     def scheduler(self) -> Scheduler:
-        """Its scheduler."""
+        """The part that stores wakeups."""
         ...
 
 
 class History:
-    """The calls of all clients, each with its moments."""
+    """The calls of all clients, and the order in which they began and ended."""
 
     def __init__(self) -> None:
         self.calls: list[Call] = []
@@ -87,7 +87,7 @@ class History:
 
 
 class Client:
-    """One client, which does a number of things in turn, each chosen by chance."""
+    """One racing client, which makes random calls one after another."""
 
     def __init__(
         self,
@@ -111,7 +111,7 @@ class Client:
         self.done = 0
 
     async def run(self, steps: int) -> None:
-        """Does so many things."""
+        """Makes `steps` random calls."""
         for _ in range(steps):
             for _ in range(self.chance.randrange(3)):
                 await sleep(0)
@@ -120,7 +120,8 @@ class Client:
 
     async def _step(self, method: str) -> None:
         store, value = self.stores.checkpointer, f"{self.name}.{self.done}"
-        if self.chance.random() < 0.5:  # the branches of one pass run concurrently
+        # Clients may share a pass, as the concurrent branches of a workflow do.
+        if self.chance.random() < 0.5:
             self.holder = self.history.latest
         if method in ("record", "renew", "release") and self.holder is None:
             method = "claim"
@@ -191,7 +192,7 @@ async def raced(
     mix: Mapping[str, int],
     steps: int,
 ) -> list[Call]:
-    """Runs one random program of as many clients as there are stores, and gives its history."""
+    """Races one random client per store object on a workflow, and returns all their calls."""
     history = History()
     clients = [
         Client(f"client {number}", each, workflow, history, random.Random(chance.random()), mix)
@@ -204,7 +205,7 @@ async def raced(
 
 
 def _may_have_skipped(call: Call, calls: Sequence[Call]) -> bool:
-    """Returns whether an empty take ran beside a write, whose lock `SKIP LOCKED` passes over."""
+    """Returns whether `next_delivery` found nothing during a write, as `SKIP LOCKED` may."""
     if call.method != "next_delivery" or call.answer is not None:
         return False
     writes = (other for other in calls if other.method != "next_delivery")

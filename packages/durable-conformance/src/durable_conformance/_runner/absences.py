@@ -1,4 +1,4 @@
-"""What a store does not have, so that a test of it which has not run is no risk."""
+"""Finds the features that a store lacks, so that their skipped tests are not reported as risks."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -14,24 +14,24 @@ OF_A_SERVER: Final[frozenset[Hook]] = frozenset({"wire", "kill"})
 
 @dataclass(frozen=True, slots=True)
 class Absences:
-    """The optional protocols that no engine would use, and the hooks that have nothing to test."""
+    """The optional protocols that a store lacks, and the harness hooks with nothing to test."""
 
     protocols: frozenset[str] = frozenset()
     hooks: frozenset[Hook] = frozenset()
 
     def include(self, case: Case) -> bool:
-        """Returns whether a case needs one of them."""
+        """Returns whether a case needs one of the missing protocols or hooks."""
         needed = {case.clause.owner, case.of.__name__ if case.of else ""}
         return bool(needed & self.protocols or case.needs & self.hooks)
 
 
 def is_embedded(harness: AnyHarness) -> bool:
-    """Returns whether a harness says that there is no server, and offers no fault of one."""
+    """Returns whether a harness says that there is no server, and injects no server faults."""
     return not harness.has_server and OF_A_SERVER.isdisjoint(harness.offers)
 
 
 async def absences_of(store: Durable[object], said: Description, harness: AnyHarness) -> Absences:
-    """Asks a store as the engines do, and so also finds what a wrapper forwards."""
+    """Finds what a store lacks. It looks as the engines do, so a forwarded method counts."""
     missing = await _missing_protocols(store)
     has_subject: dict[Hook, bool] = {
         "streams": contract.Streams not in missing,
@@ -53,9 +53,10 @@ async def _missing_protocols(store: Durable[object]) -> set[type]:
         parts.append(await host.guest())
     optional = contract.LEVELS[2] + contract.LEVELS[3]
     missing = {one for one in optional if not any(offers(part, one) for part in parts)}
-    if not {contract.Joiner, contract.Host} <= missing:  # only a transaction could tell
+    # Only an open transaction could show whether the store has these two.
+    if not {contract.Joiner, contract.Host} <= missing:
         missing -= {contract.JoinedReader, contract.JoinedAge}
-    if contract.Footed not in missing:  # its `footings` have the member
+    if contract.Footed not in missing:  # the member that `Guarded` needs is on its `footings`
         missing.discard(contract.Guarded)
     if not can_file(store):
         missing.add(contract.Filer)

@@ -1,4 +1,4 @@
-"""Keeps the log free of the losses that the suite causes itself."""
+"""Silences the log messages about lost records, when the suite has caused the loss itself."""
 
 import logging
 from collections.abc import Generator

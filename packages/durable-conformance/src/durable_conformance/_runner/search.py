@@ -13,20 +13,20 @@ from durable_conformance._models.programs.situations import Situation
 from durable_conformance._models.programs.table import EVERYTHING, MIXES
 from durable_conformance._runner.verdicts import Judged
 
-_OF_EVERYTHING = 50  # programs
-_BRISK = 35  # of those come first and make fewer reads, so that a quick run gets more writes
-_OF_A_PART = 4  # and so many run also in a quick run
-_LONG = 20  # times as many
-_SEARCH = 25.0  # seconds, after which a quick run gets no more programs
-_SHRINK = 20.0  # seconds, which change the length of the report and not the verdict
+_OF_EVERYTHING = 50  # how many programs run with the mix of all methods
+_BRISK = 35  # how many of them come first and make fewer reads, so a quick run gets more writes
+_OF_A_PART = 4  # how many programs run with any other mix, and the minimum of a quick run
+_LONG = 20  # a long run has this many times the programs
+_SEARCH = 25.0  # seconds after which a quick run starts no more programs
+_SHRINK = 20.0  # seconds for shrinking a failed program, which does not affect the verdict
 
 
 @dataclass(frozen=True)
 class Search:
     """The random programs of a run. With a `duration`, their number is not limited.
 
-    With `has_processes`, every second program has clients in other processes. Those cannot move the
-    clock, so a harness that also `has_clock` gets twice as many.
+    With `has_processes`, every second program has clients in other processes. Such a program cannot
+    move the clock, so a harness that also `has_clock` gets twice as many programs.
     """
 
     run: Callable[[Program], Judged]
@@ -54,7 +54,7 @@ class Search:
             program = Program(mix, seed, is_ordered, is_thorough, tried, has_processes)
             judged = self.run(program)
             if program.overtaken and not self._is_confirmed(program):
-                is_ordered = False  # the store uses the tolerance of SCH-NEXT-OLDEST
+                is_ordered = False  # the order is loose, but within what SCH-NEXT-OLDEST allows
             elif judged.verdict == "broken" and program.made:
                 return self._report(program, judged)
             elif judged.verdict != "held":

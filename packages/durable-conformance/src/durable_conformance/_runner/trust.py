@@ -20,9 +20,9 @@ from durable_core.contract import LEVELS, OwnClock
 type Standing = Literal[
     "failed", "closed", "gap", "unselected", "unproven", "partial", "held", "skipped", "moot"
 ]
-"""What a test says of a store.
+"""What a test's result means for trusting the store.
 
-A partial test has held as far as it went. A moot one is of something that the store does not have.
+"partial" has held, but left a part out. "moot" is a test of a feature that the store lacks.
 """
 
 _WORST_FIRST: Final[Sequence[Standing]] = (
@@ -47,13 +47,14 @@ LABELS: Final[Mapping[Standing, str]] = {
     "skipped": "not tested",
     "moot": "not applicable",
 }
-"""What the grade and the table call the standing of a clause."""
+"""The words for each standing in the totals and in the Markdown table."""
 _PURPOSES: Final = {
     1: "what core's engine needs",
     2: "what flow's features need",
     3: "what only makes it faster",
 }
-_NO_MERIT: Final = OwnClock.__name__  # every `SplitDurable` has it, and it only serves tests
+# Not listed among the trusted protocols: every `SplitDurable` has it, and it only serves tests.
+_NO_MERIT: Final = OwnClock.__name__
 _INDENT: Final = "    "
 
 
@@ -180,7 +181,7 @@ class Trust:
         return ", ".join(whole + partial)
 
     def _by_level(self, *wanted: Standing) -> list[str]:
-        """Names the clauses that have one of some standings, or their protocol if all do."""
+        """Lists the clauses with a wanted standing by level, or their protocol if all have one."""
         entries: list[tuple[int, str]] = []
         for level in LEVELS:
             for protocol, clauses in self._protocols_at(level).items():
@@ -218,7 +219,7 @@ class Trust:
 
 
 def _failure(clause: Clause, member: str) -> tuple[int, str]:
-    """Returns its level and name. A rule of every method has failed at the level of the call."""
+    """Returns a failed clause's level and name. A rule for all methods takes the call's level."""
     if member and not clause.owner:
         return level_of(member), f"{clause.id} in {member}"
     return clause.level, clause.id
@@ -237,7 +238,7 @@ def _worst(standings: Collection[Standing]) -> Standing:
         if standing in standings:
             has_held_in_part = standing == "unproven" and {"held", "partial"} & set(standings)
             return "partial" if has_held_in_part else standing
-    return "unproven"  # the clause of a later core, for which this kit has no test
+    return "unproven"  # a clause of a newer durable-core, for which this kit has no test
 
 
 def _count_held(standings: Collection[Standing]) -> tuple[int, int]:

@@ -9,7 +9,7 @@ class Judged(NamedTuple):
     """The verdict, what was promised, what was seen, and the traceback of the store's error.
 
     `left_out` is what the case had no time for, and `is_late` says that a call did not end.
-    `member` and `is_moot` are those of `Result`.
+    `member` and `is_moot` are as in `Result`.
     """
 
     verdict: Verdict

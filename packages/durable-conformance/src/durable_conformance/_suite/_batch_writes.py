@@ -1,6 +1,7 @@
-"""The writes that are judged by what becomes of a batch: takes, their renewals, and `sweep`.
+"""Helpers for the writes that pick their own workflows: takes, their renewals, and `sweep`.
 
-A caller who gets no answer from them knows neither the workflow nor the current receipt.
+A caller who loses the reply knows neither the workflow nor the current receipt. So these writes are
+judged by what becomes of a whole batch of workflows.
 """
 
 import time
@@ -35,7 +36,7 @@ from durable_core.keys import (
 
 
 async def prepare_takes(bench: Bench, worker: Durable[object]) -> dict[str, Call]:
-    """Returns the calls with which an instance takes or renews a wakeup. Two must be due."""
+    """Returns the calls with which a store object takes or renews a wakeup. Two must be due."""
     delivery = await bench.take(by=worker.scheduler)
     (turn,) = await answers(worker.begin(EVENTUALLY, LONG), "begin")
 
@@ -84,12 +85,12 @@ class Purge:
 
     @classmethod
     async def prepare(cls, bench: Bench) -> Purge:
-        """Finishes the workflows."""
+        """Creates and finishes the workflows to be purged."""
         turns = [await begun(bench) for _ in range(3)]
         await for_each(turns, lambda turn: bench.durable.finish(turn, 1))
         await bench.elapse(SECOND if bench.manual else SECOND / 100)
         before = await bench.scheduler.now()
-        # A store may round the time of a later end down.
+        # Wait again, since a store may round a later workflow's finish time down.
         await bench.elapse(SECOND if bench.manual else SECOND / 100)
         return cls(bench, [turn.holder.workflow for turn in turns], before)
 
@@ -105,7 +106,7 @@ class Purge:
             holds(keys in ([], [INPUT, OUTCOME]), f"sweep, {what}, leaves all or no records", keys)
         began = time.monotonic()
         while any(left := await for_each(self.workflows, bench.checkpointer.load)):
-            # The disturbed call may still hold the rows.
+            # The interrupted `sweep` may still have the rows locked, so allow some time.
             is_in_time = time.monotonic() - began < good_time.get().total_seconds()
             holds(is_in_time, f"sweep, {what}, is completed by further calls", left)
             await bench.catalog.sweep(self.before + LONG)

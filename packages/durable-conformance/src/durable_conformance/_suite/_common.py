@@ -16,31 +16,31 @@ from durable_core.errors import NotEncodable
 SECOND = timedelta(seconds=1)
 ALMOST_A_DAY = timedelta(hours=23, minutes=59)
 _CONCURRENCY = 10
-_MEASUREMENTS = 8  # at most, of one cost
+_MEASUREMENTS = 8  # how often `touched_by_ten` measures at most
 
 
 def transacts(description: Description) -> bool:
-    """The store has effects."""
+    """Returns whether the store has transactional steps (`transact`)."""
     return description.transacts
 
 
 def never_transacts(description: Description) -> bool:
-    """The store has no effects."""
+    """Returns whether the store lacks transactional steps (`transact`)."""
     return not description.transacts
 
 
 def undoes(description: Description) -> bool:
-    """The store undoes an effect that failed."""
+    """Returns whether the store rolls back a transactional step that fails."""
     return description.transacts and description.undoes
 
 
 def tears(description: Description) -> bool:
-    """The store does not undo an effect that failed."""
+    """Returns whether a transactional step that fails keeps its partial writes."""
     return description.transacts and not description.undoes
 
 
 def interleaves(description: Description) -> bool:
-    """The store holds nothing while an effect is running."""
+    """Returns whether other calls can proceed while a transactional step is running."""
     return description.transacts and description.undoes and description.interleaves
 
 
@@ -55,12 +55,12 @@ def lists(description: Description) -> bool:
 
 
 def co_commits(description: Description) -> bool:
-    """Both halves are one datastore."""
+    """Returns whether the checkpointer and the scheduler share one datastore."""
     return description.co_commits
 
 
 def splits(description: Description) -> bool:
-    """The halves are two datastores."""
+    """Returns whether the checkpointer and the scheduler use separate datastores."""
     return not description.co_commits
 
 
@@ -103,8 +103,8 @@ async def for_each[T, R](items: Iterable[T], call: Callable[[T], Awaitable[R]]) 
 def require(bench: Bench, hook: Hook) -> None:
     """Ends a case as not applicable unless the harness offers a hook.
 
-    Named in `shows`, the hook would make the case "not covered". That fails a harness which
-    explains the missing hook by gaps for other clauses.
+    If the hook were named in `shows`, the case would be "not covered" instead. That would fail a
+    harness whose gaps file explains the missing hook only under other clauses.
     """
     if hook not in bench.harness.offers:
         raise NotApplicable(bench.harness.lacks.get(hook, f"the harness does not offer {hook}"))
@@ -135,7 +135,7 @@ async def taken_over(bench: Bench) -> tuple[Turn, Turn]:
 
 
 async def superseded(bench: Bench, workflow: str | None = None) -> tuple[Pass, Pass]:
-    """Returns a pass that another has superseded, and the other."""
+    """Returns two successive passes of one workflow: the superseded one, and the current one."""
     old = await bench.claim(workflow or bench.workflow())
     await bench.checkpointer.release(old)
     return old, await bench.claim(old.workflow)
@@ -208,22 +208,22 @@ def above(holder: Pass, by: int = 1) -> Pass:
 
 
 def firsts(answers: Sequence[Recorded]) -> int:
-    """Counts the calls that were first."""
+    """Counts the writes whose reply says `first`: that their value is the stored one."""
     return sum(answer.first for answer in answers)
 
 
 def allowed_after(touched: int) -> int:
-    """Returns what calls may touch in a larger store, given what they touch in a small one."""
+    """Returns how much data calls may touch in a large store, given that in a small one."""
     return touched * 2 + 20
 
 
 async def touched_by_ten(
     bench: Bench, call: Callable[[], Awaitable[object]], earlier: list[int]
 ) -> int:
-    """Returns what ten calls touch. If that is too much after `earlier`, it measures again.
+    """Returns how much data ten calls touch. It retries if that is far above `earlier[0]`.
 
-    A server may plan a statement anew at any time, on a new connection or with new statistics.
-    That costs once, whereas a cost that grows with the store comes every time.
+    A server may plan a statement anew at any time, on a new connection or with new statistics. That
+    costs once, whereas a cost that grows with the store comes every time.
     """
     touched = 0
     for _ in range(_MEASUREMENTS):

@@ -1,4 +1,7 @@
-"""Says in which states each call is interrupted, and which rivals it meets there."""
+"""Chooses the states in which each call is interrupted, and the "rivals" that run meanwhile.
+
+A rival is a series of calls by another client or worker.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -47,7 +50,7 @@ _OF_A_PASS = (
 
 
 def other_states_of(bench: Bench, subject: Subject) -> Iterator[Subject]:
-    """Yields a write where it is a repeat, where it loses, and in the other scenes of its row."""
+    """Yields a write as a repeat, after a rival's write, and in the states of `Row.contest`."""
     if subject.scene != subject.example.scenes[0] or subject.scene == "long":
         return
     if subject.is_write and subject.is_repeatable:
@@ -60,7 +63,7 @@ def other_states_of(bench: Bench, subject: Subject) -> Iterator[Subject]:
 
 
 def is_one_step(bench: Bench, subject: Subject) -> bool:
-    """Returns whether the contract has a call be one step of this store."""
+    """Returns whether the contract requires a call to be atomic on this store."""
     return subject.is_of_a_half or bench.description.co_commits
 
 
@@ -83,20 +86,22 @@ def rivals_of(bench: Bench, subject: Subject) -> list[Rival]:
         found.append(rivals.a_message_that_starts)
     if subject.scene == "deleted" and has_method(bench, "start_many"):
         found.append(rivals.a_start_with_other_options)
-    if subject.scene == "expired":  # its record would keep the claim for an instant, or not
+    # A record by the same pass may or may not revive the expired claim for an instant.
+    if subject.scene == "expired":
         found.remove(rivals.a_parallel_branch)
     if subject.is_write and not is_one_step(bench, subject):
-        # A pass never ends its turn in two ways, which the halves could not keep apart.
+        # A real pass never ends its turn twice, and a split store could not isolate the two.
         found = [one for one in found if one not in (_A_RESTART, _A_FINISH)]
     return found
 
 
 def all_rivals_of(bench: Bench, subject: Subject) -> list[Rival]:
-    """Returns those, and for a write all else that a client or a worker can do."""
+    """Returns the likely rivals and, for a write, all else that a client or worker can do."""
     found = rivals_of(bench, subject)
     if subject.is_write and subject.scene != "long":
         found += removals_of(bench, subject)
-        if is_one_step(bench, subject):  # or the wakeup may be torn, and is not judged
+        # otherwise the wakeup may be half written, and is not judged
+        if is_one_step(bench, subject):
             found += [rivals.a_revival, rivals.a_cancellation, *_turns_beside(subject)]
     return list(dict.fromkeys(found))
 
@@ -119,12 +124,13 @@ def removals_of(bench: Bench, subject: Subject) -> Iterator[Rival]:
         yield rivals.a_step_that_leaves
     if has_method(bench, "deliver_or_start"):
         yield rivals.an_end_and_a_message_that_starts
-    if has_method(bench, "sweep") and not subject.has_neighbours:  # which it would purge too
+    # A purge would also remove the other workflows that the call writes.
+    if has_method(bench, "sweep") and not subject.has_neighbours:
         yield rivals.an_end_and_a_purge
 
 
 def _turns_beside(subject: Subject) -> Iterator[Rival]:
-    """Yields the turns with each ending that the half of the call can tell from the others."""
+    """Yields rival turns, with each ending that the called part of the store can distinguish."""
     half, _, _ = subject.method.rpartition(".")
     endings = {"checkpointer": FOR_RECORDS, "scheduler": FOR_WAKEUPS}.get(half, ENDINGS)
     if subject.has_a_pass:

@@ -1,4 +1,4 @@
-"""The calls that a guard covers, and the passes on whose behalf they are made."""
+"""Helpers for `Guarded`: the writes that a pass makes to other workflows, and who makes them."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
@@ -24,28 +24,28 @@ _ARGUMENTS: Mapping[str, Callable[[str], tuple[object, ...]]] = {
     "start_if_new": lambda workflow: (Start(workflow, 1),),
     "deliver_or_start": lambda workflow: (Start(workflow, 1), 1),
 }
-_PROBES = 4  # workflows for each call, of which some would lie in another shard
+_PROBES = 4  # workflows tried per method, so that a sharded store puts some in another shard
 _BRIEF = timedelta(milliseconds=2)
 
 
 def crossings_of(bench: Bench) -> list[Subject]:
-    """Returns the examples of the covered calls."""
+    """Returns the example calls of the methods that `Guarded` covers."""
     return subjects_of(bench, lambda row: row.method in _ARGUMENTS)
 
 
 def one_of_each_call(bench: Bench) -> list[Subject]:
-    """Returns the first example of each covered call."""
+    """Returns the first example call of each method that `Guarded` covers."""
     return list({one.method: one for one in reversed(crossings_of(bench))}.values())
 
 
 async def cross(play: Play, sender: Sender) -> None:
-    """Makes the call of a play on behalf of a pass."""
+    """Makes the play's call on behalf of a pass of another workflow."""
     with on_behalf_of(play.on.records, sender.holder, has_ended=sender.has_ended):
         await play.call()
 
 
 async def is_refused(store: Durable[object], holder: Pass, method: str, workflow: str) -> bool:
-    """Makes a covered call on behalf of a running pass, and returns whether that is fenced."""
+    """Writes to a workflow on behalf of a running pass, and returns whether that is fenced."""
     try:
         with on_behalf_of(store.checkpointer, holder):
             await find(store, method)(*_ARGUMENTS[method](workflow))
@@ -55,10 +55,10 @@ async def is_refused(store: Durable[object], holder: Pass, method: str, workflow
 
 
 async def guarded_stage(bench: Bench) -> Stage:
-    """Returns a stage, or ends the case as not applicable if the store does not guard.
+    """Returns a `Stage`, or ends the case as not applicable if the store checks no sender.
 
-    Each `Footed` checkpointer has `senders`, and a split store may ignore those of its half. So
-    these are held to the clauses only once they refuse any call.
+    Every `Footed` checkpointer has `senders`, but a split store may ignore them. So such stores are
+    held to the clauses of `Guarded` only if they refuse at least one call.
     """
     is_declared = offers(bench.checkpointer, Guarded)
     if not is_declared and not offers(bench.checkpointer, Footed):
@@ -72,7 +72,7 @@ async def guarded_stage(bench: Bench) -> Stage:
 
 
 async def _probe(bench: Bench) -> list[set[bool]]:
-    """Returns for each covered call whether it is refused, with several workflows."""
+    """Returns, per method, whether a superseded pass's writes to several workflows are fenced."""
     stale, _ = await superseded(bench)
 
     async def try_once(method: str) -> bool:
@@ -87,7 +87,7 @@ async def _probe(bench: Bench) -> list[set[bool]]:
 
 
 async def running_turn(stage: Stage) -> Turn:
-    """Returns a turn that has made a crossing, so that a store may remember its check."""
+    """Returns a turn that has written to another workflow, in case a store caches that check."""
     turn = await begun(stage.bench)
     await stage.store.checkpointer.record(turn.holder, "earlier", 1)
     await is_refused(stage.store, turn.holder, "delete", stage.bench.workflow())
@@ -96,7 +96,7 @@ async def running_turn(stage: Stage) -> Turn:
 
 async def take_over(stage: Stage, holder: Pass) -> Pass | None:
     """Claims the workflow of a pass through the other store object."""
-    await stage.other.checkpointer.release(holder)  # in place of an expiry
+    await stage.other.checkpointer.release(holder)  # simulates a lease expiry
     return await stage.other.checkpointer.claim(holder.workflow, LONG, LONG)
 
 
@@ -144,7 +144,7 @@ async def stale_senders(stage: Stage) -> dict[str, Sender]:
 async def other_fenced_senders(stage: Stage) -> dict[str, Sender]:
     """Returns the passes in other states in which this store refuses a record.
 
-    A twin of each pass tries that, because a store may remember a refusal.
+    A second pass in the same state tries the record, because a store may remember a refusal.
     """
 
     async def never_granted() -> Pass:

@@ -38,14 +38,15 @@ from durable_core.keys import (
 Names = Sequence[str]
 type Probe[T] = Callable[[Bench, T], Awaitable[None]]
 
-FULL_PAGE = 1_000  # the largest `limit` whose callers take a shorter page for the last
-LARGE_CALL = 30  # a call on much data may take so many times as long as an ordinary one
+FULL_PAGE = 1_000  # the largest `limit` for which callers treat a shorter page as the last one
+LARGE_CALL = 30  # a call on much data may take this many times as long as an ordinary one
 OVER_A_PAGE = 1_100
-SEVERAL = 6  # items where the engine passes a few: a limit with every rate has five slots
+SEVERAL = 6  # items, for calls to which the engine passes a few: one limit has up to five slots
 CENTURY = timedelta(days=36_500)
 
 ALIKE = (
-    # collations: case, padding, accents, normal forms, widths, ignored and four-byte characters
+    # Equal under some collations: case, padding, accents, normal forms, widths, ignored and
+    # four-byte characters.
     *("a", "A", "a ", " a", "a\n", "ab", "ass", "ae\u0301"),
     *(f"a{letter}" for letter in "e\u00e9\u00c9\u00df\uff45\u200b\u4e00\u4e01\U0001f600\U0001f601"),
     # separators, wildcards, escapes, paths and reserved fields
@@ -63,7 +64,7 @@ _ZONES = (UTC, timezone(-timedelta(hours=9, minutes=30)), timezone(timedelta(hou
 
 @dataclass(frozen=True)
 class Row[T]:
-    """The values of one kind, and the clause that promises them."""
+    """The edge values of one kind of parameter, and the clause that says they must work."""
 
     name: str
     clause: str
@@ -83,7 +84,7 @@ INSTANTS = Row("instants", "ANY-RANGE", [datetime(2107, 1, 1, tzinfo=zone) for z
 def probes[T](
     *rows: Row[T], of: type | None = None, when: Applies | None = None
 ) -> Callable[[Probe[T]], Probe[T]]:
-    """Makes a case of a probe for each row. The options are those of `shows`."""
+    """Registers the decorated function as one case per row. The options are those of `shows`."""
 
     def register(probe: Probe[T]) -> Probe[T]:
         for row in rows:
@@ -102,23 +103,24 @@ def probes[T](
 
 
 def sample[T](items: Sequence[T]) -> Sequence[T]:
-    """Returns all of few items, and of many only the first and the last ones."""
+    """Returns a short list whole, and of a long one only the first and the last few items."""
     return items if len(items) < FULL_PAGE else [*items[:3], *items[-2:]]
 
 
 def every_tenth[T](items: Sequence[T]) -> Sequence[T]:
-    """Returns all of few items, and of many so many that some are beyond a page in any order."""
+    """Returns a short list whole, or every tenth item, so that some lie beyond the first page."""
     return items if len(items) < FULL_PAGE else [*items[:-1:10], items[-1]]
 
 
 def shorten(name: str, most: int = 200) -> str:
-    """Returns a name of at most so many characters, which still differs from the others."""
+    """Cuts a name to `most` characters, in a way that keeps the suite's names distinct."""
     return name if len(name) <= most else f"{name}{len(name)}"[-most:]
 
 
 def exactly(seen: Iterable[object], promised: Iterable[object], what: str) -> None:
-    """Asks for the same items in any order, and names the difference."""
-    got, wanted = Counter(iter(seen)), Counter(iter(promised))  # of a mapping, the keys
+    """Checks that the items are the same in any order, and names the difference."""
+    # `iter` makes `Counter` count a mapping's keys, instead of reading its values as counts.
+    got, wanted = Counter(iter(seen)), Counter(iter(promised))
     missing, extra = shortened(list(wanted - got)), shortened(list(got - wanted))
     difference = f"{got.total()}, missing {missing}, extra {extra}"
     holds(got == wanted, f"{what}: {wanted.total()}", difference)

@@ -17,11 +17,11 @@ type Interruptions = Callable[[Bench, Call, str, str], AsyncGenerator[str]]
 """Takes a call, its name and its workflow, and yields what has happened to it each time."""
 
 _FIRST_KILL = 0.0005  # seconds after the call has begun
-_LATER = 1.5  # times as late comes each further kill
+_LATER = 1.5  # each further kill waits this many times as long
 
 
 async def cancellations(bench: Bench, call: Call, name: str, _workflow: str) -> AsyncGenerator[str]:
-    """Cancels the call at each turn of the event loop."""
+    """Repeats the call, and cancels it one event loop iteration later each time."""
     make = partial(call, await bench.open())
     for cancellation in at_each_turn():
         await answers(cancellation.interrupt(make), f"{name}, {cancellation}", times=LARGE_CALL)
@@ -29,7 +29,7 @@ async def cancellations(bench: Bench, call: Call, name: str, _workflow: str) -> 
 
 
 async def kills(bench: Bench, call: Call, name: str, workflow: str) -> AsyncGenerator[str]:
-    """Makes the call in a new process each time, and kills that."""
+    """Repeats the call in a new process each time, and kills the process later each time."""
     delay, has_returned = _FIRST_KILL, False
 
     async def returns(through: Durable[object]) -> bool:
@@ -40,7 +40,7 @@ async def kills(bench: Bench, call: Call, name: str, workflow: str) -> AsyncGene
 
     while not has_returned:
         process = await answers(bench.process(), "a new process that opens the store", times=6)
-        await process.durable.delete(bench.workflow())  # a first call takes longer
+        await process.durable.delete(bench.workflow())  # warms up: a first call takes longer
         process.die_in_next_call(after=delay)
         has_returned = await answers(returns(process.like(bench.durable)), name, times=LARGE_CALL)
         await process.aclose()

@@ -15,11 +15,11 @@ from durable_conformance._support.expect import Broken, leaves
 from durable_core.contract import Durable, Turn, Wait
 from durable_core.keys import INPUT, MAX_TAGS, MOST_SHOWN, OUTCOME
 
-MOST_STARTS = 500  # that a client sends in one call
-_MOST_FILED = 120  # more than an entity files at once
-_HEAVY = 24  # large values, which make a request of over 2 MB
+MOST_STARTS = 500  # the most starts that a client sends in one call
+_MOST_FILED = 120  # more finished workflows than an entity adds in one commit
+_HEAVY = 24  # this many large values make a request of over 2 MB
 _SAMPLE = 12
-_FEW = 10  # items, which every store takes
+_FEW = 10  # a batch size that every store accepts
 
 
 def sample_of[T](items: Sequence[T]) -> list[T]:
@@ -30,7 +30,7 @@ def sample_of[T](items: Sequence[T]) -> list[T]:
 async def with_largest_batch(
     bench: Bench, method: str, most: int, check: Callable[[int], Awaitable[object]]
 ) -> None:
-    """Runs a check with so many items, or with fewer while the store raises. See ANY-MANY."""
+    """Runs a check with `most` items, or with fewer while the store raises. See ANY-MANY."""
     count = most
     while count > _FEW:
         try:
@@ -60,8 +60,8 @@ class Batch:
 
     Attributes:
         count: Counts how much of the write is stored, in each place that it goes to.
-        whole: What that gives after the write. Before it, each number is zero.
-        filed: The ids of the workflows that it files.
+        whole: What `count` returns after the write. Before it, each number is zero.
+        filed: The ids of the finished workflows that the write adds.
     """
 
     name: str
@@ -78,7 +78,7 @@ type Prepare = Callable[[], Awaitable[Batch]]
 async def filing(
     bench: Bench, method: str, size: int = 0, *, most: int = _MOST_FILED, last: object = 1
 ) -> Batch:
-    """Prepares many records and workflows, or fewer with large values. `last` is an outcome."""
+    """Prepares a large call of `Filer`. `last` is the outcome of the last workflow in it."""
     turn, count = await begun(bench), _HEAVY if size else most
     records = {f"own {number}": number for number in range(count)}
     filed = [bench.workflow("filed") for _ in range(count)]
@@ -107,7 +107,7 @@ async def filing(
 
 
 def filings_of(bench: Bench, sizes: Sequence[int] = (0, LARGE)) -> list[Prepare]:
-    """Returns both calls of `Filer` in each size."""
+    """Returns functions that prepare `file` and `file_and_restart` with each value size."""
     return [partial(filing, bench, method, size) for method in FILINGS for size in sizes]
 
 
@@ -155,7 +155,7 @@ async def _pausing(bench: Bench, count: int) -> Batch:
 async def check_other_batches(
     bench: Bench, check: Callable[[Prepare], Awaitable[object]], *, with_a_pause: bool = False
 ) -> None:
-    """Runs a check for each batch of the store that is no filing."""
+    """Runs a check for each of the store's batch writes, other than those of `Filer`."""
     if has_method(bench, "tag"):
         await check(partial(_tagging, bench, MAX_TAGS))
     if with_a_pause and bench.description.lists and bench.description.co_commits:

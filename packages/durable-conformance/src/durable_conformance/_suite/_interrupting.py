@@ -1,4 +1,4 @@
-"""Finds the waits of a call, and interrupts it at one of them."""
+"""Finds where a call suspends (its "waits"), and interrupts it at one of these points."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
@@ -14,21 +14,21 @@ from durable_conformance._support.expect import Broken, answers
 from durable_conformance._support.suspensions import Intruder, Waits
 
 _SIMPLEST = ("checkpointer.load", "scheduler.given_up")
-_SECONDS = 5  # of a case in a quick run
-_SLOWEST = 3  # times as long as a read that a request may take without a lock
-_MOST_WAITS = 8  # that a default run tries of one call: a large value may take hundreds
+_SECONDS = 5  # the time limit of a case in a quick run
+_SLOWEST = 3  # a request that takes this many times as long as a read is assumed to await a lock
+_MOST_WAITS = 8  # the most waits of one call that a default run tries: there may be hundreds
 
 
 @dataclass(frozen=True)
 class Path:
-    """The way that a call takes through the store when nothing disturbs it.
+    """Where a call suspends ("waits") when nothing disturbs it.
 
     Attributes:
-        waits: After how many of its waits the call is interrupted, in turn.
-        is_plain: Whether a sample of interruptions will do, because the call waits only for one
+        waits: The numbers of the waits after which the call is interrupted, one per try.
+        is_plain: Whether a sample of interruptions is enough, because the call waits only for one
             reply, or for the same replies as with a smaller value.
         is_known: Whether it waits as often as with a smaller value.
-        is_simulated: Whether it waits for nothing, as a store in memory does.
+        is_simulated: Whether it only yields to the event loop, as a store in memory does.
         is_short: Whether it waits no more often than the simplest call.
     """
 
@@ -40,7 +40,7 @@ class Path:
     is_short: bool = False
 
     def some[T](self, bench: Bench, items: Sequence[T]) -> Sequence[T]:
-        """Returns all items, or one for a plain path. The seed chooses it."""
+        """Returns all items, or a single random one if `is_plain` says that a sample is enough."""
         is_sampled = self.is_plain and bool(items) and not bench.long
         return [bench.random.choice(items)] if is_sampled else items
 
@@ -56,15 +56,15 @@ def in_time(bench: Bench, subjects: Sequence[Subject]) -> Iterator[Subject]:
 
 
 async def path_of(stage: Stage, subject: Subject) -> Path:
-    """Returns the path of a call with small values."""
+    """Runs a call with small values, and returns where it suspends."""
     waits = await _waits_of(stage, subject)
     return Path(subject, some_waits(stage.bench, waits.count) if waits else [])
 
 
 async def paths_of(stage: Stage, subject: Subject, *, every_size: bool = False) -> list[Path]:
-    """Returns the path of a call with each size of value that the store takes.
+    """Returns where a call suspends, for each size of value that the store accepts.
 
-    The largest size costs most, so by default it counts only if the call has other waits with it.
+    The largest size is slow, so by default it is included only if it changes the number of waits.
     """
     paths: list[Path] = []
     counts: list[int] = []
@@ -92,20 +92,20 @@ async def largest(stage: Stage, subject: Subject) -> Subject:
 
 
 async def at_its_speed(stage: Stage) -> Stage:
-    """Returns a stage on which the slow requests of a distant store are not taken for locks."""
+    """Returns a stage that does not mistake the latency of a distant store for a lock."""
     latency = min((one.longest for one in await _simplest_calls(stage)), default=0)
     return replace(stage, slowness=_SLOWEST * latency)
 
 
 async def _simplest_calls(stage: Stage) -> list[Waits]:
-    """Returns the waits of single requests. A driver may wait to send, and for the reply."""
+    """Returns how often single requests suspend. A driver may wait to send, and for the reply."""
     subjects = subjects_of(stage.bench, lambda row: row.method in _SIMPLEST)
     found = [await _waits_of(stage, one) for one in subjects if one.scene != "long"]
     return [waits for waits in found if waits]
 
 
 async def _waits_of(stage: Stage, subject: Subject) -> Waits | None:
-    """Returns `None` for a value that the store need not take, and does not."""
+    """Returns where a call suspends, or `None` if the store rightly refuses so large a value."""
     known = stage.bench.waits
     if str(subject) not in known:
         known[str(subject)] = await _follow(stage, subject)
@@ -133,7 +133,7 @@ async def _follow(stage: Stage, subject: Subject) -> Waits | None:
 
 
 def some_waits(bench: Bench, count: int) -> Sequence[int]:
-    """Returns all waits, or of many the first, the last and some between."""
+    """Returns the numbers from 1 to `count`, or if they are many, the ends and a random few."""
     waits = range(1, max(count, 1) + 1)
     most = _MOST_WAITS * (6 if bench.long else 1)
     if count <= most:
@@ -145,7 +145,7 @@ def some_waits(bench: Bench, count: int) -> Sequence[int]:
 async def intruding(
     work: Callable[[], Awaitable[object]], *, slowness: float = 0
 ) -> AsyncGenerator[Intruder]:
-    """Yields work that is done by the end of the block. `slowness` is that of `Intruder`."""
+    """Yields an `Intruder` for some work, and makes sure that the work is done at the end."""
     intruder = Intruder(work, slowness=slowness)
     try:
         yield intruder
@@ -155,7 +155,7 @@ async def intruding(
 
 
 async def hold_at(wait: int, call: Awaitable[object], intruder: Intruder) -> None:
-    """Makes a call, and lets other work in after so many of its waits."""
+    """Makes a call, and holds it after its `wait`-th suspension while the intruder runs."""
     waits = Waits()
 
     async def after_each() -> None:
@@ -166,10 +166,10 @@ async def hold_at(wait: int, call: Awaitable[object], intruder: Intruder) -> Non
 
 
 async def break_at(wait: int, call: Awaitable[object]) -> bool:
-    """Ends a call after so many of its waits, for a store whose harness has no wire.
+    """Aborts a call after its `wait`-th suspension, for a harness that cannot drop connections.
 
-    A wait for nothing raises the error of a dropped connection. Any other is cancelled, since only
-    the driver knows which errors it can raise. Returns whether the call has returned all the same.
+    A call that has only yielded gets the error of a dropped connection. Any other is cancelled,
+    since only the driver knows which errors it can raise. Returns whether the call returned anyway.
     """
     waits = Waits()
     is_broken = False
@@ -194,11 +194,11 @@ async def break_at(wait: int, call: Awaitable[object]) -> bool:
 
 @dataclass(frozen=True)
 class Connection:
-    """A stage whose calls can lose their connection, on the harness's wire if it has one."""
+    """Drops the connection of a stage's calls: really with the hook `wire`, or else simulated."""
 
     stage: Stage
     wire: Line | None
-    _requests: dict[str, int] = field(default_factory=dict[str, int])  # by call
+    _requests: dict[str, int] = field(default_factory=dict[str, int])  # request count by call
 
     async def drop(
         self, wait: int, call: Awaitable[object], intruder: Intruder | None = None
@@ -224,7 +224,7 @@ class Connection:
         return False
 
     def waits(self, path: Path) -> Iterator[int]:
-        """Yields the waits for `drop`. Each must be used before the next is taken."""
+        """Yields the values of `wait` for `drop`. Use each before asking for the next."""
         if self.wire is None:
             yield from path.waits
             return

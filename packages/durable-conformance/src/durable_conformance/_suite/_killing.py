@@ -8,9 +8,9 @@ from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import Broken, answers
 from durable_conformance._support.processes import Died, Process
 
-FRACTIONS = (0.25, 0.5, 0.75)  # of a slow call, after which successive processes are killed
+FRACTIONS = (0.25, 0.5, 0.75)  # how far into a slow call successive processes are killed
 
-_SLOW_CALL = 0.02  # seconds; a kill from here cannot be aimed at a part of a shorter call
+_SLOW_CALL = 0.02  # seconds; a shorter call is too fast to time a kill within it
 _POLL = 0.002  # seconds
 
 
@@ -19,8 +19,8 @@ async def killed_at_work(
 ) -> None:
     """Kills a process during its work, which repeats one call or a pair of calls.
 
-    Two calls are answered first. A slow store is then killed after `fraction` of the third, and a
-    fast one at a random moment.
+    Two calls complete first. With a slow store the kill comes after `fraction` of the third, and
+    with a fast one at a random moment.
     """
     try:
         await _wait_for_moment(bench, process, work, fraction)

@@ -1,4 +1,4 @@
-"""A `finish_with` that a test disturbs. A store may decline it, so no control says its effect."""
+"""Checks an interrupted `finish_with`. A store may decline the call, so `_trials` cannot."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -18,10 +18,10 @@ _ABSENT, _WHOLE = [INPUT], [INPUT, _KEY, OUTCOME]
 
 @dataclass
 class LastStep:
-    """One call on a workflow of its own.
+    """One call of `finish_with`, on a workflow of its own.
 
     Attributes:
-        wait: For how long a call whose caller has left may still lock the wakeup.
+        wait: For how long an abandoned call may still lock the wakeup.
         reply: `None` unless the call has returned.
     """
 
@@ -32,10 +32,11 @@ class LastStep:
 
     @classmethod
     async def prepare(cls, bench: Bench, count: int) -> Sequence[LastStep]:
-        """Begins so many turns, or none if the store lacks `Finisher`. Nothing else may be due."""
+        """Begins `count` turns, or none if the store lacks `Finisher`. Nothing else may be due."""
         if not has_finisher(store := bench.durable):
             return []
-        wait = NOW if bench.manual else settling_time()  # a manual clock would end no wait
+        # A wait would never end under a manual clock.
+        wait = NOW if bench.manual else settling_time()
         return [cls(store, await begun(bench), wait) for _ in range(count)]
 
     async def run(self) -> None:
@@ -68,7 +69,7 @@ class LastStep:
         return keys == _WHOLE
 
     async def _is_still_taken(self, observer: Durable[object]) -> bool:
-        """Only a delivery that is not acknowledged can be made due again."""
+        """Returns whether the delivery is unacknowledged: only then can `wake_at` requeue it."""
         delivery = self.turn.delivery
         await observer.scheduler.wake_at(delivery, delivery.due)
         while taken := await observer.scheduler.next_delivery(self.wait):

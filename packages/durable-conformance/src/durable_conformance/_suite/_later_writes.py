@@ -6,7 +6,7 @@ from durable_conformance._support.expect import Broken, answers, same
 from durable_core.contract import Durable, Pass, Start, Starter, offers
 from durable_core.keys import INPUT
 
-_NEVER_ISSUED = 2**31 - 1  # a token
+_NEVER_ISSUED = 2**31 - 1  # a fencing token that no claim has
 
 
 async def write_and_read(
@@ -44,7 +44,8 @@ async def write_after_a_kill(bench: Bench, workflow: str, call: str) -> None:
 
     async def use() -> None:
         nobody = Pass(workflow, _NEVER_ISSUED, await store.scheduler.now())
-        await store.checkpointer.renew(nobody, LONG)  # needs the workflow's lock, and is refused
+        # This call is refused, but it needs the workflow's lock.
+        await store.checkpointer.renew(nobody, LONG)
         await write_and_read(store, store, bench.workflow(), when)
 
     promised = f"another client writes {when}"

@@ -22,7 +22,7 @@ from durable_core.keys import OUTCOME
 SEEN = "seen"
 
 _BARRIER = "barrier"
-_REMOVALS = ("delete", "checkpointer.discard")  # they leave nothing to lose
+_REMOVALS = ("delete", "checkpointer.discard")  # these calls leave no record to lose
 _REPLACED: tuple[Scene, ...] = (
     *("released", "taken over", "due", "waiting", "asking"),
     *("failed", "finished", "deleted", "long", "filled"),
@@ -30,7 +30,7 @@ _REPLACED: tuple[Scene, ...] = (
 
 
 def beside_a_pass(bench: Bench, is_wanted: Callable[[Row], bool]) -> list[Subject]:
-    """Returns the calls of the store, each in a scene in which a pass is running."""
+    """Returns the store's example calls, each set up so that a pass is running."""
     subjects = (
         replace(one, scene="running") if one.scene in _REPLACED else one
         for one in subjects_of(bench, is_wanted)
@@ -40,11 +40,11 @@ def beside_a_pass(bench: Bench, is_wanted: Callable[[Row], bool]) -> list[Subjec
 
 
 class Loss:
-    """The loss of one record of a play, and of all later ones.
+    """Makes the server lose one record of a play's workflow, and all later ones.
 
     Attributes:
-        left: The keys that the loss has left, if it has happened while the pass had its claim.
-        has_taken_more: Whether the call had added a record by then.
+        left: The keys that remain, if the loss happened while the pass had its claim.
+        has_taken_more: Whether the loss also removed a record that the call had added.
     """
 
     def __init__(self, play: Play, key: str = SEEN) -> None:
@@ -54,7 +54,7 @@ class Loss:
         self._key = key
 
     async def happen(self) -> None:
-        """Loses the records, unless the pass has ended. The harness cannot take that back."""
+        """Loses the records, unless the pass has ended: the harness cannot undo an end."""
         on = self._play.rival
         keys = await self._keys()
         if self._key not in keys or not await self._is_running(keys):
@@ -62,18 +62,19 @@ class Loss:
         position = keys.index(self._key)
         await on.bench.harness.lose_records(on.bench.at, on.workflow, len(keys) - position)
         left = await self._keys()
-        if left == keys[:position] and await self._is_running(left):  # or a commit came between
+        # Otherwise a commit came in between, and the loss is not judged.
+        if left == keys[:position] and await self._is_running(left):
             self.left = left
             self.has_taken_more = bool(set(keys[position:]) - {self._key, _BARRIER})
 
     async def happen_at(
         self, wait: int, call: Callable[[], Awaitable[object]], wire: Line | None = None
     ) -> None:
-        """Makes a call, and loses the records after so many of its waits.
+        """Makes a call, and loses the records after its `wait`-th suspension.
 
-        A failover ends each open transaction, and the harness need not. So nothing is lost while
-        the call has a lock, a write before the loss makes an optimistic transaction conflict, and
-        a wire drops the connection afterwards.
+        A real failover ends each open transaction, but the harness need not. To imitate it, nothing
+        is lost while the call has a lock, a write before the loss makes an optimistic transaction
+        conflict, and `wire` drops the connection afterwards.
         """
         on, waits = self._play.rival, Waits()
 
@@ -106,13 +107,13 @@ class Loss:
 
 
 def check_refusal(play: Play, what: str) -> None:
-    """Asks for the answer that CKP-FOOTING gives to the call."""
+    """Checks that the call was refused in the way that CKP-FOOTING specifies."""
     refusal = AFTER_A_LOSS[play.subject.method]
     same(play.answer, Fenced.__name__ if refusal is Fenced else refusal, f"the answer of {what}")
 
 
 async def check_no_change(play: Play, loss: Loss, what: str) -> None:
-    """Asks that a call which CKP-FOOTING refuses has changed nothing since the loss."""
+    """Checks that a call which CKP-FOOTING refuses has changed nothing since the loss."""
     on = play.rival
     same(list(await on.records.history(on.workflow)), loss.left, f"the keys after {what}")
     if play.subject.is_of_a_half or on.bench.description.co_commits:
@@ -125,5 +126,5 @@ async def check_no_change(play: Play, loss: Loss, what: str) -> None:
 
 
 async def check_fenced(store: Durable[object], holder: Pass, what: str) -> None:
-    """Asks that a pass cannot write on."""
+    """Checks that the next record of a pass is fenced."""
     await fenced(store.checkpointer.record(holder, "next", 1), f"a record after {what}")

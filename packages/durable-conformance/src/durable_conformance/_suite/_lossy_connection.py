@@ -13,15 +13,15 @@ from durable_core.parsing import signature_of
 
 
 class Unanswered(Exception):
-    """The store has raised after a lost reply, and so has left the repeat to its caller."""
+    """The store has raised after a lost reply, and so has left the retry to its caller."""
 
 
 class Line:
     """A store behind a connection that loses replies.
 
     Attributes:
-        has_lost: Whether the last call has lost a reply. If not, it has no later one either.
-        has_declined: Whether the store has raised at a first reply, as its harness allows.
+        has_lost: Whether the last call has lost a reply. If not, it has no later reply to lose.
+        has_declined: Whether the store raised when a first reply was lost, as its harness allows.
     """
 
     def __init__(self, durable: Durable[object], wire: Wire, *, must_repeat: bool = True) -> None:
@@ -39,16 +39,16 @@ class Line:
         return self._wire.lost
 
     def positions(self) -> Iterator[int]:
-        """Yields the positions for `lossy`, until a call has lost nothing."""
+        """Yields 0, 1, 2… as positions of the reply to lose, until a call has lost none."""
         for position in range(MOST_WAITS):
             yield position
             if not self.has_lost:
                 return
 
     async def lossy[T](self, call: Awaitable[T], what: str, position: int = 0) -> T:
-        """Makes a call that the store must repeat if its first reply is lost.
+        """Makes a call that the store must retry if its first reply is lost.
 
-        Raises: `Unanswered`, for a later position, or if the store need not repeat.
+        Raises: `Unanswered`, if the store raises at a later `position`, or need not retry.
         """
         try:
             answer = await self.attempt(call, what, position)
@@ -65,7 +65,9 @@ class Line:
         return answer
 
     async def attempt[T](self, call: Awaitable[T], what: str, position: int) -> T:
-        """Makes a call, and loses the first reply after so many requests, or else waits.
+        """Makes a call, and loses the reply that follows `position` requests.
+
+        If the harness cannot count requests, the call's suspensions are counted.
 
         Raises: `Unanswered`.
         """
@@ -103,7 +105,7 @@ class Line:
         return answer
 
     async def cut(self, make: Callable[[Callable[[], None]], Awaitable[object]]) -> None:
-        """Runs calls that may raise once they have used the given function to lose a reply."""
+        """Calls `make` with a function that loses the next reply, and ignores the error of that."""
         lost = self._wire.lost
         is_armed = False
 
@@ -121,9 +123,9 @@ class Line:
             await self._disarm(lost, 1)
 
     async def _disarm(self, lost: int, requests: int) -> None:
-        """Spends a loss that the call has not met, so that it does not hit the next call."""
+        """Uses up a pending loss of a reply, so that it does not hit the next call."""
         for _ in range(requests):
-            with suppress(Exception):  # nothing is asked of this call
+            with suppress(Exception):  # this call only exists to lose its reply
                 await self.durable.checkpointer.append("spare", None)
             if self._wire.lost > lost:
                 return
@@ -133,8 +135,8 @@ class Line:
 async def line(bench: Bench) -> AsyncGenerator[Line]:
     """Opens the datastore through a connection that loses replies.
 
-    Raises: `NotApplicable`, if the store has declined a repeat. That comes last, because such a
-        store may still repeat a commit, and do it wrong.
+    Raises: `NotApplicable`, if the store has declined to retry. That is raised only at the end,
+        because such a store may still retry a commit, and do it wrong.
     """
     absent = bench.harness.absent
     async with bench.harness.wire(bench.at) as wire:

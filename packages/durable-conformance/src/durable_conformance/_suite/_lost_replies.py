@@ -1,4 +1,4 @@
-"""Has writes of the table lose each of their replies."""
+"""Makes each example write several times, and loses another of its replies each time."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -16,11 +16,11 @@ from durable_core.contract import Finished
 
 _SECONDS = 7
 _SECONDS_OF_SWEEP = 2
-_GROUP = 8  # writes, which are observed together
+_GROUP = 8  # how many writes are checked together
 
 
 async def lose_each_reply(bench: Bench, writes: Sequence[Write]) -> None:
-    """Checks each write at each reply. Those that a repeat would double come first."""
+    """Checks each write with each of its replies lost. Non-idempotent writes come first."""
     if not writes:
         raise NotApplicable("it has no such write")
     writes = sorted(writes, key=lambda write: write.is_repeatable)
@@ -37,7 +37,7 @@ async def lose_each_reply(bench: Bench, writes: Sequence[Write]) -> None:
 
 
 async def _lose_in_group(bench: Bench, wire: Line, writes: Sequence[Write]) -> int:
-    """Returns how many replies were lost."""
+    """Checks some writes with each of their replies lost, and returns how many were lost."""
     controls = await Controls.measure(bench, writes)
     lost = 0
     for position in range(MOST_WAITS):
@@ -58,7 +58,7 @@ async def _lose_in_group(bench: Bench, wire: Line, writes: Sequence[Write]) -> i
 
 
 async def lose_replies_of_sweep(bench: Bench, wire: Line) -> None:
-    """Checks `sweep` at each reply. Its count is not compared, since it may do a part."""
+    """Checks `sweep` with each reply lost. Its count is ignored, as it may purge only some."""
     is_time_up = bench.allow(_SECONDS_OF_SWEEP)
     for position in wire.positions():
         if position and is_time_up():

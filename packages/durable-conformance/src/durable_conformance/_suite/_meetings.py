@@ -1,4 +1,4 @@
-"""Holds a call at its waits for one rival after another, and leaves out what shows nothing new."""
+"""Holds a call at each `await` while other clients ("rivals") act. Redundant tries are skipped."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -16,17 +16,19 @@ from durable_conformance._suite._writes import TAKES
 from durable_conformance._support.context import Bench
 
 _OF_A_VALUE = (the_same_call, a_takeover, a_new_run, a_message)
-_MOST_OPEN_WAITS = 4  # at which each further rival is let in
-_OF_A_SHORT_CALL, _ON_A_SERVER = 2, 8  # further plays in a sample, which the seed chooses
-_OPTIONAL = ("STR-", "PLC-")  # the clauses of a half that the engine does not need
+_MOST_OPEN_WAITS = 4  # at how many of a call's lock-free waits each further rival runs
+_OF_A_SHORT_CALL, _ON_A_SERVER = 2, 8  # how many further tries are sampled at random
+_OPTIONAL = ("STR-", "PLC-")  # the clauses of streams and slots, which the engine does not need
 
 
 def likely_rivals_on(bench: Bench, path: Path) -> list[Rival]:
-    """A value that seems to take the way of a smaller one meets fewer rivals."""
-    if path.subject.scene == "long" and len(path.waits) == 1:  # it has no pages
+    """Returns a call's likely rivals, or fewer if it suspends as it does with a smaller value."""
+    # The long history takes a single request, so there is no gap between pages to test.
+    if path.subject.scene == "long" and len(path.waits) == 1:
         return []
     rivals = rivals_of(bench, path.subject)
-    if path.subject.size == HUGE and not path.is_simulated and not bench.long:  # it costs most
+    # Huge values are the slowest, so they get a single rival.
+    if path.subject.size == HUGE and not path.is_simulated and not bench.long:
         return [one for one in rivals if one is the_same_call]
     if path.is_known and not bench.long:
         return [one for one in rivals if one in _OF_A_VALUE]
@@ -35,15 +37,15 @@ def likely_rivals_on(bench: Bench, path: Path) -> list[Rival]:
 
 @dataclass
 class Meetings:
-    """The plays of one path. The further rivals come only where a first one has got through."""
+    """The races of one call. Further rivals run only at waits where a first one was not blocked."""
 
     bench: Bench
     path: Path
     judge: Judge
-    _open_waits: set[int] = field(default_factory=set[int])  # at which the call has no lock
+    _open_waits: set[int] = field(default_factory=set[int])  # the waits without a lock
 
     async def hold(self) -> None:
-        """Runs and judges them."""
+        """Runs the races, and checks their outcomes."""
         bench, path = self.bench, self.path
         first = self._first_rivals()
         for rival, wait in path.some(bench, list(product(first, path.waits))):
@@ -58,7 +60,10 @@ class Meetings:
         return [] if self.path.is_plain and not self.bench.long else [a_new_run]
 
     def _further_plays(self, first: Sequence[Rival]) -> Sequence[tuple[Rival, int]]:
-        """Returns all for a required call of a half that makes several requests, or a sample."""
+        """Returns the remaining (rival, wait) pairs, or a sample of them.
+
+        A required call of the checkpointer or scheduler that makes several requests gets all.
+        """
         path, subject = self.path, self.path.subject
         rivals = [one for one in self._further_rivals() if one not in first]
         if self.bench.long:
@@ -81,7 +86,7 @@ class Meetings:
             return all_rivals_of(bench, subject)
         if not subject.earlier:
             return []
-        # A large winner may be kept apart, and be read in a later request.
+        # A store may keep the earlier writer's large value apart, and read it in a later request.
         is_apart = bench.long or not path.is_known
         return list(removals_of(bench, subject)) if is_apart else [a_deletion]
 
@@ -100,7 +105,7 @@ class Meetings:
 
 
 async def meet(subject: Subject, rival: Rival, wait: int, stage: Stage) -> Seen:
-    """Holds a call after so many of its waits, while a rival makes its calls."""
+    """Holds a call after its `wait`-th suspension, while a rival makes its calls."""
     async with stage.play(subject) as play:
         moves = partial(make_moves, play, rival)
         async with intruding(moves, slowness=stage.slowness) as intruder:
@@ -109,7 +114,8 @@ async def meet(subject: Subject, rival: Rival, wait: int, stage: Stage) -> Seen:
         return Seen(
             await play.outcome(),
             is_atomic=stage.bench.description.co_commits or is_one_step,
-            may_be_absent=subject.method in TAKES and not play.answer,  # a locked workflow
+            # A take may skip a workflow that the rival has locked.
+            may_be_absent=subject.method in TAKES and not play.answer,
             brought=play.brought,
             was_alone=intruder.has_interrupted,
         )

@@ -33,8 +33,8 @@ from durable_core.errors import (
 
 Outage = Literal["kill", "stall"]
 
-EARLY_WAVES = 3  # of calls that are in flight when the outage begins
-_LONGEST_STALL = 0.4  # of the harness's patience: by default longer than a timeout of ten seconds
+EARLY_WAVES = 3  # how many groups of calls are in flight when the outage begins
+_LONGEST_STALL = 0.4  # as a share of the harness's `patience`: by default over a 10 s timeout
 _SILENCE = 0.1  # seconds without an answer, after which the server counts as down
 
 
@@ -80,12 +80,12 @@ async def go_through(
         calls.start(after)
         await calls.wait(bench.harness.patience)
     finally:
-        await calls.cancel()  # whether they end by themselves is a matter of ANY-ENDS
+        await calls.cancel()  # ANY-ENDS checks whether calls end by themselves
     calls.raise_broken()
 
 
 class _Calls:
-    """Concurrent calls. A broken promise is raised only afterwards, so the server comes back."""
+    """Concurrent calls. A failed check is raised only after the server has been restored."""
 
     def __init__(self, patience: timedelta) -> None:
         self._tasks: list[asyncio.Task[None]] = []
@@ -97,7 +97,8 @@ class _Calls:
         self._tasks += [asyncio.create_task(self._run(call)) for call in calls]
 
     async def _run(self, call: Call) -> None:
-        if time.monotonic() > self._last_start:  # the timeouts of a blocking driver add up
+        # A blocking driver's timeouts add up, so late calls wait for the outage to end.
+        if time.monotonic() > self._last_start:
             await self._is_over.wait()
         try:
             await call()

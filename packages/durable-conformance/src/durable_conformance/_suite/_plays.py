@@ -1,4 +1,4 @@
-"""Runs one call on a workflow of its own, and reads what has become of that workflow."""
+"""Runs a "play": one call on a new workflow, perhaps raced, and a read of the resulting state."""
 
 from collections.abc import AsyncGenerator, Awaitable
 from contextlib import asynccontextmanager
@@ -20,24 +20,24 @@ from durable_core.contract import Delivery, Durable, Pass, Turn
 from durable_core.keys import INBOX, INPUT, OUTCOME
 
 type Outcome = dict[str, object]
-"""The answers of a play and the state that it leaves, by part."""
+"""The results of a play's calls and the state that they leave, by the name of each part."""
 
 OTHER_DATA = "other data that it writes"  # such as a stream, tags or slots
 
-_MARK, _RIVALS_MARK = 77, 78  # attempts that no call of the table sets
+_MARK, _RIVALS_MARK = 77, 78  # attempt numbers that no example call sets
 _MARKED = {_MARK: "taken", _RIVALS_MARK: "taken by the rival"}
 _REPORTS = ("pause", "fail", "renew")
 
 
 @dataclass(frozen=True)
 class Stage:
-    """A datastore on which one play runs at a time.
+    """A datastore on which one `Play` runs at a time.
 
     Attributes:
-        store: The store object that makes the call.
-        other: The store object of its rivals.
+        store: The store object that makes the call under test.
+        other: The store object that makes the competing calls.
         is_patient: Whether it waits for late commits and coarse clocks.
-        slowness: The seconds after which a rival's request is taken to wait for a lock.
+        slowness: The seconds after which a rival's request is assumed to wait for a lock.
     """
 
     bench: Bench
@@ -51,7 +51,7 @@ class Stage:
 
     @asynccontextmanager
     async def play(self, subject: Subject) -> AsyncGenerator[Play]:
-        """Prepares the scene of a call, and removes its workflows afterwards."""
+        """Puts a new workflow into the state that a call needs, and deletes it afterwards."""
         turn = await self.begin(await self._dying() if subject.scene == "expired" else None)
         on = Target(self.bench, self.store, turn, sized(OWN_VALUE, subject.size))
         for action in SCENES[subject.scene]:
@@ -78,10 +78,11 @@ class Stage:
             holds(len(turns) == 1, f"begin returns a turn, with {workflow!r} due", turns)
             if turns[0].holder.workflow == workflow:
                 return turns[0]
-            await self.other.delete(turns[0].holder.workflow)  # a late commit has woken it
+            # This is the workflow of an earlier play, which a late commit has woken.
+            await self.other.delete(turns[0].holder.workflow)
 
     async def settle(self) -> None:
-        """Lets a wakeup become due whose time the store has rounded up."""
+        """Waits until a wakeup is due even if the store has rounded its time up."""
         await self.elapse(AT_ONCE)
         if self.is_patient:
             await rest(settling_time().total_seconds())
@@ -96,17 +97,17 @@ class Stage:
 
 @dataclass
 class Play:
-    """One call and its rival.
+    """One call under test, and the competing calls of another client (the "rival").
 
     Attributes:
-        deliveries: All that were taken of the workflow, but for that of a rival's own turn.
-        answer: What the call has returned, or the name of its refusal.
+        deliveries: The workflow's deliveries so far, except that of the rival's own turn.
+        answer: What the call has returned, or the name of the error that refused it.
         rival_answers: The same for each call that the rival has made.
-        brought: The records that came with a turn of the call, if any did.
+        brought: The records in the turn that the call has returned, if any.
         has_priorities: Whether the rival gives the workflow another priority than the call.
         rival_turn: The turn that the rival ends.
         rival_holder: The pass that the rival has claimed, if it has.
-        message_ids: The ids with which the rival has sent.
+        message_ids: The ids of the messages that the rival has sent.
         cursor: The key of the last message that the rival has removed as read.
     """
 
@@ -139,7 +140,7 @@ class Play:
         self.answer = await self.make(self.on)
 
     async def make(self, on: Target) -> object:
-        """Makes the call through any store object, and returns the view of its answer."""
+        """Makes the call through any store object, and returns its result's comparable part."""
         try:
             answer = await self.subject.call(on)
         except REFUSALS as refusal:
@@ -158,16 +159,16 @@ class Play:
             self.brought = plain(dict(turn.records), self.subject.size)
 
     async def plainly(self, call: Awaitable[Dynamic]) -> object:
-        """Returns the plain answer to another call, or the name of its refusal."""
+        """Awaits a rival's call, and returns its comparable result or the name of its refusal."""
         try:
             return plain(await call, self.subject.size)
         except REFUSALS as refusal:
             return type(refusal).__name__
 
     async def outcome(self) -> Outcome:
-        """Reads the state through the store object of the call, which may have cached too much.
+        """Returns the results and the final state. Reading it consumes the claim and the wakeup.
 
-        That uses up the claim and the wakeup.
+        It reads through the store object that made the call, to expose a stale cache.
         """
         await self.stage.settle()
         found: Outcome = {"answer": self.answer, "the rival's answers": self.rival_answers}
@@ -178,13 +179,13 @@ class Play:
         keys = [self.cursor, *(key for key in records if key.startswith(INBOX))]
         found["message keys rise"] = all(one < later for one, later in pairwise(keys))
         found[OTHER_DATA] = await self._other_data()
-        if OUTCOME not in records:  # a finished workflow may keep a wakeup or not
+        if OUTCOME not in records:  # a finished workflow may or may not keep a wakeup
             found |= await self._wakeup()
         found["claim"] = await self._claim()
         return found | {"known message ids": await self._known_ids(len(records))}
 
     async def _claim(self) -> str:
-        """Says who has the claim. A write of what was read earlier may bring back an old token."""
+        """Describes who has the claim, and whether a stale write has brought back an old token."""
         records = self.on.records
         holders = {"the first pass": self.on.holder}
         if self.rival_holder:
@@ -196,7 +197,7 @@ class Play:
         return f"held by {' and '.join(names) or 'another pass'}"
 
     async def _known_ids(self, count: int) -> list[str]:
-        """Returns the ids with which a repeat adds nothing to so many records."""
+        """Returns the message ids that the store deduplicates. The workflow has `count` records."""
         on, options = self.on, self.subject.example.options
         own = [str(options["once"])] if "once" in options else []
         known: list[str] = []
@@ -222,7 +223,7 @@ class Play:
 
     async def _wakeup(self) -> Outcome:
         scheduler, workflow = self.on.durable.scheduler, self.on.workflow
-        # Only a delivery that is still unacknowledged comes back with the mark.
+        # `wake_at` ignores an acknowledged delivery, so a special attempt marks the others.
         marks = {one.receipt: (one, _MARK) for one in self.deliveries}
         if self.rival_turn:
             delivery = self.rival_turn.delivery

@@ -50,4 +50,4 @@ RENEWALS: Mapping[str, Callable[[Bench, Durable[object]], Awaitable[Renewal]]] =
     "scheduler.renew": _renew_a_delivery,
     "renew": _renew_a_turn,
 }
-"""By method."""
+"""The function that prepares each kind of heartbeat, by method."""

@@ -1,6 +1,6 @@
-"""What another worker does to a workflow while a call of it is in flight: a turn, with any ending.
+"""Rivals that run a whole turn of a workflow while another call on it is in flight.
 
-A beginning gives the rival its turn. It ends with `NOTHING` if its take finds nothing.
+A "beginning" gets the turn, or yields `NOTHING` if no turn is due. An "ending" ends the turn.
 """
 
 from collections.abc import AsyncGenerator, Callable
@@ -13,17 +13,17 @@ from durable_core.contract import Turn, Wait
 from durable_core.keys import INBOX, INPUT
 
 type Moves = AsyncGenerator[object]
-"""The answer to each call of a rival."""
+"""A rival's calls, as a generator that makes them one by one and yields each result."""
 type Rival = Callable[[Play], Moves]
 type Ending = Callable[[Play, Turn], Moves]
 
 NOTHING = "nothing to take"
-_ATTEMPT = 9  # which no call of the table sets
+_ATTEMPT = 9  # an attempt number that no example call sets
 
 
 @dataclass(frozen=True)
 class RivalTurn:
-    """A rival that gets a turn in one way, and ends it in another. Without an ending it goes on."""
+    """A rival that gets a turn by `beginning`, and ends it by `ending` or else keeps it."""
 
     beginning: Rival
     ending: Ending | None = None
@@ -48,7 +48,7 @@ def name_of(rival: Rival) -> str:
 
 
 async def the_same_pass(play: Play) -> Moves:
-    """Has the turn of the scene."""
+    """Uses the turn that the test has already begun, and makes no call."""
     play.rival_turn = play.on.turn
     for answer in list[object]():
         yield answer
@@ -73,7 +73,7 @@ async def the_next_pass(play: Play) -> Moves:
     """Makes the workflow due in whichever way it needs, and takes it."""
     on, subject = play.rival, play.subject
     if subject.has_a_pass and subject.scene != "expired":
-        yield await play.plainly(on.durable.hand_back(on.turn, NOW))  # in place of an expiry
+        yield await play.plainly(on.durable.hand_back(on.turn, NOW))  # simulates a lease expiry
     if subject.scene == "deleted":
         yield await play.plainly(on.durable.arrive(on.workflow, INPUT, on.value))
     elif subject.is_at_rest or subject.earlier:
@@ -116,30 +116,30 @@ async def send_message(play: Play) -> object:
 
 
 async def waits(play: Play, turn: Turn) -> Moves:
-    """Leaves no wakeup."""
+    """Pauses the turn without a next wakeup."""
     waiting = [Wait("value", "other", None)]
     yield await play.plainly(play.rival.durable.pause(turn, None, waiting=waiting))
 
 
 async def sleeps(play: Play, turn: Turn) -> Moves:
-    """Leaves a timer."""
+    """Pauses the turn until a later time."""
     yield await play.plainly(play.rival.durable.pause(turn, turn.holder.at + LONG))
 
 
 async def backs_off(play: Play, turn: Turn) -> Moves:
-    """Leaves a timer that its attempt tells from any other wakeup."""
+    """Fails the turn with a later retry, whose attempt number identifies the wakeup."""
     yield await play.plainly(play.rival.durable.fail(turn, "a blip", LONG, attempt=_ATTEMPT))
 
 
 async def retries_at_once(play: Play, turn: Turn) -> Moves:
-    """Leaves a due wakeup with another attempt."""
+    """Fails the turn with an immediate retry, under another attempt number."""
     answer = await play.plainly(play.rival.durable.fail(turn, "a blip", AT_ONCE, attempt=_ATTEMPT))
     await play.stage.settle()
     yield answer
 
 
 async def hands_back(play: Play, turn: Turn) -> Moves:
-    """Leaves a due wakeup with the same attempt."""
+    """Requeues the workflow immediately, with the same attempt number."""
     yield await play.plainly(play.rival.durable.hand_back(turn, NOW))
 
 
@@ -175,5 +175,5 @@ async def reads_all_and_restarts(play: Play, turn: Turn) -> Moves:
 FOR_RECORDS: tuple[Ending, ...] = (waits, finishes, restarts, reads_all_and_restarts)
 """The endings that a checkpointer can tell apart."""
 FOR_WAKEUPS: tuple[Ending, ...] = (waits, sleeps, backs_off, retries_at_once, hands_back, fails)
-"""Those that a scheduler can."""
+"""The endings that a scheduler can tell apart."""
 ENDINGS = tuple(dict.fromkeys((*FOR_RECORDS, *FOR_WAKEUPS)))

@@ -1,6 +1,6 @@
-"""What other clients and workers do to a workflow while a call of it is in flight.
+""" "Rivals": what other clients and workers do to a workflow while a call on it is in flight.
 
-A rival yields the answer to each of its calls, and ends with `NOTHING` if a take or a purge finds
+A rival yields the result of each of its calls, and ends with `NOTHING` if a take or a purge finds
 nothing. Whole turns are in `_rival_turns`.
 """
 
@@ -28,25 +28,25 @@ async def nobody(_play: Play) -> Moves:
 
 
 async def the_same_call(play: Play) -> Moves:
-    """Makes the call too, with another value."""
+    """Makes the same call as the one under test, with another value."""
     yield await play.make(play.rival)
 
 
 async def a_signal(play: Play) -> Moves:
-    """Writes under the key of the examples."""
+    """Sends a signal under the key that the example calls also write."""
     on = play.rival
     yield await play.plainly(on.durable.arrive(on.workflow, "k", on.value))
 
 
 async def a_message(play: Play) -> Moves:
-    """Sends a message, and reads as one who keeps a cursor."""
+    """Sends a message, and reads the history immediately, as a polling reader would."""
     on = play.rival
     yield await send_message(play)
     yield await play.plainly(on.records.load(on.workflow))
 
 
 async def much_news(play: Play) -> Moves:
-    """Writes so that a read in several requests sees a later record without an earlier one."""
+    """Writes several records, so that a non-atomic read may see a later one but no earlier one."""
     on = play.rival
     for key in ("b", "c", "a"):
         yield await play.plainly(on.records.supply(on.workflow, key, 1))
@@ -62,7 +62,7 @@ async def a_parallel_branch(play: Play) -> Moves:
 async def a_takeover(play: Play) -> Moves:
     """Claims the workflow, reads it, and records."""
     on = play.rival
-    yield await play.plainly(on.records.release(on.holder))  # in place of an expiry
+    yield await play.plainly(on.records.release(on.holder))  # simulates a lease expiry
     if holder := await on.records.claim(on.workflow, LONG, LONG):
         play.rival_holder = holder
         yield "claimed"
@@ -77,7 +77,8 @@ async def a_heartbeat(play: Play) -> Moves:
     on = play.rival
     yield await play.plainly(on.records.renew(on.holder, LONG))
     play.deliveries.append(await on.durable.scheduler.renew(on.delivery))
-    if play.subject.scene == "expired":  # a store may have renewed the brief lease of the take
+    # A store may have renewed with the short lease of the take, so let that expire.
+    if play.subject.scene == "expired":
         await play.stage.elapse(2 * BRIEF)
     yield "renewed"
 
@@ -147,7 +148,7 @@ async def _end(play: Play) -> Moves:
 
 
 async def a_message_that_starts(play: Play) -> Moves:
-    """Sends as to an entity."""
+    """Sends a message with `deliver_or_start`, as the client of an entity does."""
     on = play.rival
     start = Start(on.workflow, on.value, tags={"b": "1"})
     yield await play.plainly(on.as_a(contract.Starter).deliver_or_start(start, 1, once="rival"))
@@ -162,7 +163,7 @@ async def a_start_with_other_options(play: Play) -> Moves:
 
 
 async def a_taken_id(play: Play) -> Moves:
-    """Starts one of the workflows that the call files."""
+    """Starts a workflow under one of the ids that the call wants to add as finished."""
     on = play.rival
     yield await play.plainly(on.records.supply(on.filed[-1], INPUT, on.value))
 
@@ -174,7 +175,7 @@ async def another_tag(play: Play) -> Moves:
 
 
 async def a_publisher(play: Play) -> Moves:
-    """Publishes, and reads as one who keeps a cursor."""
+    """Publishes an entry, and reads the stream immediately, as a polling reader would."""
     on = play.rival
     streams = on.as_a(contract.Streams)
     yield bool(await play.plainly(streams.publish(on.holder, "rival", [on.value])))
@@ -188,7 +189,7 @@ async def a_step_that_enters(play: Play) -> Moves:
 
 
 async def a_step_that_leaves(play: Play) -> Moves:
-    """Frees the slot that the call is refused."""
+    """Frees the only slot, which the call under test is asking for."""
     on = play.rival
     yield await play.plainly(on.as_a(contract.Places).leave(on.holder, on.workflow, "other"))
 

@@ -1,4 +1,4 @@
-"""Prepares a workflow for an example of the table, and reads what the call has changed."""
+"""Puts a workflow into a named state (a "scene") for a call, and reads what the call changed."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -14,13 +14,13 @@ from durable_conformance._support.progress import note_milestone
 from durable_core import contract
 from durable_core.contract import Delivery, Durable, KeptSlot, Pass, Slot, Start, Turn, Wait, offers
 
-FILLER = "filler "  # begins the keys of a long history
+FILLER = "filler "  # the prefix of the keys that fill a long history
 _LONG_HISTORY = 1_100  # records: more than a page of most databases
 
 
 @dataclass(frozen=True)
 class Target:
-    """A workflow in a turn, the instance through which it is used, and the value to write."""
+    """What an example call works on: a workflow's turn, a store object, and a value to write."""
 
     bench: Bench
     durable: Durable[object]
@@ -29,12 +29,12 @@ class Target:
 
     @property
     def workflow(self) -> str:
-        """The id."""
+        """The workflow's id."""
         return self.turn.holder.workflow
 
     @property
     def filed(self) -> tuple[str, str]:
-        """The ids of the workflows that an example files, or starts beside this one."""
+        """The ids of two more workflows, which an example adds as finished or starts."""
         return f"{self.workflow}/1", f"{self.workflow}/2"
 
     @property
@@ -49,16 +49,17 @@ class Target:
 
     @property
     def records(self) -> contract.Checkpointer[object]:
-        """The instance's checkpointer."""
+        """The checkpointer of the store object."""
         return self.durable.checkpointer
 
     def as_a[T](self, protocol: Callable[..., T]) -> T:
-        """Returns the part of the instance that has an optional protocol."""
+        """Returns the store object or its checkpointer, whichever has an optional protocol."""
         of_records = protocol in (contract.Streams, contract.Places)
-        return cast("T", self.records if of_records else self.durable)  # see `has_method`
+        # `has_method` has checked that the store offers the protocol.
+        return cast("T", self.records if of_records else self.durable)
 
     def resolve(self, argument: object) -> object:
-        """Returns an argument of an example as it is for this workflow."""
+        """Replaces an `Own` placeholder with its value for this workflow."""
         return _ARGUMENTS[argument](self) if isinstance(argument, Own) else argument
 
 
@@ -174,7 +175,8 @@ SCENES: Mapping[Scene, Sequence[Action]] = {
         lambda on: on.bench.elapse(AT_ONCE),
     ],
     "backing off": [lambda on: on.durable.fail(on.turn, "reason", LONG)],
-    "expired": [lambda on: on.bench.elapse(2 * BRIEF)],  # `Stage` gives its turn such a lease
+    # `Stage.play` begins this scene's turn with a lease of `BRIEF`.
+    "expired": [lambda on: on.bench.elapse(2 * BRIEF)],
     "asking": [lambda on: on.durable.pause(on.turn, None, waiting=[Wait("value", "k", None)])],
     "furnished": [_furnish],
     "long": [_lengthen],
@@ -236,5 +238,5 @@ _INSPECTIONS: Mapping[tuple[str, ...], Action] = {
 
 
 def inspection_for(clause: str) -> Action | None:
-    """Returns the read of what a write of a clause changes besides records, claim and wakeup."""
+    """Returns a function that reads what else a clause's writes change, such as tags or slots."""
     return next((read for family, read in _INSPECTIONS.items() if clause.startswith(family)), None)

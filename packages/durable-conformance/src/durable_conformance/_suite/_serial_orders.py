@@ -1,8 +1,8 @@
-"""Judges an interrupted call: it must end as it does before, amid or after its rival's calls.
+"""Checks that a raced call ends as if it had run before, between or after its rival's calls.
 
-The memory store says what each of those orders gives. It is only one right store, so an outcome
-that it does not know is also compared with the orders on the store itself, with small values. Those
-are calls one at a time, which the random programs hold to the contract.
+The memory store gives the outcome of each such order. It is only one of many correct stores, so an
+outcome that matches none is also compared with the same orders on the store under test, with small
+values. That is sound, because the random programs check calls that run one at a time.
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping
@@ -27,10 +27,10 @@ from durable_conformance.memory import Memory, MemoryDurable, MemoryEffect
 from durable_core.errors import Fenced, shortened
 
 _CONFIRMATIONS = 2
-_MOST_REPEATS = 6  # of a wrong play, among which those must be
-_PATIENT_HOLD = 5  # settling times
+_MOST_REPEATS = 6  # how often a wrong outcome is retried, to get `_CONFIRMATIONS`
+_PATIENT_HOLD = 5  # how long a retry holds the call, in units of `settling_time()`
 _SLOT_TAKERS = ("checkpointer.enter", "acquire")
-# The parts that a split call cannot tear.
+# The parts of an outcome that must each match some order, even if the call is not atomic.
 _IN_ONE_STORE = ("answer", "the next answer", "records", "message keys rise")
 
 
@@ -50,11 +50,11 @@ class Order(NamedTuple):
 
 @dataclass(frozen=True)
 class Seen:
-    """What an interrupted play has come to.
+    """The outcome of an interrupted call, and what it may be explained by.
 
     Attributes:
-        is_atomic: Whether the call and each call of the rival was one step of the store.
-        may_repeat: Whether the call may have been executed twice, with either answer.
+        is_atomic: Whether the call and each call of the rival had to be atomic.
+        may_repeat: Whether the call may have been executed twice, with either result.
         may_be_absent: Whether it may not have been executed at all.
         brought: The records that came with a turn, if any did.
         was_alone: Whether the rival has made all its calls while the call was held.
@@ -98,7 +98,7 @@ class _Reference(Harness[MemoryEffect]):
 
 
 class Judge:
-    """Knows the outcomes of the serial orders, and finds them when they are first needed."""
+    """Compares raced calls with the same calls made one at a time, whose outcomes it caches."""
 
     def __init__(self, stage: Stage, reference: Stage) -> None:
         self._stage = stage
@@ -108,9 +108,9 @@ class Judge:
     async def check(
         self, subject: Subject, rival: Rival, how: str, run: Callable[[Stage], Awaitable[Seen]]
     ) -> None:
-        """Runs an interrupted play. A wrong outcome counts if it also comes with more patience.
+        """Runs a race. A wrong outcome counts only if it recurs in retries with longer waits.
 
-        If the rival was alone, only a repeat in which it is alone again can acquit the store.
+        If the rival ended while the call was held, only a retry of that kind can acquit the store.
         """
         with checking(subject.method):
             await self._check(subject, rival, f"{subject}, {how}", run)
@@ -174,7 +174,7 @@ class Judge:
 
 @asynccontextmanager
 async def judging(stage: Stage) -> AsyncGenerator[Judge]:
-    """Opens a memory store beside the store of a stage."""
+    """Yields a `Judge` for a stage, with a new memory store as its reference."""
     bench, clock = stage.bench, ManualClock()
     at = replace(bench.at, clock=clock, lease=LONG)
     async with AsyncExitStack() as exits:
@@ -191,7 +191,7 @@ async def make_moves(play: Play, rival: Rival) -> None:
 
 
 def _orders(seen: Seen) -> Iterator[Order]:
-    """Yields the orders, the likely ones first."""
+    """Yields the serial orders that could explain an outcome, the likely ones first."""
     answers = sequence(seen.outcome["the rival's answers"])
     moves = len(answers)
     ways: list[tuple[int, ...]] = [(one,) for one in dict.fromkeys((moves, *range(moves)))]
@@ -220,7 +220,7 @@ async def _in_order(
 
 
 def _has_brought_enough(seen: object, serial: object) -> bool:
-    """A turn may bring later records than its claim has found. See DUR-BEGIN-FRESH."""
+    """Returns whether a turn has all records of a serial order. DUR-BEGIN-FRESH allows more."""
     if seen is None or serial is None:
         return True
     is_of_a_later_run = sequence(serial)[:1] != sequence(seen)[:1]
@@ -231,7 +231,8 @@ def _is_explained(subject: Subject, seen: Seen, orders: list[Outcome]) -> bool:
     """Returns whether an outcome is that of one order, as far as the contract asks for that."""
     parts = set(seen.outcome)
     is_fenced = any(one["answer"] == Fenced.__name__ for one in orders)
-    if subject.method in _SLOT_TAKERS and is_fenced:  # see ANY-TOGETHER
+    # A pass that is being fenced may or may not get its slot. See ANY-TOGETHER.
+    if subject.method in _SLOT_TAKERS and is_fenced:
         parts -= {"answer", OTHER_DATA}
     if seen.may_be_absent:
         parts.discard("answer")
@@ -241,7 +242,9 @@ def _is_explained(subject: Subject, seen: Seen, orders: list[Outcome]) -> bool:
 
     if not seen.is_atomic or subject.method == "checkpointer.discard":
         groups = [{part} for part in parts.intersection(_IN_ONE_STORE)]
-    elif seen.may_repeat or subject.method == "renew":  # which may keep its waits, and then lose
+    # The result may match one order and the state another: `renew` may store its waits, and
+    # then lose the claim.
+    elif seen.may_repeat or subject.method == "renew":
         groups = [parts & {"answer"}, parts - {"answer"}]
     else:
         groups = [parts]

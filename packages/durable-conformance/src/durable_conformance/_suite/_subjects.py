@@ -24,10 +24,10 @@ from durable_conformance._support.expect import mapping, sequence
 from durable_core import contract
 from durable_core.keys import INBOX, LIFE
 
-LARGE = 90_000  # characters, which every store takes. See ANY-RANGE
-HUGE = 1_100_000  # which a store may refuse
+LARGE = 90_000  # a value size in characters that every store accepts, see ANY-RANGE
+HUGE = 1_100_000  # a value size that a store may refuse
 OWN_VALUE, RIVAL_VALUE = 2, 5
-_CONDITIONS = frozenset({"asked", "seen"})  # which a split store checks in a step of its own
+_CONDITIONS = frozenset({"asked", "seen"})  # options that a split store does not check atomically
 _OF_A_HALF = ("checkpointer.", "scheduler.")
 _AT_REST: tuple[Scene, ...] = ("waiting", "asking", "backing off", "failed")
 _FINISHED: tuple[Scene, ...] = ("finished", "due after its end")
@@ -36,10 +36,10 @@ _WITHOUT_A_PASS: tuple[Scene, ...] = (*_AT_REST, *_FINISHED, "due", "due amid ot
 
 @dataclass(frozen=True)
 class Subject:
-    """One call in one scene.
+    """A call under test: a method, its arguments, and the workflow's state (`scene`) before it.
 
     Attributes:
-        size: How many characters its values have, unless they are small.
+        size: How many characters its values have, or 0 for small values.
         earlier: Who has made the same call before, so that this one is a repeat or loses.
     """
 
@@ -57,17 +57,17 @@ class Subject:
 
     @property
     def method(self) -> str:
-        """The path of the method."""
+        """The dotted name of the method, such as `scheduler.done`."""
         return self.row.method
 
     @property
     def is_write(self) -> bool:
-        """Whether it is no read."""
+        """Whether the call changes the store."""
         return self.method in WRITES
 
     @property
     def is_of_a_half(self) -> bool:
-        """Whether it is one commit also in a split store."""
+        """Whether the call is to the checkpointer or scheduler, and so atomic in a split store."""
         return self.method.startswith(_OF_A_HALF)
 
     @property
@@ -77,7 +77,7 @@ class Subject:
 
     @property
     def is_contested(self) -> bool:
-        """Whether its scene is one of `Row.contest`."""
+        """Whether the call is made in this state only because `Row.contest` names it."""
         return self.scene in self.row.contested and self.scene not in self.example.scenes
 
     @property
@@ -93,27 +93,29 @@ class Subject:
 
     @property
     def has_a_pass(self) -> bool:
-        """Whether the scene leaves its turn without an ending."""
+        """Whether the workflow's turn has not been ended when the call is made."""
         return self.scene not in _WITHOUT_A_PASS
 
     @property
     def is_at_rest(self) -> bool:
-        """Whether the scene leaves a workflow that only a wakeup makes due."""
+        """Whether the workflow is waiting, backing off or failed when the call is made."""
         return self.scene in _AT_REST
 
     @property
     def has_finished(self) -> bool:
-        """Whether the scene leaves an outcome."""
+        """Whether the workflow has finished when the call is made."""
         return self.scene in _FINISHED
 
     def larger(self) -> Iterator[Subject]:
         """Yields the call with larger values, if it writes or reads any."""
-        if self.is_contested or self.earlier == "itself":  # a first write and a loser will do
+        # Large values are tried only as a first write, and after a rival's write.
+        if self.is_contested or self.earlier == "itself":
             return
         reads_value = self.row not in EVERYTHING.lists and self.scene in ("furnished", "finished")
         if self.has_a_value if self.is_write else reads_value:
             yield replace(self, size=LARGE)
-            if self.scene not in self.example.scenes[1:]:  # it costs most, so once will do
+            # the slowest size gets only the first scene
+            if self.scene not in self.example.scenes[1:]:
                 yield replace(self, size=HUGE)
 
     async def call(self, on: Target) -> Dynamic:
@@ -122,7 +124,7 @@ class Subject:
         return await find(on.durable, self.method)(*map(on.resolve, self.example.args), **options)
 
     def view(self, answer: Dynamic, on: Target) -> object:
-        """Returns the part of an answer that is the same for each workflow and each right store."""
+        """Returns the part of a result that is the same for any workflow and correct store."""
         if self.method in (*ANSWER_VARIES, "sweep"):
             return None
         if self.method == "begin":
@@ -131,13 +133,14 @@ class Subject:
             return answer and answer.attempt
         if self.method == "checkpointer.last_number":
             return bool(answer)
-        if self.method == "start_many":  # the other starts may be other commits
+        # only the middle start is ours; the others may commit separately
+        if self.method == "start_many":
             return plain(answer[len(answer) // 2], self.size)
         if self.method in ("checkpointer.having", "checkpointer.mentioning"):
             return on.workflow in answer
         if self.method == "newest":
             return [one for _, one in answer].count(on.workflow)
-        if self.row in EVERYTHING.lists:  # a total need not be of one instant
+        if self.row in EVERYTHING.lists:  # a list need not be a snapshot, so count only our row
             return sum(getattr(one, "workflow", None) == on.workflow for one in answer)
         return plain(answer, self.size)
 
@@ -158,12 +161,12 @@ def subjects_of(bench: Bench, is_wanted: Callable[[Row], bool] = bool) -> list[S
 
 @cache
 def sized(value: int, size: int) -> object:
-    """Returns a small value, or a text that stands for it and is hard to compress."""
+    """Returns `value` if `size` is 0, or else a random text of that size, seeded by `value`."""
     return Random(value).randbytes(size // 2).hex() if size else value
 
 
 def plain(answer: Dynamic, size: int) -> object:
-    """Returns an answer without times and the store's numbers, and with small values."""
+    """Makes a result comparable: drops times and the store's numbers, and reverses `sized`."""
     match answer:
         case str():
             small = (one for one in (OWN_VALUE, RIVAL_VALUE) if answer == sized(one, size))

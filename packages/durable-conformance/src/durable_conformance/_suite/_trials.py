@@ -1,4 +1,4 @@
-"""Judges a disturbed write by two controls: a workflow without the write, and one with it."""
+"""Checks an interrupted write against two controls: a workflow without it, and one with it."""
 
 from collections.abc import (
     Mapping,
@@ -41,9 +41,9 @@ from durable_core.keys import (
     LIFE,
 )
 
-# These errors are answers: the engine acts on them, and does not try again.
+# These errors count as results: the engine acts on them, and does not retry.
 _REFUSALS = (Fenced, NotAsked, NotEncodable, NotParsed, Unread, EffectTorn)
-_MARK = 77  # an attempt that no write of the table sets
+_MARK = 77  # an attempt number that no example write sets
 
 
 @dataclass
@@ -64,11 +64,11 @@ class Trial:
 
     @property
     def outcome(self) -> dict[str, object]:
-        """The answer and the state."""
+        """The call's result together with the observed state."""
         return {"answer": self.answer, **self.state}
 
     async def run(self, through: Durable[object] | None = None) -> None:
-        """Makes the call, by default through the first instance."""
+        """Makes the call, by default through the case's first store object."""
         target = self.target if through is None else replace(self.target, durable=through)
         try:
             answer = await self.write.call(target)
@@ -77,7 +77,7 @@ class Trial:
         is_entry = isinstance(answer, contract.Entry)
         self.answer = (
             cast("contract.Entry[object]", answer).value if is_entry else answer
-        )  # any value
+        )  # `is_entry` says that the cast holds
         self.has_answered = True
 
 
@@ -105,7 +105,7 @@ async def prepare_trials(bench: Bench, writes: Sequence[Write]) -> list[Trial]:
 async def observe(
     bench: Bench, trials: Sequence[Trial], through: Durable[object], *, is_settled: bool = False
 ) -> None:
-    """Fills in the state of each trial. That uses up its claim and its wakeup.
+    """Reads the state of each trial's workflow, which consumes its claim and its wakeup.
 
     `is_settled` says that every call has returned, so that no late commit is waited for.
     """
@@ -120,7 +120,7 @@ async def observe(
             trial.state["other"] = await trial.write.inspect(target)
         reason = await scheduler.given_up(target.workflow)
         trial.state["wakeup"] = "none" if reason is None else f"failed: {reason}"
-        # Only a delivery that is still unacknowledged comes back with the mark.
+        # `wake_at` ignores an acknowledged delivery, so a special attempt marks the others.
         await scheduler.wake_at(target.delivery, target.delivery.due, attempt=_MARK)
 
     async def claim(trial: Trial) -> None:
@@ -140,12 +140,12 @@ async def observe(
 
 
 async def delete_trials(bench: Bench, trials: Sequence[Trial]) -> None:
-    """Deletes their workflows."""
+    """Deletes the workflows of some trials."""
     await for_each([trial.target.workflow for trial in trials], bench.durable.delete)
 
 
 def settling_time() -> timedelta:
-    """Returns the time in which a write whose caller has left may still be committed."""
+    """Returns for how long an abandoned write may still be committed."""
     return good_time.get() / 100
 
 
@@ -179,11 +179,11 @@ class Controls:
 
     @property
     def trials(self) -> list[Trial]:
-        """All of them."""
+        """The control trials of both kinds."""
         return [*self.absent.values(), *self.whole.values()]
 
     def judge(self, trial: Trial, what: str, *, repeats_the_case: bool = True) -> None:
-        """Checks that an observed write is whole or, unless it has answered, absent."""
+        """Checks that a write is fully applied, or else absent, if its call has not returned."""
         name, state = trial.write.name, trial.state
         absent, whole = self.absent[name].state, self.whole[name].state
         if trial.has_answered:
@@ -198,7 +198,7 @@ class Controls:
                 is_right = all(state[part] in (absent[part], whole[part]) for part in state)
             promised = f"{name}, {what}, leaves {absent} or {whole}"
         if repeats_the_case and not is_right:
-            note_late()  # on a busy machine the commit may have come amid the observation
+            note_late()  # on a busy machine the commit may have landed between two reads
         with checking(trial.write.method):
             holds(is_right, promised, str(state))
 

@@ -25,13 +25,13 @@ class Write:
     """One call that changes a workflow.
 
     Attributes:
-        method: The path of the method.
-        arguments: As a report shows them.
+        method: The dotted name of the method.
+        arguments: The arguments as a report shows them.
         call: Makes the call.
-        scene: The state of the workflow before.
+        scene: The state of the workflow before the call.
         inspect: Reads what the call changes besides records, claim and wakeup.
-        commits: Whether all changes are "one" commit, only where the store co-commits ("shared"),
-            or each "apart".
+        commits: Whether its changes are always "one" commit, are one only if checkpointer and
+            scheduler share a datastore ("shared"), or may be separate commits ("apart").
         is_repeatable: Whether a second call changes nothing more.
         has_once: Whether it sends a message with an id.
     """
@@ -47,7 +47,7 @@ class Write:
 
     @property
     def name(self) -> str:
-        """The call and its scene."""
+        """The call and the workflow's state before it, as a report shows them."""
         return f"{self.method}({self.arguments}) [{self.scene}]"
 
 
@@ -58,7 +58,7 @@ def all_writes_of(bench: Bench) -> list[Write]:
 
 
 def writes_of(bench: Bench) -> list[Write]:
-    """Returns those that can be judged without their answer. See `_batch_writes` for the rest."""
+    """Returns the store's writes except takes and renewals, which are in `_batch_writes`."""
     return [one for one in all_writes_of(bench) if one.method not in (*TAKES, *RENEWALS)]
 
 
@@ -68,7 +68,7 @@ def one_of_each_method(writes: Sequence[Write]) -> list[Write]:
 
 
 def for_another_process(writes: Sequence[Write]) -> list[Write]:
-    """Returns those whose arguments can be sent there. An effect cannot."""
+    """Returns the writes whose arguments can be sent to another process. An effect cannot."""
     return [write for write in writes if write.method != "checkpointer.transact"]
 
 
@@ -95,17 +95,18 @@ def _commits(row: Row) -> Literal["one", "shared", "apart"]:
 
 
 def is_repeatable(row: Row, example: Example) -> bool:
-    """As ANY-REPEAT says."""
+    """Returns whether ANY-REPEAT requires a call to be idempotent."""
     if "once" in row.options:
         return "once" in example.options
     return row.method not in ("checkpointer.claim", "checkpointer.publish", *TAKES)
 
 
 async def _make(method: str, example: Example, on: Target) -> object:
-    """Returns that part of the answer which is the same for each workflow, and in a repeat."""
+    """Makes a call, and returns the part of its result that no workflow or retry changes."""
     answer = await find(on.durable, method)(*map(on.resolve, example.args), **example.options)
     if method == "checkpointer.claim" and answer is None:
-        raise TimeoutError("the claim was refused")  # as good as an error: see ANY-OUTAGE
+        # ANY-OUTAGE allows a refusal instead of an error
+        raise TimeoutError("the claim was refused")
     if method in ("checkpointer.claim", *TAKES, *RENEWALS):
         return bool(answer)
     if method in ("checkpointer.enter", "acquire"):

@@ -1,11 +1,11 @@
-"""Random programs, in which a store must answer as the memory store does.
+"""Random programs, in which a store must return the same results as the memory store.
 
-A `program` is `calls` from the `table`, and the `machine` makes each on the store and the `model`.
-What the contract leaves open is in two places: `freedoms` has the calls that are not made, and
-`views` removes the parts of an answer that are not compared. `losses` has what a server that
-loses its latest writes adds to both.
+A `program` is a series of `calls`, drawn from the `table` of methods. The `machine` makes each call
+on the store and on the `model`. The contract leaves some things unspecified: `freedoms` has the
+calls that are therefore not made, and `views` removes the parts of a result that are not compared.
+`losses` adds to both for a server that loses its latest writes.
 
-Hypothesis does not draw or shrink them. It needs a failure to repeat from the same choices, but a
-right store may take other turns each time, and what can be drawn next depends on them. The draws
-also depend on the `situations` of earlier programs.
+Hypothesis does not draw or shrink the programs. It needs a failure to repeat from the same choices,
+but a correct store may deliver other workflows each time, and what can be drawn next depends on
+them. The draws also depend on the `situations` of earlier programs.
 """

@@ -1,4 +1,4 @@
-"""Gets the whole answer to a call: all its pages, or its refusal."""
+"""Gets the whole result of a call: all its pages, or the class of the error that refuses it."""
 
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -28,7 +28,7 @@ _RISING: Mapping[str, Callable[[Dynamic], list[Dynamic]]] = {
 
 
 async def ask(store: object, call: Call) -> Dynamic:
-    """Returns the answer to a call whose arguments are resolved, or the class of its refusal."""
+    """Makes a call, and returns its result, or the exception class if the store refuses it."""
     try:
         answer = await _whole_answer(store, call)
     except REFUSALS as refusal:
@@ -43,10 +43,10 @@ async def _whole_answer(store: object, call: Call) -> Dynamic:
     if call.method in _CURSORS or call.method == "newest":
         return await _all_pages(store, call)
     answer = await _make(store, call)
-    if call.method == "sweep":  # it may do a part
+    if call.method == "sweep":  # one call may purge only some of the workflows
         while 0 < answer < _ENDLESS and (more := await _make(store, call)):
             answer += more
-    if call.method == "counts":  # CAT-COUNTS holds it to the store's own list
+    if call.method == "counts":  # CAT-COUNTS: the counts must match the store's own list
         listed = Counter(one.state for one in await find(store, "workflows")())
         return {f"{state}, less those listed": answer[state] - listed[state] for state in answer}
     return answer

@@ -1,4 +1,4 @@
-"""The lines of a random program, and the rows from which they are drawn."""
+"""The calls of a random program, and the rows of the table from which they are drawn."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -17,15 +17,16 @@ type Pool = tuple[object, ...] | Callable[[Draw], object]
 """The values to choose from, or a function that builds one."""
 
 DRAWN_IDS = ("a/1", "a/10", "a/A.", "ba/1")
-RIVAL = "rival/1"  # exists only to show the priority of the others
+RIVAL = "rival/1"  # a workflow that competes with the others, to reveal their priority
 IDS = (*DRAWN_IDS, RIVAL)
 GRANTS = ("turn", "holder", "delivery")
-_FINISHED_AT = {"file": 2, "file_and_restart": 3}  # among the arguments
+# The position of the argument that holds the finished workflows, by method.
+_FINISHED_AT = {"file": 2, "file_and_restart": 3}
 
 
 @dataclass(frozen=True)
 class Ref:
-    """Something that the store has returned earlier. `back` counts from the latest."""
+    """A placeholder for an earlier result of the store. `back=0` is the latest of its kind."""
 
     kind: Literal["turn", "holder", "delivery", "ending", "message", "slot", "instant"]
     workflow: str = ""
@@ -38,7 +39,7 @@ class Ref:
 
 @dataclass(frozen=True)
 class FromNow:
-    """An instant of the store's clock."""
+    """A placeholder for the store's current time plus some minutes."""
 
     minutes: int
 
@@ -71,7 +72,7 @@ class Call:
 
     @property
     def method(self) -> str:
-        """The path of the method, such as `scheduler.done`."""
+        """The dotted name of the method, such as `scheduler.done`."""
         return self.row.method
 
     @property
@@ -121,31 +122,31 @@ class Row:
         return self
 
     def after(self, *sources: str) -> Row:
-        """Names the writes of which one must come first, or the read has nothing to find."""
+        """Names the writes that give this read something to find. One of them must come first."""
         self.sources = sources
         return self
 
     def example(
         self, *args: object, on: tuple[Scene, ...] = ("running",), **options: object
     ) -> Row:
-        """Adds a fixed call of a write, for the tests that disturb it."""
+        """Adds a write with fixed arguments, for the tests that cancel, race or disconnect it."""
         self.examples.append(Example(args, options, on))
         return self
 
     def variant(
         self, *args: object, on: tuple[Scene, ...] = ("furnished",), **options: object
     ) -> Row:
-        """Adds a fixed call only for the tests that interrupt it at each wait. Reads have these."""
+        """Adds a fixed call only for the tests that interrupt it at each `await`."""
         self.variants.append(Example(args, options, on))
         return self
 
     def contest(self, *scenes: Scene) -> Row:
-        """Names more scenes for its examples, only for the test in which they meet rivals."""
+        """Adds workflow states in which the examples are raced against other clients' calls."""
         self.contested = scenes
         return self
 
     def call(self, client: str, draw: Draw) -> Call:
-        """Draws a call. It has each option half the time."""
+        """Draws a random call of this method. Each option is included half the time."""
         chosen = {name: pool for name, pool in self.options.items() if draw((True, False))}
         options = {name: draw(pool) for name, pool in {**self.required, **chosen}.items()}
         return Call(client, self, tuple(map(draw, self.args)), options)

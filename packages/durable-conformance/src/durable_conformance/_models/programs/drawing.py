@@ -16,21 +16,23 @@ from durable_conformance._models.programs.table import Mix
 from durable_core.keys import ENTITY_TURN, INPUT, LIFE, OUTCOME
 
 _WRITES = 80
-_SAMPLE = 0.03  # the chance of a watched read after a write, for each unit of its weight
+# The chance that a watched read follows a write, for each unit of the read's weight.
+_SAMPLE = 0.03
 _WATCHED = 1 / 3  # the chance that a program watches a read, for each unit of its weight
-_AIMED = 0.85  # of the writes
-_EXPLORING = 0.3  # of the writes are the least tried of some candidates
-_LOSING = 0.15  # the chance of a loss, while a pass has seen the last record
-_ENTITIES = 0.5  # of the workflows that restart after some days
+_AIMED = 0.85  # the share of writes that target a workflow on which they have an effect
+_EXPLORING = 0.3  # the share of writes that are picked as the least tried of `_CANDIDATES`
+_LOSING = 0.15  # the chance that the server loses a record, when there is one that it can lose
+_ENTITIES = 0.5  # the share of workflows that act as entities when they restart days later
 _CANDIDATES = 12
-_VISITS = 0.03  # the chance that a new process comes by, after a write that leaves work running
+_VISITS = 0.03  # the chance that a new process opens the store after a write, while work runs
 
 
 class Drawing:
-    """One program. It stresses some writes and omits others, which reaches rarer states.
+    """Draws one program. It stresses some writes and omits others, to reach rarer states.
 
-    Reads cost most, and a wrong state mostly lasts. So a program watches some reads throughout,
-    and makes the others only at its end. A thorough one watches all, twice as often.
+    Reads cost most, and a wrong state usually persists. So a program repeats only some reads
+    throughout (it "watches" them), and makes the others at its end. A thorough program watches all
+    reads, twice as often.
     """
 
     def __init__(
@@ -64,7 +66,8 @@ class Drawing:
             for row in (*self._reads, *self._lists)
             if is_thorough or random.random() < _WATCHED * row.weight
         ]
-        self._written = set[tuple[str, str]]()  # methods, with their workflow and with none
+        # The writes so far, each as (method, workflow) and as (method, "").
+        self._written = set[tuple[str, str]]()
 
     def __iter__(self) -> Iterator[Call]:
         """Yields calls. Each must be made before the next is drawn."""
@@ -80,9 +83,9 @@ class Drawing:
         yield from self._placed(self._let_days_pass())
 
     def _let_days_pass(self) -> Iterator[Call]:
-        """Workflows restart, and again days later, some as entities. Then senders repeat messages.
+        """Yields calls that restart workflows twice, days apart, and then resend old messages.
 
-        That comes last, because hardly any other state outlasts a day.
+        These come last in a program, because hardly any other state outlasts a day.
         """
         rows = {row.method: row for row in reversed(self._writes)}  # the first of each method
         if not {"advance", "restart"} <= rows.keys():
@@ -112,7 +115,7 @@ class Drawing:
         return [one for one in DRAWN_IDS if self._model.is_held(one)]
 
     def _admit_processes(self) -> Iterator[Call]:
-        """Other processes open the store while work is running."""
+        """Yields reads that make other processes open the store while work is running."""
         model = self._model
         running = [one for one in DRAWN_IDS if model.is_held(one) or model.is_taken(one)]
         if not (self._machine.has_processes and running):
@@ -124,7 +127,7 @@ class Drawing:
             yield from self._read(self._reads[:1], "newcomer", running[0])
 
     def _observe(self, write: Call) -> Iterator[Call]:
-        """Yields a write among the calls that show its effect."""
+        """Yields a write, and before and after it the calls that reveal its effect."""
         is_new = self._times_tried(write) == 0
         self._tried.update(situations_of(write, self._model))
         before = {one: self._phase(one) for one in DRAWN_IDS}
@@ -147,7 +150,7 @@ class Drawing:
             yield from self._show_priority(self._draw(table.BEGIN, write.client))
 
     def _sample_reads(self, write: Call, *, is_new: bool) -> list[Row]:
-        """Returns the reads that follow a write. A new situation gets those that show most."""
+        """Picks the reads to follow a write. A new situation always gets the weightiest ones."""
         is_stale = write.grant is not None and write.grant.back > 0
         chance = self._sample * (2 if is_stale else 1)
         return [
@@ -165,7 +168,7 @@ class Drawing:
                 yield call
 
     def _show_priority(self, begin: Call) -> Iterator[Call]:
-        """No read shows a priority, so a rival competes for the next turn."""
+        """Reveals a priority, which no read shows, by starting a rival for the next turn."""
         due = self._model.due(CLIENTS[begin.client].queue)
         if self._ever_urgent.isdisjoint(due) or self._random.random() < 0.4:
             return
@@ -175,7 +178,7 @@ class Drawing:
         yield Call(begin.client, table.DELETE, (RIVAL,))
 
     def _show_slots(self, write: Call, before: Counter[str]) -> Iterator[Call]:
-        """No read shows the slots of `enter`, so a step asks just below and above their number."""
+        """Reveals how many slots are taken, by calling `enter` with limits around that number."""
         holders = [Ref("holder", one) for one in self._held()]
         if not holders:
             return
@@ -273,7 +276,7 @@ class Drawing:
             return [one for one in DRAWN_IDS if model.is_held(one) or model.is_taken(one)]
         if row.method in ("sweep", "revive"):
             return [one for one in self._ids if reference.result(model.state(one))]
-        if row is table.DELIVER_OR_START:  # mostly for STA-AGAIN
+        if row is table.DELIVER_OR_START:  # favor finished workflows, which start again (STA-AGAIN)
             return self._ids + [one for one in self._ids if model.has(one, OUTCOME)] * 4
         if row is table.LOSE:
             return list(filter(self._machine.losses.can_lose, DRAWN_IDS))

@@ -1,4 +1,4 @@
-"""The fixed calls of a row, which the suite cancels, races and deprives of their replies."""
+"""The calls with fixed arguments, which the suite cancels, races, and loses the replies of."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -6,7 +6,7 @@ from datetime import timedelta
 from enum import Enum, auto
 from typing import Literal
 
-AT_ONCE = timedelta(milliseconds=1)  # a delay that is over when the workflow is observed
+AT_ONCE = timedelta(milliseconds=1)  # a delay that has passed before the test looks at the workflow
 
 Scene = Literal[
     "running",
@@ -41,9 +41,9 @@ Scene = Literal[
 
 
 class Own(Enum):
-    """An argument that belongs to the workflow on which an example is tried.
+    """A placeholder in an example, for a value of the workflow that the test creates.
 
-    Its id is also the name of its limit, counter, worker and paused queue.
+    The workflow's id is also the name of its limit, counter, worker and paused queue.
     """
 
     ID = auto()
@@ -76,7 +76,7 @@ WITH_A_VALUE = (Own.VALUE, Own.VALUES, Own.RECORDS, Own.START, Own.STARTS, Own.B
 
 @dataclass(frozen=True)
 class Example:
-    """The arguments of a call, and the scenes in which it is made."""
+    """The arguments of a call, and the workflow states (`scenes`) in which it is made."""
 
     args: tuple[object, ...]
     options: Mapping[str, object]

@@ -1,4 +1,7 @@
-"""Keeps a program from the calls whose effect the contract leaves open. See ANY-TOGETHER."""
+"""Keeps random programs from calls whose effect the contract leaves unspecified ("open").
+
+See ANY-TOGETHER.
+"""
 
 from datetime import datetime, timedelta
 
@@ -14,19 +17,19 @@ _ENDS = ("finish", "restart", "file_and_restart", "pause", "fail", "hand_back", 
 BEGIN_A_RUN = ("restart", "file_and_restart", "deliver_or_start")
 _RENEWALS = ("renew", "checkpointer.renew", "checkpointer.extend")
 _SLOT_TAKERS = ("checkpointer.enter", "acquire")
-_MARGIN = timedelta(minutes=1)  # more than the ticks of a whole program
+_MARGIN = timedelta(minutes=1)  # more than the clock's small steps add up to in one program
 
 
 class Freedoms:
-    """Knows in what a right store may differ from the model by now.
+    """Tracks the ways in which a correct store may by now differ from the model.
 
     Attributes:
         stirred: The workflows that may have a wakeup when they have finished.
-        unranked: Those that may stand anywhere in the queue.
-        trimmed: Those whose stream may have more entries than `keep`.
-        waited: Those whose timer a wait list may have moved.
-        must_ask: The waiters that were taken, and have not asked for their slot again.
-        rewound: Those that have lost a record, of which a catalog may still know.
+        unranked: The workflows whose position in the queue is unspecified.
+        trimmed: The workflows whose stream may have more entries than `keep`.
+        waited: The workflows whose timer a wait list may have moved.
+        must_ask: The waiters that got a turn, and have not asked for their slot again.
+        rewound: The workflows that have lost a record, which a catalog may still count.
         expiries: The earliest and the latest expiry of each claim that may have had a heartbeat.
     """
 
@@ -41,16 +44,19 @@ class Freedoms:
         self.rewound = set[str]()
         self.expiries: dict[str, tuple[datetime, datetime]] = {}
         self._has_slots = set[str]()
-        self._finished_in: dict[str, str] = {}  # the queue, which the model forgets then
-        # The two times of DUR-RESTART-ONCE, and the entities that have restarted after the first.
+        # Each finished workflow's queue, which the model forgets at the finish.
+        self._finished_in: dict[str, str] = {}
+        # DUR-RESTART-ONCE keeps message ids for a day (entities) or a week (other workflows).
+        # `_forgetful` has the entities that restarted after that day, and so may have lost ids.
         self._end_of_day = model.now + DAY - LATE
         self._end_of_week = model.now + 7 * DAY - LATE
         self._forgetful = set[str]()
 
-    # ----------------------------------------------------------------------------------- open calls
+    # ------------------------------------------------------------------ calls with an unspecified
+    # effect
 
     def is_open(self, call: Call) -> bool:
-        """Returns whether the contract does not say what a call does now."""
+        """Returns whether the contract leaves the effect of a call unspecified in this state."""
         if self.model.has(call.workflow, UNREADABLE):
             return call.method not in ("delete", "checkpointer.load", "checkpointer.history")
         if call.method not in WRITES:
@@ -77,14 +83,14 @@ class Freedoms:
         return "once" in call.options and call.workflow in self._forgetful
 
     def _is_open_wakeup(self, call: Call) -> bool:
-        """A wakeup before the start has no queue and no delay."""
+        """Returns whether a call makes a wakeup whose queue or delay is unspecified."""
         if call.method == "scheduler.make_due" and self._is_from_another_queue(call):
             return True
         if call.method not in ("arrive", "deliver", "scheduler.make_due"):
             return False
         if INPUT in call.args or self.model.has(call.workflow, INPUT):
             return False
-        if "asked" in call.options:  # which an unknown workflow refuses
+        if "asked" in call.options:  # an unknown workflow refuses such a call
             state = self.model.state(call.workflow)
             return reference.listed(state, self.model.now) is not None
         return self.abilities.has_queues or "start_many" in self.abilities.methods
@@ -99,28 +105,35 @@ class Freedoms:
         if claim is None:
             return False
         extends_a_turn = call.method == "checkpointer.extend" and "begin" in self.abilities.methods
-        if extends_a_turn and claim.alive != call.args[-1]:  # a worker has one lease duration
+        # A real worker always uses the same lease duration.
+        if extends_a_turn and claim.alive != call.args[-1]:
             return True
         if self.model.is_held(call.workflow):
             names_a_lease = call.method in ("checkpointer.renew", "checkpointer.extend")
             return names_a_lease and call.args[-1] < claim.alive
         if claim.alive == BRIEF or call.method in (*_ENDS, *_SLOT_TAKERS):
             return False
-        # The call may bring an expired claim back, with or without its slots.
+        # The call may revive the expired claim, and it is unspecified whether its slots return.
         return call.workflow in self._has_slots or not self._is_heartbeat(call, claim)
 
     def _is_open_report(self, call: Call) -> bool:
-        """After STA-ENDING a turn has its delivery and no claim. Its report may be kept or not."""
+        """Returns whether a turn pauses or fails after it has lost its claim (STA-ENDING).
+
+        The store may or may not keep the waits and the failure that the call reports.
+        """
         if call.method not in ("pause", "fail") or call.args[0].back:
             return False
         return self.model.is_taken(call.workflow) and self._claim_of(call) is None
 
     def _is_open_for_waiters(self, call: Call) -> bool:
-        """A waiter does what the engine does: it asks in one list, sleeps, and asks again."""
+        """Returns whether a call uses a wait list in a way that the engine never does.
+
+        The engine asks for a slot in one list, sleeps, and asks again.
+        """
         waiters = self.model.waiters()
         has_running = any(self.model.is_taken(one) for one in waiters if one != call.workflow)
         if has_running and call.method in ("acquire", "vacate", "withdraw", "delete"):
-            return True  # the timer of LIM-NEXT may wake that waiter, or not
+            return True  # the timer of LIM-NEXT may or may not wake the running waiter
         if call.method == "acquire":
             (slot,) = call.args[1]
             is_repeat = any(
@@ -138,7 +151,7 @@ class Freedoms:
         return call.method in (*_ENDS, "vacate")
 
     def _is_open_when_split(self, call: Call) -> bool:
-        """As `SplitDurable` documents."""
+        """Returns whether `SplitDurable` documents the call's effect as unspecified."""
         if not self.abilities.is_split:
             return False
         if "asked" in call.options:
@@ -150,7 +163,7 @@ class Freedoms:
         return UNREADABLE in call.args
 
     def _is_open_to_file(self, workflow: str) -> bool:
-        """An id without records keeps its claim, of which a store may have forgotten the times."""
+        """Returns whether an id has no records, but an old claim or a place in a wait list."""
         state = self.model.state(workflow)
         has_trace = state.ledger.claim is not None or workflow in self.model.waiters()
         return has_trace and not state.ledger.records
@@ -163,19 +176,23 @@ class Freedoms:
         return claim if claim.held else None
 
     def _is_heartbeat(self, call: Call, claim: Claim) -> bool:
-        """Returns whether a call must count as a heartbeat. Any other call of a pass may."""
+        """Returns whether a store must count a call as a heartbeat. It may count others too."""
         if call.method != "checkpointer.record":
             return call.method in _RENEWALS
         _, key, value = call.args
         if not isinstance(key, str) or self.model.has(call.workflow, key) or value is REFUSED:
             return False
         _, latest = self.expiries.get(call.workflow, (None, claim.seen + claim.alive))
-        return latest - self.model.now < claim.alive / 2  # CKP-RECORD-LIVE
+        return latest - self.model.now < claim.alive / 2  # see CKP-RECORD-LIVE
 
-    # ---------------------------------------------------------------------------------- open states
+    # ------------------------------------------------------------------------------- unspecified
+    # states
 
     def is_vague(self, workflow: str) -> bool:
-        """Returns whether the state is open: taken but not held, or asleep after a lapse."""
+        """Returns whether a workflow's listed state is unspecified.
+
+        That is so if it is delivered but not claimed, or sleeps with an attempt above one.
+        """
         row = reference.listed(self.model.state(workflow), self.model.now)
         if row is None:
             return False
@@ -184,7 +201,7 @@ class Freedoms:
         return row.state == "sleeping" and row.attempt != 1
 
     def is_reborn(self, workflow: str) -> bool:
-        """Returns whether a run of STA-AGAIN has had no pass, and so may show the last run's."""
+        """Returns whether a new run (STA-AGAIN) has had no pass, so the old times may show."""
         return (
             self.model.has_begun_again(workflow) and self.model.see(workflow).ledger.claim is None
         )
@@ -192,7 +209,7 @@ class Freedoms:
     # ---------------------------------------------------------------------------------- bookkeeping
 
     def before_write(self, call: Call) -> None:
-        """Notes what a write leaves open."""
+        """Notes what a write is about to make unspecified."""
         workflow = call.workflow
         if claim := self._claim_of(call):
             self._note_pass(call, claim)
@@ -207,10 +224,10 @@ class Freedoms:
             self.trimmed.add(workflow)
         if call.method == "prioritize" and not self.model.is_held(workflow):
             self.unranked.add(workflow)
-        if call.method == "put_back":  # to a position that may have been open
+        if call.method == "put_back":  # its earlier position in the queue may have been unspecified
             self.unranked.add(workflow)
         if call.options.get("ahead") and self.model.state(workflow).ledger.ahead:
-            self.unranked.add(workflow)  # by their sum, or by the greater
+            self.unranked.add(workflow)  # a store may add the two priorities, or take the greater
 
     def _restarts_an_entity(self, call: Call) -> bool:
         records = self.model.see(call.workflow).ledger.records
@@ -231,7 +248,7 @@ class Freedoms:
                 self.must_ask.discard(workflow)
 
     def after_take(self, workflow: str) -> None:
-        """Forgets what was open about a workflow's last wakeup and claim."""
+        """Forgets what was unspecified about a workflow's last wakeup and claim."""
         for workflows in (self.unranked, self.waited, self._has_slots):
             workflows.discard(workflow)
         self.expiries.pop(workflow, None)
@@ -239,7 +256,7 @@ class Freedoms:
             self.must_ask.add(workflow)
 
     def after_write(self) -> None:
-        """Notes what the new state leaves open, and forgets what it does not."""
+        """Updates what is unspecified from the model's new state."""
         waiters = self.model.waiters()
         self.waited.update(waiters)
         self.unranked.update(waiters)

@@ -1,4 +1,4 @@
-"""Lets the server of a program lose a record that a pass has seen. See CKP-FOOTING."""
+"""Lets the server lose a record that a pass has seen, in a random program. See CKP-FOOTING."""
 
 from dataclasses import dataclass, field, replace
 from functools import reduce
@@ -15,7 +15,7 @@ from durable_core.keys import OUTCOME
 
 @dataclass
 class _Footing:
-    """The latest pass of a workflow, and the store object that has granted it."""
+    """A workflow's latest pass: who granted it, the keys that it saw, and the one that was lost."""
 
     token: int
     client: str
@@ -75,26 +75,27 @@ class Losses:
         return (call.workflow, token) in self._lost
 
     def is_open(self, call: Call, token: int | None) -> bool:
-        """Returns whether a loss leaves open what a call does now."""
+        """Returns whether a lost record makes the effect of a call unspecified."""
         if call.row is LOSE:
             return not self.can_lose(call.workflow)
-        if call.method == "advance":  # a refused call may have been a heartbeat
+        if call.method == "advance":  # a store may have counted a refused call as a heartbeat
             return any(map(self._lacks, self._footings))
         if self.is_lost(call, token):
             footing = self._current(call.workflow)
             is_current = footing is not None and footing.token == token
             if call.method == "renew" and "waiting" in call.options:
-                return True  # it reports a lost claim, and may have kept the waits
+                return True  # `renew` reports a lost claim, but may have stored the waits
             return not is_current or call.method not in (*AFTER_A_LOSS, *RELEASES)
         lacking = self._lacks(call.workflow)
-        return lacking is not None and lacking in call.args  # an equal record may stand in
+        # If the lost key is written again, an equal record may pass for the lost one.
+        return lacking is not None and lacking in call.args
 
     def _lacks(self, workflow: str) -> str | None:
         footing = self._current(workflow)
         return footing.lost if footing else None
 
     def _current(self, workflow: str) -> _Footing | None:
-        """Returns the footing of the pass that has the claim, unless that is released."""
+        """Returns what is known of the pass that has the claim, or `None` after its release."""
         footing = self._footings.get(workflow)
         claim = self._model.see(workflow).ledger.claim
         return (

@@ -29,7 +29,7 @@ from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, inbox_number
 
 
 class Known(NamedTuple):
-    """What a `Ref` stands for on each side, and the client that got it."""
+    """The value of a `Ref` in the store and in the model, and the client that got it."""
 
     of_store: Dynamic
     of_model: Dynamic
@@ -37,7 +37,7 @@ class Known(NamedTuple):
 
 
 class Machine:
-    """An empty datastore and the model, side by side.
+    """Runs calls on the store under test and on the model. Both start empty.
 
     With `has_processes`, the clients `two` and `newcomer` live in other processes.
     """
@@ -75,7 +75,7 @@ class Machine:
         self._forget_messages()
 
     async def store(self, client: str) -> Durable[object]:
-        """Returns a store object, which is opened for its first call."""
+        """Returns the store object of a client, and opens it on first use."""
         if client not in self._stores:
             queue, lease = CLIENTS[client]
             if self._is_remote(client):
@@ -98,17 +98,18 @@ class Machine:
         """Has a new process open the store, read, and leave."""
         process = await self._start_process(read.client)
         await answers(self._compare(process.like(self._bench.durable), read), read.method, times=4)
-        if "restart" in self._bench.harness.offers:  # or a process may take the data with it
+        # Without the hook `restart`, closing the store may delete its data.
+        if "restart" in self._bench.harness.offers:
             await answers(process.shut_down(), "a process that closes the store", times=6)
         await process.aclose()
 
     async def use_a_view(self) -> None:
-        """Makes the store object of the other queue a view, if the store has views."""
+        """Makes the client "away" use a view from `in_queue`, if the store has views."""
         if self.abilities.has_queues and "put_back" in self.abilities.methods:
             self._stores["away"] = find(await self.store("one"), "in_queue")("away")
 
     def place(self, call: Call) -> Call | None:
-        """Returns a call as it can be made now, or `None` if it cannot."""
+        """Adapts a drawn call to the current state, or returns `None` if it cannot be made."""
         if any(isinstance(one, Ref) and not self._all(one) for one in call.args):
             return None
         if UNREADABLE in call.args and not (self.codec and self.model.has(call.workflow, INPUT)):
@@ -120,7 +121,8 @@ class Machine:
             call = replace(call, client="one")  # only this process can set `reads_all`
         elif call.method == "advance":
             call = replace(call, client="clock")
-        elif (call.client, call.method) == ("dying", "begin"):  # a batch would outlast its leases
+        # This client's leases are so short that they would expire during a batch.
+        elif (call.client, call.method) == ("dying", "begin"):
             call = replace(call, options={**call.options, "limit": 1})
         if self.losses.is_open(call, self._token_of(call)):
             return None
@@ -132,7 +134,7 @@ class Machine:
         return getattr(getattr(grant, "holder", grant), "token", None)
 
     async def make(self, call: Call) -> None:
-        """Makes a placed call on both sides. Raises: `Broken`."""
+        """Makes a call from `place` on the store and the model. Raises `Broken` if they differ."""
         note_milestone()
         if call.method == "advance":
             await self._bench.elapse(call.args[0])
@@ -167,7 +169,7 @@ class Machine:
             case method if method in AFTER_A_LOSS and self.losses.is_lost(
                 call, self._token_of(call)
             ):
-                if seen is not NotEncodable:  # either of two refusals
+                if seen is not NotEncodable:  # a store may refuse a bad value first
                     self._agree(seen, AFTER_A_LOSS[method], f"{method} after a loss")
             case "begin":
                 self._longest_begin = max(self._longest_begin, self._answered - asked)
@@ -181,7 +183,7 @@ class Machine:
                     self._follow_delivery(call, seen)
             case "checkpointer.mentioning":
                 await self._check_mentions(call, seen)
-            case "is_listed":  # which the memory store does not need
+            case "is_listed":  # the memory store has no such method
                 row = reference.listed(self.model.state(call.workflow), self.model.now)
                 self._agree(seen, row is not None, call.method)
             case _:
@@ -191,20 +193,20 @@ class Machine:
         if seen is Fenced and call.method in ("checkpointer.record", "checkpointer.publish", "tag"):
             claim = self.model.state(call.workflow).ledger.claim
             if claim is not None and not claim.held:
-                return  # CKP-RELEASE-FINAL
+                return  # a store may fence a released pass, see CKP-RELEASE-FINAL
         for_model = self._resolve(call, for_model=True)
         if seen not in REFUSALS:
             await self._follow(store, call, seen)
         promised = await ask(self._twins[call.client], for_model)
         self.model.inbox = 0
         if seen in REFUSALS and promised is NotEncodable:
-            return  # either of two refusals
+            return  # the call has two faults, and the store may report either
         if seen not in REFUSALS and promised not in REFUSALS:
             seen, promised = view(self.freedoms, call, seen), view(self.freedoms, call, promised)
         self._agree(seen, promised, call.method)
 
     async def _check_mentions(self, call: Call, seen: Dynamic) -> None:
-        """The search may find more than it must."""
+        """Checks the result of `mentioning`, which may include false positives."""
         key, text, workflows = call.args
         for one in workflows:
             records = await self._twins["one"].checkpointer.excerpt(one, [key])
@@ -216,7 +218,7 @@ class Machine:
         agree(seen, promised, what, None if self.abilities.has_two_clocks else self._longest_write)
 
     def _needs_a_tick(self, write: Call) -> bool:
-        """Returns whether a write may have begun something `BRIEF`, or `sweep` needs its time."""
+        """Returns whether time must pass after a write: to end a `BRIEF` wait, or for `sweep`."""
         if self._bench.manual or write.client == "dying" or self.model.waiters() or write.filed:
             return True
         state = self.model.state(write.workflow)
@@ -229,17 +231,17 @@ class Machine:
         ]
 
     async def _wait_for_clock_of_pass(self, write: Call) -> None:
-        """Lets a pause until now end. The clock of a pass lags by the reply to its claim."""
+        """Waits until a pause "until now" is due. A pass's clock lags by one reply's latency."""
         if write.method == "pause" and FromNow(0) in write.args and self.abilities.has_two_clocks:
             await sleep(self._longest_begin)
 
     async def _pass_rounding(self) -> None:
-        """Lets a wakeup become due whose time the store has rounded up."""
+        """Waits until a wakeup is due even if the store has rounded its time up."""
         await sleep(max(0, self._answered + ROUNDING.total_seconds() - time.monotonic()))
         self.model.set_clock(self._written)
 
     async def _tick(self) -> None:
-        """Lets what is `BRIEF` end, and remembers an instant between this write and the next."""
+        """Lets every `BRIEF` duration end, and remembers an instant before the next write."""
         now = self._written
         while now < self._written + 2 * BRIEF:
             if self._bench.at.clock is None:
@@ -256,7 +258,7 @@ class Machine:
         self._known[ref].append(Known(value, value))
 
     def _forget_messages(self) -> None:
-        """A workflow without records knows no message, which an empty key says."""
+        """Resets the known message keys to "" for each workflow that has no records."""
         for workflow in IDS:
             if not self.model.see(workflow).ledger.records:
                 self._known[Ref("message", workflow)] = [Known("", "")]
@@ -288,7 +290,7 @@ class Machine:
         return int(number)
 
     async def _follow(self, store: Durable[object], call: Call, seen: Dynamic) -> None:
-        """Checks the store's choices in a call that it has accepted, and tells the model."""
+        """Checks the numbers and tokens that the store chose, and copies them to the model."""
         workflow = call.workflow
         if call.method in ("deliver", "deliver_or_start", "checkpointer.append"):
             self.model.inbox = inbox_number(seen.key)
@@ -301,7 +303,7 @@ class Machine:
             case "deliver_or_start" if not self.model.see(workflow).ledger.records:
                 life = (await store.checkpointer.load(workflow)).get(LIFE, -1)
                 holds(isinstance(life, int) and life < 0, "a first life is negative", life)
-                self.model.life = cast("int", life)  # as it was checked
+                self.model.life = cast("int", life)  # `holds` has just checked the type
             case "renew" | "scheduler.renew" if seen:
                 grant = call.args[0]
                 self._all(grant)[-1 - grant.back] = self._find(grant)._replace(of_store=seen)
@@ -314,7 +316,7 @@ class Machine:
                 holder, _, step = call.args
                 token = self._find(holder).of_store.token
                 self._remember(Ref("slot", workflow), KeptSlot(workflow, step, token))
-            case "sweep":  # it spares a finished workflow whose wakeup the store has kept
+            case "sweep":  # `sweep` skips a finished workflow that still has a wakeup
                 for one in sorted(self.freedoms.stirred):
                     if self.model.has(one, OUTCOME) and await store.result(one):
                         self.model.edit(one, partial(reference.make_due, now=self.model.now))
@@ -362,7 +364,7 @@ class Machine:
         earlier = self._known[Ref("delivery", seen.workflow)]
         take = partial(reference.next_delivery, lease=lease, receipt=str(len(earlier)))
         twin = self.model.change(seen.workflow, queue, take)
-        assert twin is not None  # see `_check_taken`
+        assert twin is not None  # `_check_taken` has checked that the workflow is due
         self._agree(seen.attempt, twin.attempt, "the attempt of the delivery")
         self._agree(seen.lapses, twin.lapses, "the lapses of the delivery")
         earlier.append(Known(seen, twin, call.client))

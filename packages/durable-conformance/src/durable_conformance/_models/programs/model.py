@@ -27,7 +27,7 @@ class Client(NamedTuple):
 CLIENTS = {
     "one": Client(),
     "two": Client(),
-    "reader": Client(),  # never writes, so nothing tells it that a cache is stale
+    "reader": Client(),  # never writes, so no write of its own refreshes a stale cache
     "newcomer": Client(),  # a new process for each read, as a command of the CLI is
     "away": Client(queue="away"),
     "dying": Client(lease=BRIEF),
@@ -39,7 +39,8 @@ _HOOKS = {
     "places": ("enter", "leave", "kept", "drop"),
     "queues": ("pause_queue", "resume_queue", "queues", "counts_by_name", "workflows_by_name"),
 }
-# A store without the protocol may use one of these names for a method of its own.
+# The methods of optional protocols. A store without the protocol may use the names for other
+# things.
 _PROTOCOLS: dict[type, tuple[str, ...]] = {
     KeptSlots: ("kept", "drop"),
     Queues: ("queues", "pause_queue", "resume_queue"),
@@ -51,13 +52,13 @@ _PROTOCOLS: dict[type, tuple[str, ...]] = {
 
 @dataclass(frozen=True)
 class Abilities:
-    """What a program may ask of a store.
+    """What a random program may ask of a store.
 
     Attributes:
-        methods: Those of the mix that the store has.
-        has_queues: Whether a workflow is reached from another queue than its own.
-        is_split: Whether a transition may be several commits.
-        has_two_clocks: Whether the times of records may be by another clock than the scheduler's.
+        methods: The methods of the `Mix` that the store has.
+        has_queues: Whether a workflow can be reached from a queue other than its own.
+        is_split: Whether one call may take several commits.
+        has_two_clocks: Whether records may be timed by another clock than the scheduler's.
     """
 
     methods: frozenset[str]
@@ -67,7 +68,7 @@ class Abilities:
 
     @classmethod
     def of(cls, bench: Bench, mix: Mix) -> Abilities:
-        """Asks the store and its harness."""
+        """Finds out the abilities from the store and its harness."""
         rows = (*mix.writes, *mix.reads, *mix.lists)
         methods = frozenset(row.method for row in rows if has_method(bench, row.method))
         is_split = not bench.description.co_commits
@@ -91,7 +92,8 @@ def has_method(bench: Bench, method: str) -> bool:
     for protocol, methods in _PROTOCOLS.items():
         if not offers(bench.durable, protocol):
             missing.update(methods)
-    if find(type(bench.durable), "in_queue") is None:  # only the class counts
+    # An `in_queue` that a wrapper only forwards does not count.
+    if find(type(bench.durable), "in_queue") is None:
         missing.add("put_back")
     if not bench.description.lists:
         missing.update(_CATALOG)
@@ -99,18 +101,18 @@ def has_method(bench: Bench, method: str) -> bool:
 
 
 def find(store: object, method: str) -> Dynamic:
-    """Returns a method by its path, or `None`."""
+    """Returns a store's method by its dotted name, or `None`."""
     for name in method.split("."):
         store = getattr(store, name, None)
     return store
 
 
 class Model(Memory):
-    """The datastore of the memory stores.
+    """The data of the memory stores that the store under test is compared with.
 
     Attributes:
-        inbox: The number that the store has chosen for the next message.
-        life: What the store has chosen for the `life:` of the next run that a message starts.
+        inbox: The number that the tested store has chosen for the next message.
+        life: Its choice for the `life:` record of the next run that a message starts.
     """
 
     inbox = 0
@@ -126,29 +128,29 @@ class Model(Memory):
         return self.clock.now()
 
     def set_clock(self, now: datetime) -> None:
-        """Follows the store's clock."""
+        """Advances the model's clock to the time of the store under test."""
         if now > self.now:
             self._manual_clock.advance(now - self.now)
 
     def next_token(self) -> int:
-        """Returns the store's choice."""
+        """Returns the token that the store under test has chosen."""
         return self.life
 
     def has_begun_again(self, workflow: str) -> bool:
-        """Returns whether a workflow has the `life:` of a restart or of STA-AGAIN."""
+        """Returns whether a workflow has restarted, or started again by a message (STA-AGAIN)."""
         records = self.see(workflow).ledger.records
         if LIFE not in records:
             return False
         return records.record(LIFE).token is not None or next(iter(records)) == LIFE
 
     def first_life(self, workflow: str, once: str | None) -> int:
-        """Returns the store's choice, if it has one."""
+        """Returns a first run's `life:`. Without a message id, the tested store chooses it."""
         return self.life if once is None else super().first_life(workflow, once)
 
     def change[T](
         self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]
     ) -> T:
-        """Takes a step, in which a message gets the store's number if that is high enough."""
+        """Applies a transition. A new message gets the tested store's number, if high enough."""
 
         def follow(state: State, now: datetime) -> tuple[State, T]:
             gone = max(state.ledger.gone, self.inbox - 1)
@@ -161,7 +163,7 @@ class Model(Memory):
         self.change(workflow, self.queue_of(workflow, "home"), lambda state, _: (step(state), None))
 
     def state(self, workflow: str) -> State:
-        """Returns a workflow in its own queue."""
+        """Returns the state of a workflow, as seen from its own queue."""
         return self.see(workflow, self.queue_of(workflow, "home"))
 
     def has(self, workflow: str, key: str) -> bool:

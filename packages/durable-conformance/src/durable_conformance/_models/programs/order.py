@@ -10,11 +10,11 @@ from durable_conformance._support.expect import Broken, answers, holds
 from durable_core.contract import Durable
 from durable_core.keys import INPUT
 
-_CROWD = 600  # more than twice the tolerance
+_CROWD = 600  # filler workflows: more than twice the tolerance of SCH-NEXT-OLDEST
 
 
 class Overtaken(Broken):
-    """A workflow was taken before one that stood far ahead."""
+    """A workflow was delivered before one that was far ahead of it in the queue."""
 
     def __init__(self, early: str, late: str) -> None:
         promised = "begin takes first what is due longest, with its priority (DUR-ARRIVE-AHEAD)"
@@ -24,7 +24,7 @@ class Overtaken(Broken):
 
 
 def ranks_of(freedoms: Freedoms, queue: str) -> dict[str, datetime]:
-    """Returns since when each workflow counts as due, where the contract decides that."""
+    """Returns each due workflow's due time less its priority, unless that is unspecified."""
     model = freedoms.model
     return {
         state.workflow: state.wakeup.due - state.ledger.ahead
@@ -34,7 +34,7 @@ def ranks_of(freedoms: Freedoms, queue: str) -> dict[str, datetime]:
 
 
 def check_order(ranks: Mapping[str, datetime], taken: Sequence[str]) -> None:
-    """Raises `Overtaken` if a workflow is left that stands far ahead of a taken one."""
+    """Raises `Overtaken` if a workflow was left although it was far ahead of a taken one."""
     for early, late in _far_apart(ranks):
         if late in taken and early not in taken:
             raise Overtaken(early, late)
@@ -43,9 +43,9 @@ def check_order(ranks: Mapping[str, datetime], taken: Sequence[str]) -> None:
 async def confirm(
     suspicion: Overtaken, store: Durable[object], ranks: Mapping[str, datetime]
 ) -> None:
-    """Raises it again if it also happens with a crowd between the two workflows."""
+    """Raises `suspicion` if the wrong order persists with many workflows between the two."""
     if (suspicion.early, suspicion.late) not in _far_apart(ranks):
-        return  # the store has chosen other turns this time
+        return  # the store has delivered other workflows in this repeat
     for number in range(_CROWD):
         ahead = await store.scheduler.now() - ranks[suspicion.early] - SOON / 8
         await answers(store.arrive(f"crowd/{number}", INPUT, None, ahead=ahead), "arrive")

@@ -14,23 +14,23 @@ from durable_conformance._models.programs.situations import Situation
 from durable_conformance._models.programs.table import Mix
 from durable_conformance._support.context import Bench
 
-_MARKED = 0.6  # of the programs use another codec
-_WITH_A_VIEW = 0.5  # of the programs reach the other queue through `in_queue`
+_MARKED = 0.6  # the share of programs that use the `Marking` codec
+_WITH_A_VIEW = 0.5  # the share of programs that reach the other queue through `in_queue`
 
 
 @dataclass
 class Program:
-    """Runs on an empty datastore.
+    """One random program, which runs on an empty datastore.
 
     Attributes:
         is_ordered: Whether the order of deliveries is checked.
         is_thorough: Whether it makes many reads.
-        earlier: What the programs before it have tried.
+        earlier: The situations that the programs before it have tried.
         has_processes: Whether some clients live in other processes, which needs real time.
-        given: The calls, unless they are drawn.
-        suspicion: What to confirm in place of the last given call.
+        given: The calls to make. If empty, they are drawn at random.
+        suspicion: A wrong order of deliveries, to be confirmed instead of the last given call.
         made: The calls of the last run. After a failure, the last of them has failed.
-        overtaken: That failure, if it is a matter of order.
+        overtaken: That failure, if it is a wrong order of deliveries.
         tried: `earlier`, and what the last run has tried.
     """
 
@@ -47,7 +47,7 @@ class Program:
     tried: Counter[Situation] = field(default_factory=Counter[Situation], init=False)
 
     async def __call__(self, bench: Bench) -> None:
-        """Raises `Broken` at the first wrong answer."""
+        """Runs the program, and raises `Broken` at the first wrong result."""
         self.made, self.overtaken = [], None
         random = Random(self.seed)
         now = await bench.scheduler.now()

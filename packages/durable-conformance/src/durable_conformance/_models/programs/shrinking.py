@@ -11,9 +11,9 @@ from durable_core.contract import Start
 
 
 def shrink(calls: list[Call], fails: Callable[[list[Call]], bool]) -> None:
-    """Drops calls and then arguments, and continues from each form that `fails`.
+    """Drops calls and then arguments, and continues from each shorter program that `fails`.
 
-    Each try needs a new datastore, so those that remove most come first.
+    Each try needs a new datastore, so the tries that remove the most come first.
     """
     *before, last = calls
 
@@ -43,7 +43,7 @@ def shrink(calls: list[Call], fails: Callable[[list[Call]], bool]) -> None:
 
 
 def _simpler(call: Call) -> Iterator[Call]:
-    """Yields a call, each time without one of its parts."""
+    """Yields copies of a call, each without one of its options or starts."""
     for dropped in sorted(call.options.keys() - call.row.required.keys()):
         options = {name: value for name, value in call.options.items() if name != dropped}
         yield replace(call, options=options)

@@ -1,4 +1,4 @@
-"""Says what is special about a write, so that a search can prefer what it has not tried."""
+"""Classifies writes, so that a search for bugs can prefer the kinds that it has not tried."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -12,7 +12,7 @@ from durable_core.contract import Start
 
 
 class Situation(NamedTuple):
-    """A write with one of its options, on a workflow with one of its traits."""
+    """A kind of write: its method, one of its options, and one trait of the workflow's state."""
 
     row: Row
     option: str

@@ -1,9 +1,9 @@
-"""The table of a store's calls.
+"""The table of a store's methods, with arguments to call them with.
 
-Random programs draw a row's arguments from its pools, which are small and shared so that they
-collide. The tests of lost replies, races, cancellations and outages make its examples. Those
-that interrupt a call at each of its waits also make its variants, and rivals meet it in the
-scenes of `contest` too: those in which a store may take another branch.
+Random programs draw a row's arguments from its pools, which are small and shared so that calls
+collide. The tests of lost replies, races, cancellations and outages make a row's `example` calls.
+The tests that interrupt a call at each `await` also make its `variant` calls, and race it in the
+states named by `contest`: those in which a store may take another branch.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,8 +17,8 @@ from durable_conformance._support.marking import REFUSED, UNREADABLE, UNUSUAL
 from durable_core.contract import Slot, Start, Wait
 from durable_core.errors import Fenced
 
-# A duration is over before the next call, or lasts until the program moves the clock. So no answer
-# depends on the speed of the machine.
+# A duration is either over before the next call, or lasts until the program moves the clock. So no
+# result depends on the speed of the machine.
 ZERO = timedelta(0)
 BRIEF = timedelta(milliseconds=2)
 SOON = timedelta(minutes=20)
@@ -26,10 +26,11 @@ LATE = timedelta(hours=1)
 LEASE = timedelta(hours=3)
 DAY = timedelta(days=1)
 
-NAME = ("k", "k", "k.l")  # of steps, keys, messages, tags, limits and workers alike
-KEPT_STEP = ("l", "l.k")  # no step asks both with `keep` and without
+NAME = ("k", "k", "k.l")  # shared by steps, keys, messages, tags, limits and workers
+KEPT_STEP = ("l", "l.k")  # steps that take a slot with `keep`; no step takes both kinds
 KEY = (*NAME, "input", "cancel:")
-KEPT_KEY = (*NAME, "parent:", "cancel:")  # only supplied: a restart need not keep the writer
+# Keys that survive a restart. Only clients write them, since a restart need not keep the writer.
+KEPT_KEY = (*NAME, "parent:", "cancel:")
 PLAIN = (None, 0, False, 1, "k", ["k.l"], {"l": 1, "k": 2})
 QUEUE = ("home", "away")
 AHEAD = (ZERO, ZERO, SOON, LATE)
@@ -43,7 +44,7 @@ TAGS: tuple[dict[str, str], ...] = (
 )
 UNTAG = ({"k": None}, {"k": "l", "k.l": None})
 WAIT = (Wait("value", "k", None, "int"), Wait("value", "k.l", None), Wait("child", "k.l", None))
-WAIT_LISTS = {"m": (1, None), "m.n": (2, None), "n": (2, LATE)}  # with `most` and `keep`
+WAIT_LISTS = {"m": (1, None), "m.n": (2, None), "n": (2, LATE)}  # name: (`most`, `keep`)
 PAST = tuple(Ref("instant", back=back) for back in (0, 0, 0, 1, 2, 4, 99))
 DUE = (FromNow(0), FromNow(20))
 BUDGET = (LEASE, 3 * LEASE)
@@ -122,7 +123,7 @@ def _some(pool: Pool) -> Pool:
 
 
 GRANTED = (_turn, _holder, _delivery)
-"""The pools that are empty until a workflow was taken."""
+"""The pools that have no value until a worker has taken the workflow."""
 
 # ------------------------------------------------------------------------------------------- writes
 
@@ -311,7 +312,7 @@ _OPTIONAL = (
         Own.ID, 2, ["name"], LATE, on=("announced",)
     ),
 )
-# No program draws it: only the harness can make an effect, and the model cannot apply that.
+# No random program calls `transact`: only the harness can make an effect, and the model cannot.
 _TRANSACT = Row(0, "CKP-TRANSACT-ONCE", "checkpointer.transact").example(
     Own.HOLDER, "k", Own.EFFECT
 )
@@ -327,9 +328,10 @@ AFTER_A_LOSS: Mapping[str, object] = {
     **dict.fromkeys(("checkpointer.renew", "checkpointer.extend"), False),
     "renew": None,
 }
-"""The answers to a pass that has seen a record which the server has lost. See CKP-FOOTING."""
+"""What each method returns or raises once the server has lost a record of the pass (CKP-FOOTING).
+"""
 RELEASES = ("checkpointer.release", "hand_back", "put_back")
-"""These work for such a pass. The contract leaves its other calls open."""
+"""These still work after the server has lost a record of the pass. Other calls are unspecified."""
 
 # -------------------------------------------------------------------------------------------- reads
 
@@ -398,12 +400,12 @@ READ_ROWS = (*_HISTORY, _GIVEN_UP, _RESULT, *_DETAILS, *_LISTS)
 
 @dataclass(frozen=True)
 class Mix:
-    """The rows of one case.
+    """The rows from which the random programs of one case are drawn.
 
     Attributes:
-        writes: The first takes a workflow. No program omits that or the second.
+        writes: The first takes a workflow. No program omits the first two.
         reads: The reads of one workflow.
-        lists: The reads of all.
+        lists: The reads across all workflows.
     """
 
     writes: Sequence[Row]

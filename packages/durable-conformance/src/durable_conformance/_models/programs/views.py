@@ -1,4 +1,4 @@
-"""Reduces an answer to the part that the contract decides, and compares two such parts."""
+"""Reduces a call's result to the part that the contract specifies, and compares two such parts."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -14,12 +14,13 @@ from durable_core.contract import Listed, Value
 ROUNDING = timedelta(milliseconds=1)
 
 _PAGES = ("workflows", "queue_workflows", "workflows_by_name", "taken_workflows", "recent", "due")
-_OF_OWN_QUEUE = ("workflows", "look_up", "recent")  # these may not know the wakeups of another
+# These reads need not show the wakeups of another queue.
+_OF_OWN_QUEUE = ("workflows", "look_up", "recent")
 _TOTALS = ("ended", "workers", "queues", "counts_by_name")
 
 
 def view(freedoms: Freedoms, call: Call, answer: Dynamic) -> object:
-    """Returns what is compared of an answer."""
+    """Returns the part of a call's result that is compared with the model."""
     if call.method in _PAGES:
         return _page(freedoms, call, answer)
     if call.method in _TOTALS:
@@ -56,12 +57,12 @@ def view(freedoms: Freedoms, call: Call, answer: Dynamic) -> object:
 
 
 def in_order(records: Mapping[str, object]) -> object:
-    """Returns records so that their order is compared, which that of a dict is not."""
+    """Wraps records so that a comparison includes their order, which a dict's ignores."""
     return {"order": list(records), "records": dict(records)}
 
 
 def _totals(freedoms: Freedoms, call: Call, answer: Dynamic) -> object:
-    """Returns counts, unless one of the counted workflows is open."""
+    """Returns the counts to compare, or `None` if a counted workflow's state is unspecified."""
     has_foreign = any(freedoms.model.is_foreign(call, one) for one in IDS)
     has_vague = any(map(freedoms.is_vague, IDS))
     match call.method:
@@ -89,7 +90,7 @@ def _page(freedoms: Freedoms, call: Call, rows: Sequence[Listed]) -> object:
 
 
 def _is_optional(freedoms: Freedoms, call: Call, workflow: str) -> bool:
-    """Returns whether a page may have a workflow or not."""
+    """Returns whether a correct store may either list a workflow or leave it out."""
     if call.method == "recent":
         return freedoms.is_reborn(workflow)
     if call.method == "due" and workflow in freedoms.unranked:
@@ -135,9 +136,9 @@ def _decided_fields(freedoms: Freedoms, call: Call, row: Listed) -> Iterator[str
 
 
 def agree(seen: object, promised: object, what: str, slack: timedelta | None) -> None:
-    """Checks that two answers are equal, and names the first difference.
+    """Checks that two results are equal, and names the first difference.
 
-    An instant may be up to `slack` later than promised, and with `None` anywhere.
+    An instant may be up to `slack` later than promised. With `slack=None`, any instant passes.
     """
     if seen is promised:
         return
@@ -157,7 +158,7 @@ def agree(seen: object, promised: object, what: str, slack: timedelta | None) ->
 
 
 def _parts(value: object, like: object) -> dict[str, object] | None:
-    """Returns the parts of a value by their paths, if it is the same kind of container."""
+    """Returns a value's items or fields, or `None` unless it is a container like `like`."""
     kinds = type(value), type(like)
     if all(issubclass(kind, Mapping) for kind in kinds):
         return {f"[{key!r}]": part for key, part in mapping(value).items()}
