@@ -9,7 +9,7 @@ from typing import Protocol
 from durable_conformance._instants import later
 from durable_core.keys import check_duration, check_moment
 
-_LONGEST_TIMER = 3_600.0  # some event loops count a timer in 32 bits of milliseconds
+_LONGEST_TIMER = 3_600.0  # seconds; some event loops count a timer in 32 bits of milliseconds
 
 
 class Clock(Protocol):

@@ -25,7 +25,7 @@ __all__ = [
     "skip_time",
 ]
 
-# Not lazy: the tools keep the real clock when they are imported, before a test can freeze it.
+# Not lazy: the tools save the real clock on import, which must come before a test freezes it.
 try:
     from durable_flow.testing import (
         Ended,
@@ -48,6 +48,7 @@ if not TYPE_CHECKING:  # or a type checker would accept any name
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        raise ModuleNotFoundError(  # with `name=`, Python would suggest another package
+        # No `name=` is passed, because Python would then suggest another package.
+        raise ModuleNotFoundError(
             f"{name} of {__name__} needs the full engine: install durable-flow for your tests"
         )

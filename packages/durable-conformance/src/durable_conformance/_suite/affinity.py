@@ -1,4 +1,8 @@
-"""A wakeup is left to its keeper, until the grace ends or the keeper is full or has stopped."""
+"""`Affinity`: a workflow's next wakeup is reserved for the worker that has it cached.
+
+That worker is its "keeper". The reservation ends after a grace period, or when the keeper is full
+or has stopped.
+"""
 
 import asyncio
 from asyncio.tasks import sleep
@@ -47,7 +51,7 @@ async def _during_the_turn(workers: Workers, turn: Turn) -> None:
     await workers.keep(turn)
 
 
-# Each ends a turn with a preferred pause, and returns when the workflow is due.
+# Each function calls `prefer`, pauses the turn, and returns once the workflow is due again.
 _WAKEUPS = {
     "the wakeup of a message": _by_message,
     "the wakeup of a signal": _by_signal,
@@ -73,7 +77,7 @@ async def _first_of(*calls: Waiting) -> Sequence[Turn]:
 
 @shows_in_rounds("AFF-FIRST")
 async def the_keeper_is_woken(workers: Workers) -> None:
-    """It gets each kind of wakeup immediately, although another worker has waited longer."""
+    """The keeper gets each kind of wakeup immediately, although another worker waited longer."""
     turn = await workers.new_turn()
     other = await workers.idle(workers.other)
     for what, pause_and_wake in _WAKEUPS.items():
@@ -86,7 +90,7 @@ async def the_keeper_is_woken(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-FIRST")
 async def a_full_keeper_has_room_after_its_next_begin(workers: Workers) -> None:
-    """A `begin` whose wait has run out has not stopped the keeper either."""
+    """A full keeper has room again after its next `begin`, even one whose wait runs out."""
     workflow = await workers.cached()
     await workers.new_turn(limit=1)
     await workers.bench.elapse(MOMENT)
@@ -97,7 +101,7 @@ async def a_full_keeper_has_room_after_its_next_begin(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-FIRST")
 async def a_full_keeper_has_room_after_a_preferred_pause(workers: Workers) -> None:
-    """So a worker that runs one turn at a time keeps its workflows."""
+    """A pause after `prefer` frees room, so a worker that runs one turn keeps its workflows."""
     await workers.cached()
     turn = await workers.new_turn(limit=1)
     await workers.bench.elapse(MOMENT)
@@ -107,7 +111,7 @@ async def a_full_keeper_has_room_after_a_preferred_pause(workers: Workers) -> No
 
 @shows_in_rounds("AFF-FIRST")
 async def a_begin_that_does_not_wait_fills_no_keeper(workers: Workers) -> None:
-    """Its `limit` says nothing about the worker's room."""
+    """The `limit` of a `begin` that does not wait is not taken for the worker's capacity."""
     workflow = await workers.cached()
     await workers.start()
     await one_turn(workers.keeper.begin(NOW, LONG, limit=1))
@@ -117,7 +121,7 @@ async def a_begin_that_does_not_wait_fills_no_keeper(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-FIRST")
 async def a_long_period_counts(workers: Workers) -> None:
-    """Hours and weeks do not overflow."""
+    """A period of hours or weeks in `prefer` does not overflow."""
     for period in DURATIONS.values:
         await workers.wake(await workers.cached(period))
         await workers.expect_left(f"a wakeup within a period of {period}")
@@ -126,7 +130,7 @@ async def a_long_period_counts(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-FIRST")
 async def prefer_makes_no_request(workers: Workers) -> None:
-    """Nor does it start one in the background."""
+    """`prefer` makes no request to the server, not even in the background."""
     bench, calls = workers.bench, 100
     require(bench, "meter")
     turn = await workers.new_turn()
@@ -141,7 +145,7 @@ async def prefer_makes_no_request(workers: Workers) -> None:
 
 @shows_in_rounds("ANY-VALID")
 async def prefer_refuses_a_bad_period(workers: Workers) -> None:
-    """The turn then pauses as without the call."""
+    """`prefer` refuses a period that is zero, negative or too long, and then reserves nothing."""
     turn = await workers.new_turn()
 
     async def prefer(period: timedelta) -> None:
@@ -156,7 +160,7 @@ async def prefer_refuses_a_bad_period(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-GRACE")
 async def the_other_worker_wakes_by_itself(workers: Workers) -> None:
-    """The keeper never polls, as if it had died, and nothing else happens."""
+    """If the keeper never polls, as if dead, the other worker wakes after the grace period."""
     workflow = await workers.cached()
     other = await workers.idle(workers.other)
     await workers.wake(workflow)
@@ -165,7 +169,7 @@ async def the_other_worker_wakes_by_itself(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-GRACE")
 async def polls_and_messages_do_not_prolong_it(workers: Workers) -> None:
-    """The half second counts from the first time that the wakeup was left."""
+    """The grace period counts from when the wakeup was first reserved, whatever happens later."""
     workflow = await workers.cached()
 
     async def keep_asking() -> Sequence[Turn]:
@@ -180,7 +184,7 @@ async def polls_and_messages_do_not_prolong_it(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ABSENT")
 async def nothing_is_left_to_a_full_keeper(workers: Workers) -> None:
-    """Another workflow has filled it."""
+    """No wakeup is reserved for a keeper whose capacity another workflow has used up."""
     workflow = await workers.cached()
     await workers.new_turn(limit=1)
     await workers.wake(workflow)
@@ -189,7 +193,7 @@ async def nothing_is_left_to_a_full_keeper(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ABSENT")
 async def nothing_is_left_to_a_stopped_keeper(workers: Workers) -> None:
-    """Its `begin` was cancelled, and its store is still open."""
+    """No wakeup is reserved for a keeper whose `begin` was cancelled, though its store is open."""
     workflow = await workers.cached()
     await cancel(await workers.idle(workers.keeper))
     await workers.wake(workflow)
@@ -197,9 +201,9 @@ async def nothing_is_left_to_a_stopped_keeper(workers: Workers) -> None:
 
 
 async def _leaving_two(workers: Workers) -> Waiting:
-    """Returns a `begin` of the other worker that has met two wakeups of the keeper."""
+    """Returns the other worker's waiting `begin`, with two wakeups reserved for the keeper."""
     workflows = [await workers.cached(), await workers.cached()]
-    await poll(workers.keeper)  # so the store knows that it has room for both
+    await poll(workers.keeper)  # tells the store that the keeper has room for both
     for workflow in workflows:
         await workers.wake(workflow)
     return await workers.idle(workers.other)
@@ -207,7 +211,7 @@ async def _leaving_two(workers: Workers) -> Waiting:
 
 @shows_in_rounds("AFF-ABSENT")
 async def a_keeper_that_fills_ends_the_grace(workers: Workers) -> None:
-    """It takes one of two wakeups, and the worker that has left both wakes for the second."""
+    """When the first of two wakeups fills the keeper, the other worker wakes for the second."""
     other = await _leaving_two(workers)
     await poll(workers.keeper, limit=1)
     await workers.expect_turn(other, "begin wakes when the keeper becomes full")
@@ -215,9 +219,10 @@ async def a_keeper_that_fills_ends_the_grace(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ABSENT")
 async def a_keeper_that_stops_ends_the_grace(workers: Workers) -> None:
-    """Its `begin` is cancelled as soon as it has started, and the other worker wakes."""
+    """When the keeper's `begin` is cancelled, the other worker wakes for the reserved work."""
     other = await _leaving_two(workers)
-    keeper = workers.begin(workers.keeper, limit=1)  # one remains, however far the call gets
+    # With `limit=1`, one wakeup remains even if this call takes one before it is cancelled.
+    keeper = workers.begin(workers.keeper, limit=1)
     await sleep(0)
     await cancel(keeper)
     await workers.expect_turn(other, "begin wakes when the keeper stops")

@@ -1,4 +1,7 @@
-"""What a keeper must not affect: other wakeups, the order, the counts and a paused queue."""
+"""What reserving a wakeup for one worker (its "keeper", see `Affinity`) must not affect.
+
+That is other wakeups, the order of the queue, the counts, and a paused queue.
+"""
 
 from durable_conformance._suite._common import for_each, require
 from durable_conformance._suite._keepers import (
@@ -16,13 +19,13 @@ from durable_conformance._support.context import EVENTUALLY, LONG, NOW
 from durable_conformance._support.expect import NotApplicable, answers, holds, same
 from durable_core.contract import Queues
 
-_TOLERANCE = 256  # positions, as in SCH-NEXT-OLDEST
+_TOLERANCE = 256  # by how many positions SCH-NEXT-OLDEST lets a queue's order be off
 _MANY = 280
 
 
 @shows_in_rounds("AFF-ONLY")
 async def a_begin_that_does_not_wait_leaves_nothing(workers: Workers) -> None:
-    """That holds before the grace, and during it."""
+    """A `begin` that does not wait takes a reserved wakeup, also during the grace period."""
     await workers.wake(await workers.cached())
     await one_turn(workers.other.begin(NOW, LONG))
     await workers.wake(await workers.cached())
@@ -32,7 +35,7 @@ async def a_begin_that_does_not_wait_leaves_nothing(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ONLY")
 async def a_preference_is_for_one_turn(workers: Workers) -> None:
-    """It covers neither the keeper's other workflows, nor the workflow's next turn."""
+    """`prefer` covers neither the keeper's other workflows, nor the workflow's next turn."""
     preferred, plain = await workers.new_turn(), await workers.new_turn()
     workers.prefer(preferred)
     await workers.keeper.pause(plain, None)
@@ -48,7 +51,7 @@ async def a_preference_is_for_one_turn(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ONLY")
 async def the_period_ends(workers: Workers) -> None:
-    """The longer period of another workflow does not prolong it."""
+    """A preference ends with its period, even if another workflow's period is longer."""
     workflow = await workers.cached(MOMENT)
     await workers.cached()
     await workers.bench.elapse(MOMENT)
@@ -58,7 +61,7 @@ async def the_period_ends(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ONLY")
 async def any_claim_ends_the_preference(workers: Workers) -> None:
-    """A turn of another worker does, and so does a claim without a turn."""
+    """A preference ends with another worker's turn, and with a claim without a turn."""
     workflow = await workers.cached()
     await workers.wake(workflow)
     await workers.other.pause(await one_turn(workers.other.begin(NOW, LONG)), None)
@@ -72,7 +75,7 @@ async def any_claim_ends_the_preference(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ONLY")
 async def only_a_pause_makes_a_keeper(workers: Workers) -> None:
-    """A preferred turn that ends in `fail`, `hand_back` or `restart` does not."""
+    """`prefer` reserves nothing if the turn ends in `fail`, `hand_back` or `restart`."""
     await workers.cached()
     for end in ("fail", "hand_back", "restart"):
         turn = await workers.new_turn()
@@ -89,7 +92,7 @@ async def only_a_pause_makes_a_keeper(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ONLY")
 async def a_superseded_pass_makes_no_keeper(workers: Workers) -> None:
-    """Its preferred pause comes after another pass has had the workflow."""
+    """`prefer` and `pause` reserve nothing once another pass has claimed the workflow."""
     bench, stale = workers.bench, await workers.new_turn()
     await bench.checkpointer.release(stale.holder)
     await bench.checkpointer.release(await bench.claim(stale.holder.workflow))
@@ -99,7 +102,7 @@ async def a_superseded_pass_makes_no_keeper(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ONLY")
 async def a_deleted_workflow_has_no_keeper(workers: Workers) -> None:
-    """Its wakeup goes although it was left, and a new workflow of that id is free."""
+    """Deleting a workflow removes its reserved wakeup, and a new one of that id is not reserved."""
     workflow = await workers.cached()
     await workers.wake(workflow)
     await poll(workers.other)
@@ -111,7 +114,7 @@ async def a_deleted_workflow_has_no_keeper(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-ONLY")
 async def another_queue_leaves_nothing(workers: Workers) -> None:
-    """The keeper would never see that wakeup."""
+    """A wakeup in another queue is not reserved, since the keeper would never see it."""
     bench = workers.bench
     require(bench, "queues")
     workflow = await workers.cached()
@@ -125,7 +128,7 @@ async def another_queue_leaves_nothing(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-SAME")
 async def to_leave_a_wakeup_is_no_delivery(workers: Workers) -> None:
-    """Its attempt, its lapses and its due time stay."""
+    """Leaving a wakeup to its keeper does not change its attempt, its lapses or its due time."""
     await workers.wake(await workers.cached())
     woken = await workers.bench.scheduler.now()
     await workers.bench.elapse(MOMENT)
@@ -168,7 +171,7 @@ async def _expect_in_front(workers: Workers, workflow: str, what: str) -> None:
 
 @shows_in_rounds("AFF-SAME")
 async def a_left_wakeup_keeps_its_position(workers: Workers) -> None:
-    """It stays in front of a backlog that came later."""
+    """A reserved wakeup stays in front of a backlog that came later."""
     oldest = await workers.cached()
     await workers.wake(oldest)
     await _start_many(workers)
@@ -177,7 +180,7 @@ async def a_left_wakeup_keeps_its_position(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-SAME")
 async def a_left_wakeup_keeps_its_priority(workers: Workers) -> None:
-    """An urgent one stays in front of a backlog that came earlier."""
+    """An urgent reserved wakeup stays in front of a backlog that came earlier."""
     urgent = await workers.cached()
     await _start_many(workers)
     await workers.bench.durable.arrive(urgent, "approval", True, ahead=LONG)
@@ -186,7 +189,7 @@ async def a_left_wakeup_keeps_its_priority(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-SAME")
 async def many_left_wakeups_hide_nothing(workers: Workers) -> None:
-    """No `begin` is empty while a workflow without a keeper is due behind them."""
+    """`begin` finds a workflow without a keeper, even behind many reserved wakeups."""
     await _wake_many_cached(workers)
     await _position(workers.other, await workers.start())
 
@@ -202,7 +205,7 @@ async def no_more_is_left_than_the_keeper_has_room_for(workers: Workers) -> None
 
 @shows_in_rounds("AFF-SAME")
 async def priorities_apply_to_the_keeper(workers: Workers) -> None:
-    """It takes an urgent workflow before the backlog of its own."""
+    """A keeper takes an urgent workflow before the backlog that is reserved for it."""
     await _wake_many_cached(workers)
     urgent = workers.bench.workflow("urgent")
     workers.workflows.append(urgent)
@@ -213,7 +216,7 @@ async def priorities_apply_to_the_keeper(workers: Workers) -> None:
 
 @shows_in_rounds("AFF-SAME")
 async def a_paused_queue_holds_a_left_wakeup(workers: Workers) -> None:
-    """Neither the keeper nor the end of the grace gets it out, until the queue is resumed."""
+    """A paused queue delivers a reserved wakeup to nobody, until it is resumed."""
     client, queue = workers.bench.durable, workers.bench.at.queue
     if not isinstance(client, Queues):
         raise NotApplicable("the store does not offer Queues")

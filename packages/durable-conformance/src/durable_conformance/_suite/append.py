@@ -12,9 +12,7 @@ from durable_core.keys import MAX_INBOX, inbox_key, inbox_number
 
 @shows("CKP-APPEND-KEY")
 async def the_key_is_twenty_digits(bench: Bench) -> None:
-    """`inbox:` and twenty digits, of a number below 2^53; also above an entry with a high
-    number.
-    """
+    """A key is `inbox:` and twenty digits of a number below 2^53, also after a high number."""
     workflow = bench.workflow()
     for number in range(12):
         if number == 8:
@@ -31,7 +29,7 @@ async def the_key_is_twenty_digits(bench: Bench) -> None:
 
 @shows("CKP-APPEND-FREE")
 async def it_needs_no_claim(bench: Bench) -> None:
-    """It adds where nobody ever claimed, where a pass is live, and after one released."""
+    """`append` works on a workflow that was never claimed, is claimed, or was released."""
     workflow = bench.workflow()
     keys = [
         (
@@ -53,7 +51,7 @@ async def it_needs_no_claim(bench: Bench) -> None:
 
 @shows("CKP-APPEND-FREE", short=True)
 async def it_disturbs_no_pass(bench: Bench) -> None:
-    """The pass stays current, and its claim expires when it would have."""
+    """`append` leaves the current pass valid, and does not move the expiry of its claim."""
     for window in bench.windows():
         watch = bench.stopwatch()
         holder = await bench.claim(bench.workflow(), LONG, window)
@@ -78,7 +76,7 @@ async def it_disturbs_no_pass(bench: Bench) -> None:
 
 @shows("CKP-APPEND-FREE", "effects", when=interleaves)
 async def a_long_effect_does_not_hold_it_up(bench: Bench) -> None:
-    """It returns while a pass is inside a transact of the same workflow."""
+    """`append` returns while a pass is inside a `transact` of the same workflow."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     made = bench.effects.meanwhile(
         "c",
@@ -127,9 +125,7 @@ async def equal_messages_are_two(bench: Bench) -> None:
 
 @shows("CKP-APPEND-SORTED")
 async def keys_sort_as_they_were_appended(bench: Bench) -> None:
-    """Over 9, 10, 99 and 100, and through two instances in turn, with records in between; load has
-    them in the same order.
-    """
+    """Keys and `load` follow the order of appends: past 9 and 99, and from two store objects."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     keys: list[str] = []
     for number in range(104):
@@ -147,9 +143,7 @@ async def keys_sort_as_they_were_appended(bench: Bench) -> None:
 
 @shows("CKP-APPEND-SORTED")
 async def keys_sort_as_load_has_them(bench: Bench) -> None:
-    """Of concurrent appends the order of the keys is the order of load, and one that begins later
-    sorts after.
-    """
+    """Concurrent appends get keys in the order of `load`, and a later append sorts after them."""
     other, workflow, last = await bench.open(), bench.workflow(), ""
     for _ in range(8):
         stores = (bench.checkpointer, other.checkpointer) * 5
@@ -190,7 +184,7 @@ async def it_sorts_above_what_was_copied(bench: Bench) -> None:
 
 @shows("CKP-APPEND-ABOVE")
 async def also_where_records_stand_between(bench: Bench) -> None:
-    """Neither the number of records nor the position of the highest entry sets the next key."""
+    """The next key depends neither on the number of records nor on the last entry's position."""
     workflow = bench.workflow()
     await bench.checkpointer.supply(workflow, inbox_key(50), "high")
     await bench.checkpointer.supply(workflow, inbox_key(20), "low")
@@ -221,7 +215,7 @@ async def a_repeat_gets_the_first_entry(bench: Bench) -> None:
 
 @shows("CKP-APPEND-ONCE")
 async def the_id_is_no_record(bench: Bench) -> None:
-    """load and history show entries only; the id is one workflow's, and is no key."""
+    """A message's `once` id is not a record or a key, and belongs to one workflow only."""
     workflow, elsewhere = bench.workflow(), bench.workflow()
     entry = await bench.checkpointer.append(workflow, 1, once="message")
     same(list(await bench.checkpointer.load(workflow)), [entry.key], "the keys of load")
@@ -261,7 +255,7 @@ async def repeats_at_once_are_one(bench: Bench) -> None:
 
 @shows("CKP-APPEND-RECORD")
 async def the_entry_is_an_ordinary_record(bench: Bench) -> None:
-    """load and history show it in its position, and reading consumes nothing."""
+    """`load` and `history` show a message in its position, and reading does not consume it."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "a", 1)
     entry = await bench.checkpointer.append(holder.workflow, {"m": 1})
@@ -323,7 +317,7 @@ async def later_keys_are_all_that_was_not_seen(bench: Bench) -> None:
 
 @shows("CKP-APPEND-FREE")
 async def discard_does_not_stop_it(bench: Bench) -> None:
-    """It adds to a workflow that was discarded, which then has that entry only."""
+    """`append` works on a discarded workflow, which then has only that entry."""
     workflow = bench.workflow()
     await bench.checkpointer.append(workflow, "old", once="m")
     await bench.checkpointer.discard(workflow)

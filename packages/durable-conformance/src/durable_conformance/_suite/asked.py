@@ -16,7 +16,7 @@ from durable_conformance._support.expect import NotApplicable, answers, holds, r
 from durable_core.contract import Description, Entry, Failed, Recorded, Reviver, Wait
 from durable_core.errors import Misconfigured, NotAsked
 
-PLACES = 256  # by so many a store may be wrong about who is next [SCH-NEXT-OLDEST]
+PLACES = 256  # by how many positions a queue's order may be off [SCH-NEXT-OLDEST]
 CHOICE = r'bool|"not\u0020now"'
 WAITS = [
     Wait("value", "is approved", None, CHOICE),
@@ -26,12 +26,12 @@ WAITS = [
 
 
 def may_keep_waits(description: Description) -> bool:
-    """The store is one datastore, or has a catalog."""
+    """Returns whether the store may know what workflows wait for: one datastore, or a catalog."""
     return description.co_commits or description.lists
 
 
 async def require_answers(bench: Bench) -> None:
-    """Ends a case as not applicable for a split store that refuses every answer, as it may."""
+    """Ends a case as not applicable if a split store does not support `asked`, as it may."""
     if bench.description.co_commits:
         return
     try:
@@ -44,9 +44,7 @@ async def require_answers(bench: Bench) -> None:
 async def refused(
     bench: Bench, workflow: str, key: str | None, state: str | None, waiting: tuple[str, ...] = ()
 ) -> None:
-    """Checks that a value, or a message, is refused with what the workflow does instead, and that
-    nothing changes.
-    """
+    """Checks that a signal or message is refused with the workflow's state, and changes nothing."""
     what = (
         f"{'a message' if key is None else 'a value'} that a workflow which is {state} does not "
         "wait for"
@@ -62,9 +60,7 @@ async def refused(
 
 @shows("DUR-ARRIVE-ASKED", when=may_keep_waits)
 async def only_what_it_waits_for(bench: Bench) -> None:
-    """The value that the last pass waited for is taken, and wakes; no other one is, and none
-    wakes.
-    """
+    """Only the signal that the last pass waited for is accepted, and only it wakes the workflow."""
     await require_answers(bench)
     turn = await begun(bench)
     workflow = turn.holder.workflow
@@ -95,7 +91,7 @@ async def only_what_it_waits_for(bench: Bench) -> None:
 
 @shows("DUR-ARRIVE-ASKED", when=may_keep_waits)
 async def also_while_it_is_tried_again(bench: Bench) -> None:
-    """A pass that fails for another reason takes nothing from what the one before waits for."""
+    """A pass that fails does not erase the waits that the pass before it has reported."""
     await require_answers(bench)
     turn = await begun(bench)
     workflow = turn.holder.workflow
@@ -110,7 +106,7 @@ async def also_while_it_is_tried_again(bench: Bench) -> None:
 
 @shows("DUR-ARRIVE-ASKED", when=may_keep_waits)
 async def nor_where_nobody_is(bench: Bench) -> None:
-    """An unknown id stays unknown, and a failed workflow gets nothing."""
+    """With `asked`, a signal to an unknown or a failed workflow is refused."""
     await require_answers(bench)
     workflow = bench.workflow()
     await refused(bench, workflow, "is approved", None)
@@ -123,7 +119,7 @@ async def nor_where_nobody_is(bench: Bench) -> None:
 
 @shows("DUR-ARRIVE-ASKED", when=lambda said: not may_keep_waits(said))
 async def a_pair_that_does_not_know_says_so(bench: Bench) -> None:
-    """It refuses with Misconfigured, and records nothing."""
+    """A split store that keeps no waits refuses `asked` with Misconfigured, and records nothing."""
     workflow = await started(bench)
     async with unchanged(bench, workflow, "a refused arrive"):
         await raises(
@@ -155,9 +151,7 @@ async def what_the_engine_reads_is_always_asked_for(bench: Bench) -> None:
 
 @shows("DUR-ARRIVE-QUEUE", "queues", when=co_commits)
 async def it_is_woken_where_its_workers_are(bench: Bench) -> None:
-    """An answer and a message through a store of another queue: the workflow runs where it
-    paused.
-    """
+    """A signal or message sent through another queue wakes the workflow in its own queue."""
     other = await bench.open(queue=f"{bench.at.queue}-other")
     workflow = await started(bench)
     turn = await bench.turn(workflow)
@@ -183,7 +177,7 @@ async def it_is_woken_where_its_workers_are(bench: Bench) -> None:
 
 @shows("DUR-ARRIVE-QUEUE", "queues", when=co_commits)
 async def also_before_its_first_pass(bench: Bench) -> None:
-    """A signal, a message and a repeated start through another queue do not move it there."""
+    """Signals, messages and starts from another queue do not move a workflow that has not run."""
     other = await bench.open(queue=f"{bench.at.queue}-other")
     workflow = await started(bench)
     await answers(other.arrive(workflow, "approved", "yes"), "arrive through another queue")
@@ -231,7 +225,7 @@ async def a_failure_is_reached_from_every_queue(bench: Bench) -> None:
 
 @shows("DUR-REVIVE", of=Reviver)
 async def only_a_failed_workflow_is_woken(bench: Bench) -> None:
-    """One that waits, sleeps or is unknown does not become due."""
+    """`revive` does not wake a workflow that waits, sleeps or is unknown."""
     workflows = [bench.workflow()]
     for due in (None, await bench.scheduler.now() + LONG):
         turn = await begun(bench)
@@ -244,7 +238,7 @@ async def only_a_failed_workflow_is_woken(bench: Bench) -> None:
 
 @shows("DUR-ARRIVE-AHEAD")
 async def before_those_that_came_since(bench: Bench) -> None:
-    """An hour ahead it overtakes all, and a moment ahead nobody who waited already."""
+    """A workflow with `ahead` of an hour overtakes a backlog, and with a tiny one it does not."""
     others = [bench.workflow() for _ in range(PLACES + 44)]
     for number in range(0, len(others), 50):
         await together(
@@ -277,9 +271,7 @@ async def before_those_that_came_since(bench: Bench) -> None:
 
 @shows("DUR-DELIVER-ASKED")
 async def a_message_that_somebody_can_read(bench: Bench) -> None:
-    """It comes to a workflow that runs, waits or is due, and not to one that is unknown, finished
-    or failed.
-    """
+    """With `asked`, only a running, waiting or due workflow accepts a message."""
     await refused(bench, bench.workflow(), None, None)
     workflow = await started(bench)
     for state in ("due", "running", "waiting"):
@@ -301,9 +293,7 @@ async def a_message_that_somebody_can_read(bench: Bench) -> None:
 
 @shows("DUR-DELIVER-ASKED", when=co_commits)
 async def a_repeat_is_answered_after_the_end(bench: Bench) -> None:
-    """A sender that got no reply hears that its message was taken, though the workflow has
-    finished, or begun again, since.
-    """
+    """A resent message is acknowledged even if the workflow has finished or restarted since."""
     turn = await begun(bench)
     workflow = turn.holder.workflow
     entry = await bench.durable.deliver(workflow, "first", once="id", asked=True)
@@ -327,7 +317,7 @@ async def a_repeat_is_answered_after_the_end(bench: Bench) -> None:
 
 @shows("DUR-DELIVER-ASKED")
 async def a_new_id_is_no_repeat(bench: Bench) -> None:
-    """A finished workflow refuses it, although it knows other ids, also from before a restart."""
+    """A finished workflow refuses a message with a new id, although it remembers other ids."""
     workflow = await started(bench)
     read = await bench.durable.deliver(workflow, "read", once="removed")
     await bench.durable.restart(await bench.turn(workflow), None, after=read.key)

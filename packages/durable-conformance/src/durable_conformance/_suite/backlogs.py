@@ -31,8 +31,8 @@ async def deletion_keeps_up_with_a_busy_store(bench: Bench) -> None:
         workflows.append(bench.workflow())
         await bench.durable.arrive(workflows[-1], "input", 1)
 
-    # A slow store gets as long to delete the workflows as it took to start them. The rerun of a
-    # failure has a longer window, and the period grows with it.
+    # A slow store gets as long to delete the workflows as it took to start them. When a failed
+    # case is rerun, `bench.window` is longer, and the period grows with it.
     period = max(bench.harness.window, elapsed()) * (bench.window / bench.harness.window)
     turns = await turns_of(bench, workflows, by=await bench.open(lease=LONG))
     async with bench.opened(retention=period, lease=LONG) as store:
@@ -81,5 +81,5 @@ async def _ask_for_work_until_deleted(
         await answers(store.begin(NOW, LONG), "begin", times=LARGE_CALL)
         while left and not await _exists(bench, left[-1]):
             left.pop()
-        await sleep(0)  # a store that never suspends may delete in a task
+        await sleep(0)  # lets a background task of the store run, if its calls never suspend
     return left

@@ -14,7 +14,7 @@ from durable_core.keys import MAX_TAGS
 
 
 class _Name(StrEnum):
-    """A driver may bind its name or its value."""
+    """A `str` subclass, of which a driver might send either the name or the value."""
 
     MEMBER = "value"
 
@@ -52,13 +52,13 @@ async def wrong_types_are_refused(bench: Bench) -> None:
 
 @shows("ANY-VALID", when=lists)
 async def an_unknown_state_is_refused(bench: Bench) -> None:
-    """An empty page would say that no workflow is in it."""
+    """An unknown state is an error: an empty page would suggest that no workflow is in it."""
     await refused(bench.catalog.workflows(state=_NO_STATE), f"workflows in the state {_NO_STATE!r}")
 
 
 @shows("ANY-VALID", of=NameCatalog)
 async def a_filter_that_no_name_matches_is_refused(bench: Bench) -> None:
-    """A name has no slash, and a state is one of `State`."""
+    """`workflows_by_name` refuses a name with a slash, and a state that is not in `State`."""
     catalog = bench.as_a(NameCatalog)
     await refused(catalog.workflows_by_name(name="order/42"), "workflows_by_name with an id")
     await refused(catalog.workflows_by_name(state=_NO_STATE), f"workflows_by_name in {_NO_STATE!r}")
@@ -66,7 +66,7 @@ async def a_filter_that_no_name_matches_is_refused(bench: Bench) -> None:
 
 @shows("ANY-VALID", of=Tags)
 async def too_many_tags_are_refused(bench: Bench) -> None:
-    """One more than `keys.MAX_TAGS` is neither set nor searched for."""
+    """More than `keys.MAX_TAGS` tags are refused, both when set and when searched for."""
     store, holder = bench.as_a(Tags), (await begun(bench)).holder
     tags = {f"tag {number}": "1" for number in range(MAX_TAGS + 1)}
     await refused(store.tag(holder, tags), f"tag with {len(tags)} tags")

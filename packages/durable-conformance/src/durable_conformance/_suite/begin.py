@@ -50,9 +50,7 @@ async def it_takes_claims_and_loads(bench: Bench) -> None:
 
 @shows("DUR-BEGIN")
 async def up_to_the_limit_and_each_once(bench: Bench) -> None:
-    """With a limit of four, seven that are due come as at most four, then the rest, each once, the
-    longest due first.
-    """
+    """With `limit=4`, seven due workflows come at most four at a time, each once, oldest first."""
     workflows = [await started(bench) for _ in range(7)]
     seen: list[str] = []
     while len(seen) < 7:
@@ -65,9 +63,7 @@ async def up_to_the_limit_and_each_once(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", short=True)
 async def it_claims_with_the_lease_and_the_budget(bench: Bench) -> None:
-    """Without a renewal the turn is over with the scheduler's lease; and it is over with its
-    budget.
-    """
+    """A turn's claim expires with the lease unless it is renewed, and always with its budget."""
     workflow = await started(bench)
     await bench.turn(workflow)
     await lapse(bench)
@@ -81,9 +77,7 @@ async def it_claims_with_the_lease_and_the_budget(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", real=True)
 async def it_sleeps_until_something_is_due(bench: Bench) -> None:
-    """It ends its wait when something is made due, and by itself when a sleeper is due; with
-    nothing due it returns nothing.
-    """
+    """A waiting `begin` returns when a workflow is made due or its timer ends, or else empty."""
     same(
         list(
             await answers(
@@ -106,7 +100,7 @@ async def it_sleeps_until_something_is_due(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", real=True)
 async def it_waits_for_the_first_only(bench: Bench) -> None:
-    """With a limit of ten it returns one workflow that becomes due, and does not wait for more."""
+    """With `limit=10`, `begin` returns the first workflow that is due, and waits for no more."""
     waiting = asyncio.create_task(_begin(bench.durable, limit=10))
     await sleep(0.03)
     workflow = await started(bench)
@@ -118,15 +112,13 @@ async def _begin(durable: Durable[object], limit: int = 1) -> Turn:
     while True:
         for turn in await durable.begin(LONG, LONG, limit=limit):
             return turn
-        # a store that does not wait would keep everybody else from their turn
+        # Yield, or a store whose `begin` never waits would starve the other tasks.
         await sleep(0.001)
 
 
 @shows("DUR-BEGIN", short=True)
 async def a_finished_workflow_gets_no_turn(bench: Bench) -> None:
-    """Its wakeup is acknowledged: it is not delivered, not after the lease either, and the next one
-    is begun instead.
-    """
+    """`begin` drops the wakeup of a finished workflow for good, and begins the next one instead."""
     turn = await begun(bench)
     await bench.durable.finish(turn, "done")
     for _ in range(2):
@@ -139,9 +131,7 @@ async def a_finished_workflow_gets_no_turn(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", short=True)
 async def a_held_workflow_comes_back_uncounted(bench: Bench) -> None:
-    """While its claim is held it gets no turn; when the claim is released, or expires, it does,
-    with its counts unchanged.
-    """
+    """A claimed workflow gets a turn only after a release or an expiry, with the same counts."""
     for ending in ("released", "lapsed"):
         workflow = bench.workflow(ending)
         window = LONG if ending == "released" else bench.window
@@ -166,8 +156,9 @@ async def a_held_workflow_comes_back_uncounted(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", real=True, short=True)
 async def and_the_release_wakes_it(bench: Bench) -> None:
-    """A begin that waits gets it when the claim is released, or when it expires, at the latest
-    (split: after one lease).
+    """A waiting `begin` gets a claimed workflow on release, or on expiry at the latest.
+
+    In a split store, that may take one lease.
     """
     for ending in ("released", "lapsed"):
         workflow = bench.workflow(ending)
@@ -220,7 +211,7 @@ async def the_lease_of_a_dead_worker_ends_its_wait(bench: Bench) -> None:
 
 @shows("DUR-BEGIN", "meter", real=True, when=co_commits)
 async def it_does_not_poll_for_a_held_claim(bench: Bench) -> None:
-    """While the one that is due is held, begin asks seldom."""
+    """While the only due workflow is claimed by another pass, `begin` makes few requests."""
     workflow, poll = bench.workflow(), bench.description.poll.total_seconds()
     await bench.scheduler.make_due(workflow)
     await bench.claim(workflow)
@@ -237,9 +228,7 @@ async def it_does_not_poll_for_a_held_claim(bench: Bench) -> None:
 
 @shows("DUR-BEGIN-FRESH", short=True)
 async def it_loads_what_was_committed_before_the_claim(bench: Bench) -> None:
-    """However a begin and the last records of the pass before it fall together, the turn has every
-    record.
-    """
+    """A turn has every record of the pass before it, however the last writes race with `begin`."""
     other = await bench.open()
     for number in range(8 if splits(bench.description) else 25):
         workflow = bench.workflow()
@@ -262,7 +251,7 @@ async def it_loads_what_was_committed_before_the_claim(bench: Bench) -> None:
 
 
 async def _given(durable: Durable[object], bench: Bench) -> Turn:
-    """Begins until there is a turn, whatever moves the clock."""
+    """Polls `begin` until it returns a turn. This works with a manual clock too."""
     while True:
         for turn in await durable.begin(NOW, LONG):
             return turn
@@ -271,9 +260,7 @@ async def _given(durable: Durable[object], bench: Bench) -> Turn:
 
 @shows("DUR-BEGIN-ALL")
 async def late_messages_hide_nothing(bench: Bench) -> None:
-    """Hundreds of messages to finished workflows stand in front of one that can run: a begin that
-    does not wait returns it.
-    """
+    """A `begin` that does not wait finds a due workflow behind hundreds of finished ones."""
     count = 2_000 if bench.long else 300
 
     async def message_to_a_finished_one(workflow: str) -> None:
@@ -292,9 +279,7 @@ async def late_messages_hide_nothing(bench: Bench) -> None:
 
 @shows("DUR-BEGIN-ALL")
 async def nor_does_what_others_hold(bench: Bench) -> None:
-    """Workflows that others hold stand in front of one that can run: a begin that does not wait
-    returns it.
-    """
+    """A `begin` that does not wait finds a due workflow behind many that others have claimed."""
     count = 500 if bench.long else 60
     for _ in range(count):
         await bench.claim(await started(bench, "held"))
@@ -302,7 +287,7 @@ async def nor_does_what_others_hold(bench: Bench) -> None:
 
 
 async def _is_found_behind(bench: Bench, workflow: str, count: int, others: str) -> None:
-    # A split store makes several requests for each of the others.
+    # A split store makes several requests for each workflow that it skips, so allow more time.
     turns = await answers(
         bench.durable.begin(NOW, LONG), f"begin, behind many {others}", times=count // 10
     )

@@ -34,7 +34,7 @@ from durable_conformance._support.progress import note_milestone
 from durable_core.contract import CountEstimator, Durable, Finisher, QueueEstimator, offers
 
 _SHORT_WAIT = timedelta(milliseconds=10)
-_PATIENCES = 3  # for so many times the harness's `patience`, a quick run goes on to later turns
+_PATIENCES = 3  # a quick run's time limit, as a multiple of the harness's `patience`
 
 
 class _Position(IntEnum):
@@ -73,11 +73,11 @@ def _one_by_one(bench: Bench, names: Iterable[str]) -> Iterator[tuple[str, Cance
 def _rounds_at_positions[T](
     bench: Bench, plans: Iterable[tuple[T, _Position]]
 ) -> Iterator[dict[tuple[T, _Position], Cancellation]]:
-    """As `_rounds`, for calls with their positions."""
+    """Like `_rounds`, for pairs of a call and its `_Position` among three concurrent ones."""
 
     def series_of(plan: tuple[T, _Position]) -> Iterator[Cancellation]:
         _, position = plan
-        # Each cancellation may cost a new connection, so repeated ones strike only one position.
+        # Each cancellation may cost a new connection, so only one position is cancelled repeatedly.
         return cancellations() if position is _Position.MIDDLE or bench.long else at_each_turn()
 
     return _rounds(bench, plans, series_of)
@@ -126,13 +126,13 @@ async def _repeat(trial: Trial) -> None:
 
 
 def _positions_of(bench: Bench, write: Write) -> Iterable[_Position]:
-    """On a server, a default run has time for only one position of an optional write."""
+    """Returns the positions to cancel a write in: only one for an optional write on a server."""
     is_required = level_of(member_of(write.method)) == 1
     return _Position if is_required or bench.manual or bench.long else [_Position.MIDDLE]
 
 
 async def _clear_away(trials: Sequence[Trial], through: Durable[object]) -> None:
-    """Deletes what later inspections would list too. That of limits reads only one page."""
+    """Deletes the trials' workflows that later checks would list. `limits` gives only one page."""
     await for_each([one.target.workflow for one in trials if one.write.inspect], through.delete)
 
 
@@ -148,7 +148,7 @@ async def a_cancelled_write_is_whole_or_absent(bench: Bench) -> None:
         trials = await prepare_trials(bench, [plan.write for plan in due])
         planned = list(zip(due, trials, strict=True))
         for plan, trial in planned:
-            # a repeat writes too
+            # A repeated write needs no extra one to show that the store still works.
             cancel = _cancel if plan.is_repeated else clients.cancel_and_write
             await cancel(plan.write.name, trial.run, due[plan])
         await sleep(settling_time().total_seconds())
@@ -250,7 +250,8 @@ async def a_cancelled_take_loses_no_wakeup(bench: Bench) -> None:
     worker = await bench.open(lease=bench.window)
     clients = _Clients(bench, worker, bench.durable)
     calls = await prepare_takes(bench, worker)
-    for name, call in reversed(calls.items()):  # the renewals first, before others take their work
+    # Renewals come first, before the other calls take the deliveries that they renew.
+    for name, call in reversed(calls.items()):
         for _, cancellation in _one_by_one(bench, [name]):
             workflows += [await started(bench) for _ in range(2)]
             await clients.cancel_and_write(name, call, cancellation)
@@ -269,7 +270,7 @@ async def a_cancelled_take_loses_no_expired_delivery(bench: Bench) -> None:
     for name, cancellation in _one_by_one(bench, takes):
         workflows.append(await started(bench))
         await bench.elapse(AT_ONCE)
-        await dying.begin(NOW, LONG, limit=len(workflows))  # all that is due
+        await dying.begin(NOW, LONG, limit=len(workflows))  # takes everything that is due
         await bench.elapse(2 * BRIEF)
         await _cancel(name, takes[name], cancellation)
     await all_come_back(bench, workflows, "after cancelled takes of expired deliveries")
@@ -299,7 +300,7 @@ async def a_cancelled_finish_with_leaves_no_half(bench: Bench) -> None:
 
 
 def _unchecked_reads(bench: Bench, reads: Reads) -> dict[str, Call]:
-    """Returns the reads that `Reads` lacks: those that estimate, and those that wait in vain."""
+    """Returns the reads that `Reads` lacks: estimates, and waits that time out."""
     durable, (idle,) = bench.durable, reads.due
     calls: dict[str, Call] = {}
     if offers(durable, CountEstimator):
@@ -316,7 +317,7 @@ def _unchecked_reads(bench: Bench, reads: Reads) -> dict[str, Call]:
 
 
 def _another_read(name: str) -> str:
-    """Returns the name of a read that has another answer."""
+    """Returns the name of a read whose result differs from that of the given one."""
     return "load with skip" if name == "load" else "load"
 
 

@@ -107,8 +107,9 @@ async def who_holds_it_is_named(bench: Bench) -> None:
 
 @shows("CAT-LIST", when=lists, short=True)
 async def the_first_state_that_applies(bench: Bench) -> None:
-    """Finished, also when it was made due again; running, also with a newer wakeup; an expired pass
-    is due.
+    """A finished workflow that is made due is listed as finished, and a claimed one as running.
+
+    One whose pass has expired is listed as due.
     """
     finished, running, lapsed = (bench.workflow(hint) for hint in ("finished", "running", "lapsed"))
     for workflow in (finished, running):
@@ -138,7 +139,7 @@ async def the_first_state_that_applies(bench: Bench) -> None:
 
 @shows("CAT-LIST", when=lists)
 async def one_that_began_again_after_its_wakeup_was_cancelled(bench: Bench) -> None:
-    """It waits, although it had no records yet when that happened."""
+    """A workflow that restarts after its wakeup was cancelled is listed as waiting."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     turn = await bench.turn(workflow)
@@ -153,7 +154,7 @@ async def one_that_began_again_after_its_wakeup_was_cancelled(bench: Bench) -> N
 
 @shows("CAT-LIST", when=lists)
 async def by_prefix_and_by_state(bench: Bench) -> None:
-    """A prefix is one of characters and no pattern, and a state picks its own."""
+    """A prefix filter is literal text, not a pattern, and a state filter lists only that state."""
     prefix = bench.workflow()
     ids = await one_of_each(bench, f"{prefix}%")
     await bench.checkpointer.supply(f"{prefix}_other", "k", 1)
@@ -228,7 +229,7 @@ async def it_reads_only(bench: Bench) -> None:
 
 @shows("CAT-SWEEP", when=lists, short=True)
 async def what_finished_before_goes(bench: Bench) -> None:
-    """It purges finished workflows, and none in any other state, and returns their count."""
+    """`sweep` purges finished workflows and no others, and returns their number."""
     ids = await one_of_each(bench, bench.workflow())
     await bench.elapse(bench.window / 10)
     removed = await answers(bench.catalog.sweep(await bench.scheduler.now()), "sweep")

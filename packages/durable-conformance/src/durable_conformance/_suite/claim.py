@@ -127,7 +127,7 @@ async def tokens_rise_over_the_loss_of_the_claim(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-REFUSED")
 async def a_refusal_is_none(bench: Bench) -> None:
-    """It is no exception, and comes without waiting for the holder."""
+    """A refused claim returns `None` immediately: it neither raises nor waits for the holder."""
     holder = await bench.claim(bench.workflow())
     for _ in range(3):
         same(
@@ -177,7 +177,7 @@ async def a_refusal_changes_nothing(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-LAPSE", short=True)
 async def silence_ends_it_long_before_the_budget(bench: Bench) -> None:
-    """Without a heartbeat it expires with its lease, and needs no release."""
+    """Without a heartbeat, a claim expires with its lease, and needs no release."""
     holder = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
     new = await free(bench, holder.workflow, "the lease has expired")
@@ -186,7 +186,7 @@ async def silence_ends_it_long_before_the_budget(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-LAPSE", short=True)
 async def the_budget_ends_it_before_the_window(bench: Bench) -> None:
-    """With a lease longer than the budget it expires with the budget."""
+    """A claim whose lease is longer than its budget expires with the budget."""
     holder = await bench.claim(bench.workflow(), bench.window, LONG)
     await bench.elapse(bench.window)
     await free(bench, holder.workflow, "the budget is over")
@@ -194,7 +194,7 @@ async def the_budget_ends_it_before_the_window(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-LAPSE", short=True)
 async def and_nothing_ends_it_earlier(bench: Bench) -> None:
-    """Just before the earlier of the two is over another claim is refused."""
+    """Just before its lease or its budget ends, a claim still keeps other passes out."""
     for one in range(2):
         for window in bench.windows():
             watch = bench.stopwatch()
@@ -212,9 +212,7 @@ async def and_nothing_ends_it_earlier(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-BACK", "clock")
 async def a_dead_worker_lapses_though_the_clock_was_set_back(bench: Bench) -> None:
-    """After an hour was taken off the store's clock, one window after the first refusal the
-    workflow is free.
-    """
+    """After the clock is set back an hour, a claim still expires one lease after a rival's try."""
     assert bench.at.clock is not None
     for back in (bench.window / 2, LONG):
         holder = await bench.claim(bench.workflow(), LONG, bench.window)
@@ -250,9 +248,7 @@ async def and_a_living_one_keeps_its_workflow(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-BACK", "processes", real=True, short=True)
 async def also_where_the_clock_is_the_machines(bench: Bench) -> None:
-    """A worker whose clock is an hour ahead claims and dies; one window after this process met its
-    claim the workflow is free.
-    """
+    """A dead worker's claim expires one lease after a rival's try, even if its clock was ahead."""
     if "skew" not in bench.harness.lacks:
         raise NotApplicable(
             "its clock is not that of its clients' machines, so the kit cannot set it back"
@@ -265,7 +261,7 @@ async def also_where_the_clock_is_the_machines(bench: Bench) -> None:
     holds(holder is not None, "a claim of a workflow that nobody holds is granted", holder)
     await ahead.kill()
     await bench.checkpointer.claim(workflow, LONG, bench.window)
-    # what met it may have taken the workflow itself, just now
+    # The call above may itself have got the claim, so wait for more than one lease.
     await bench.elapse(bench.window * 1.5)
     await free(
         bench,
@@ -276,7 +272,7 @@ async def also_where_the_clock_is_the_machines(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-KEPT", "retention", short=True)
 async def a_new_pass_keeps_what_was_about_to_go(bench: Bench) -> None:
-    """A finished workflow that is claimed again outlives the time that it had left."""
+    """A finished workflow that is claimed again outlives its original retention period."""
     retention = bench.window * 2
     async with bench.opened(retention=retention) as store:
         workflow = bench.workflow()
@@ -300,7 +296,7 @@ async def a_new_pass_keeps_what_was_about_to_go(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-REFUSED", "effects", when=interleaves)
 async def a_holders_effect_does_not_hold_it_up(bench: Bench) -> None:
-    """The refusal comes while the holder's effect is running."""
+    """A rival's claim is refused without waiting for the holder's running `transact`."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
 
     async def rival() -> None:
@@ -339,7 +335,7 @@ async def it_grants_the_budget_from_now(bench: Bench) -> None:
 
 @shows("CKP-EXTEND-GRANT", short=True)
 async def it_is_a_sign_of_life(bench: Bench) -> None:
-    """Extensions every half lease keep the claim."""
+    """`extend` counts as a heartbeat: one every half lease keeps the claim."""
     for window in bench.windows():
         holder = await bench.claim(bench.workflow(), LONG, window)
         for _ in range(6):
@@ -358,7 +354,7 @@ async def it_is_a_sign_of_life(bench: Bench) -> None:
 
 @shows("CKP-EXTEND-GRANT", short=True)
 async def it_never_brings_the_end_forward(bench: Bench) -> None:
-    """A shorter budget leaves the longer one in force."""
+    """`extend` with a shorter budget leaves the longer one in force."""
     holder = await bench.claim(bench.workflow(), LONG, LONG)
     same(await bench.checkpointer.extend(holder, bench.window, LONG), True, "what extend gives")
     await bench.elapse(bench.window * 1.1)
@@ -367,7 +363,7 @@ async def it_never_brings_the_end_forward(bench: Bench) -> None:
 
 @shows("CKP-EXTEND-LAPSED", short=True)
 async def it_works_on_a_lapsed_claim_that_nobody_took(bench: Bench) -> None:
-    """Whether the window or the budget ran out, the pass holds the workflow again."""
+    """`extend` revives a claim whose lease or budget has run out, if nobody has taken it over."""
     for budget, alive in ((LONG, bench.window), (bench.window, LONG)):
         holder = await bench.claim(bench.workflow(), budget, alive)
         await bench.elapse(bench.window * 1.1)
@@ -381,9 +377,7 @@ async def it_works_on_a_lapsed_claim_that_nobody_took(bench: Bench) -> None:
 
 @shows("CKP-HOLD-LOST", short=True)
 async def both_answer_false_to_a_superseded_pass(bench: Bench) -> None:
-    """extend and renew return False and raise nothing: superseded by expiry or release, and for a
-    token never issued.
-    """
+    """`extend` and `renew` return False for a superseded pass, and for a token never issued."""
     old = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
     new = await free(bench, old.workflow, "the lease has expired")
@@ -409,7 +403,7 @@ async def both_answer_false_to_a_superseded_pass(bench: Bench) -> None:
 
 @shows("CKP-HOLD-LOST")
 async def and_to_a_released_one(bench: Bench) -> None:
-    """After its release a pass gets False, before and after another came and went."""
+    """`extend` and `renew` return False for a released pass, also after another has followed."""
     old = await bench.claim(bench.workflow())
     await bench.checkpointer.release(old)
     for _ in range(2):
@@ -428,7 +422,7 @@ async def and_to_a_released_one(bench: Bench) -> None:
 
 @shows("CKP-HOLD-LOST", short=True)
 async def and_change_nothing_of_the_rivals(bench: Bench) -> None:
-    """The rival's claim expires when it would have, by lease and by budget."""
+    """A superseded pass's heartbeats move neither the lease nor the budget of its successor."""
     for budget, alive in ((LONG, bench.window), (bench.window, LONG)):
         old = await bench.claim(bench.workflow())
         await bench.checkpointer.release(old)

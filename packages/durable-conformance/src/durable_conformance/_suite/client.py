@@ -38,9 +38,7 @@ async def it_supplies_and_wakes(bench: Bench) -> None:
 
 @shows("DUR-ARRIVE")
 async def it_wakes_also_when_it_was_not_first(bench: Bench) -> None:
-    """A second arrive of a key leaves the workflow runnable: who asks again heals a wakeup that was
-    lost.
-    """
+    """Repeating `arrive` for a recorded key still wakes the workflow, which heals a lost wakeup."""
     workflow = bench.workflow()
     await bench.durable.arrive(workflow, "k", 1)
     await bench.scheduler.cancel(workflow)
@@ -98,9 +96,7 @@ async def once_goes_through(bench: Bench) -> None:
 
 @shows("DUR-DELETE", short=True)
 async def it_cancels_and_discards(bench: Bench) -> None:
-    """Due, asleep, running or failed: the records are gone and counted, and it does not run
-    again.
-    """
+    """`delete` removes and counts a workflow's records in any state, and it never runs again."""
     for state in ("due", "asleep", "running", "failed"):
         workflow = await started(bench, state)
         await bench.durable.deliver(workflow, 1)

@@ -1,4 +1,4 @@
-"""Records and wakeups of one datastore: both or neither."""
+"""In a store with one datastore, a call changes both records and wakeups, or neither."""
 
 import asyncio
 from asyncio.tasks import sleep
@@ -16,7 +16,7 @@ from durable_core.contract import Delivery, Durable, Finished
 
 
 async def cancelled_after(call: Coroutine[object, object, object], turns: int) -> None:
-    """Begins a call, cancels it after so many turns of the loop, and waits for its end."""
+    """Starts a call, cancels it after `turns` event loop iterations, and waits for its end."""
     task = asyncio.create_task(call)
     for _ in range(turns):
         await sleep(0)
@@ -25,7 +25,7 @@ async def cancelled_after(call: Coroutine[object, object, object], turns: int) -
 
 
 async def still(bench: Bench) -> None:
-    """Lets what a cancelled call left in flight come to its end."""
+    """Waits briefly, so that the requests of a cancelled call can complete."""
     for _ in range(20):
         await sleep(0)
     if not bench.manual:
@@ -33,19 +33,19 @@ async def still(bench: Bench) -> None:
 
 
 async def _both_halves(bench: Bench, workflow: str) -> tuple[Delivery | None, bool]:
-    """Takes the wakeup, and says whether there are records.
+    """Takes the workflow's wakeup, and returns it with whether the workflow has records.
 
-    These are two looks, and on a busy machine the cancelled call may commit between them. So it
-    looks again while they differ.
+    These are two reads, and on a busy machine the cancelled call may commit between them. So they
+    are repeated while they disagree.
     """
     given, recorded = None, False
     for _ in range(20):
         if given is not None:
             await bench.scheduler.wake_at(given, given.due)
         await still(bench)
-        # first: where a read waits for no write, this still comes after it
+        # The take comes first, so that even a read which waits for no write comes after it.
         given = await bench.scheduler.next_delivery(NOW)
-        # an earlier cancelled call has committed only now
+        # The cancelled call of an earlier workflow has committed only now.
         if given is not None and given.workflow != workflow:
             await bench.scheduler.done(given)
             given = None
@@ -84,10 +84,8 @@ async def a_cancelled_client_shows_both_or_neither(bench: Bench) -> None:
 
 @shows("DUR-CO-COMMIT", when=co_commits)
 async def a_cancelled_worker_shows_both_or_neither(bench: Bench) -> None:
-    """Wherever finish, pause, fail or hand_back is cancelled, the turn is over in both halves or in
-    neither.
-    """
-    durable = await bench.open(lease=LONG)  # so that what is seen below is not a lease expiry
+    """A cancelled finish, pause, fail or hand_back ends both claim and delivery, or neither."""
+    durable = await bench.open(lease=LONG)  # so that no lease expires during the case
     for turns in range(10):
         for name in ("finish", "pause", "fail", "hand_back"):
             workflow = await started(bench)
@@ -104,12 +102,12 @@ async def a_cancelled_worker_shows_both_or_neither(bench: Bench) -> None:
             await cancelled_after(calls[name], turns)
             await still(bench)
             released = not await bench.checkpointer.renew(turn.holder, LONG)
-            # given out now only if the delivery is not out
+            # The workflow is delivered again only if the turn's delivery was acknowledged.
             await bench.scheduler.make_due(workflow)
             answered = await bench.scheduler.next_delivery(NOW) is not None
             what = f"{name}, cancelled after {turns} turns of the loop"
             recorded = "outcome:" in await bench.checkpointer.load(workflow)
-            # otherwise it committed between these looks
+            # Skip the check if the cancelled call has committed between the reads above.
             if released or await bench.checkpointer.renew(turn.holder, LONG):
                 same(
                     answered,
@@ -130,12 +128,12 @@ async def a_cancelled_begin_loses_nothing(bench: Bench) -> None:
     """Wherever begin is cancelled, the workflow is taken and claimed, or neither: it is begun again
     within a lease.
     """
-    durable = await bench.open(lease=LONG)  # so that what is seen below is not a lease expiry
+    durable = await bench.open(lease=LONG)  # so that no lease expires during the case
     for turns in range(10):
         workflow = await started(bench)
         await cancelled_after(durable.begin(NOW, LONG), turns)
         free_now = given = None
-        for _ in range(20):  # the cancelled call may commit between the two looks
+        for _ in range(20):  # the cancelled call may commit between the two reads
             await still(bench)
             free_now = await bench.checkpointer.claim(workflow, LONG, LONG)
             given = await bench.scheduler.next_delivery(NOW)

@@ -22,17 +22,17 @@ from durable_core.errors import NotEncodable, shortened
 
 
 class Colour(enum.IntEnum):
-    """A value that is an int and is not."""
+    """A subclass of `int`, which a codec may silently turn into a plain one."""
 
     RED = 1
 
 
 class Text(str):
-    """A value that is a str and is not."""
+    """A subclass of `str`, which a codec may silently turn into a plain one."""
 
 
 def deep(levels: int) -> object:
-    """Returns a list in a list in a list."""
+    """Returns a list that is nested `levels` deep."""
     value: object = "bottom"
     for _ in range(levels):
         value = [value]
@@ -155,9 +155,7 @@ def _unordered(one: object, other: object) -> bool:
 
 @shows("CDC-SAME")
 async def equal_values_encode_equal(bench: Bench) -> None:
-    """A mapping built in another order, at any depth, is the same value: a tie, for a caller who
-    compares what is decoded.
-    """
+    """Two mappings that differ only in their order, at any depth, count as the same value."""
     store, holder = bench.checkpointer, await bench.claim(bench.workflow())
     await store.record(holder, "k", {"a": 1, "b": [{"x": 1, "y": 2}]})
     reordered = {"b": [{"y": 2, "x": 1}], "a": 1}
@@ -169,9 +167,7 @@ async def equal_values_encode_equal(bench: Bench) -> None:
 
 @shows("CDC-REFUSE")
 async def what_it_cannot_carry_it_refuses(bench: Bench) -> None:
-    """Of doubtful values each is refused with NotEncodable, or comes back equal, type for type:
-    never changed in silence.
-    """
+    """A doubtful value is refused with NotEncodable, or comes back equal and of the same types."""
     workflow = bench.workflow()
     for number, value in enumerate(DOUBTFUL):
         try:
@@ -216,9 +212,7 @@ TYPED: tuple[object, ...] = (
 
 @shows("CDC-PLAIN")
 async def typed_values_come_back_in_their_plain_form(bench: Bench) -> None:
-    """A date, an enum and a decimal come back as any other language would read them, by every way
-    out, or are refused.
-    """
+    """A date, an enum and a decimal are refused, or come back from every read in plain form."""
     holder = await bench.claim(bench.workflow())
     for number, value in enumerate(TYPED):
         try:
@@ -242,9 +236,7 @@ def _identical(one: object, other: object) -> bool:
 
 @shows("CDC-REFUSE")
 async def and_names_the_part(bench: Bench) -> None:
-    """A refusal deep inside a value says where; through the store it names workflow and key as
-    well.
-    """
+    """A refusal names the position inside the value, and from a store also the workflow and key."""
     value = {"good": 1, "outer": [0, {"inner": object()}]}
     try:
         bench.checkpointer.roundtrip(value)

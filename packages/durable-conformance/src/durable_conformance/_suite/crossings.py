@@ -70,7 +70,7 @@ async def _all_are_refused(
 
 @shows("DUR-GUARD")
 async def a_stale_pass_writes_to_no_other_workflow(bench: Bench) -> None:
-    """Each call is refused, with any options, and with values of any size."""
+    """A superseded pass's writes to other workflows are fenced, with any options and size."""
     stage = await guarded_stage(bench)
     senders = await stale_senders(stage)
     await _all_are_refused(stage, crossings_of(bench), senders)
@@ -80,14 +80,14 @@ async def a_stale_pass_writes_to_no_other_workflow(bench: Bench) -> None:
 
 @shows("DUR-GUARD")
 async def nor_does_any_pass_that_cannot_record(bench: Bench) -> None:
-    """It has given up its claim, or has never had one."""
+    """A pass that released its claim, or never had one, is fenced just as its records are."""
     stage = await guarded_stage(bench)
     await _all_are_refused(stage, one_of_each_call(bench), await other_fenced_senders(stage))
 
 
 @shows("DUR-GUARD")
 async def nor_through_a_view_of_a_queue(bench: Bench) -> None:
-    """A worker with several queues makes its calls through views."""
+    """A superseded pass is also fenced through a view, which workers with several queues use."""
     stage = await guarded_stage(bench)
     if not has_method(bench, "put_back"):
         raise NotApplicable("the store does not offer QueueViews")
@@ -101,7 +101,7 @@ async def nor_through_a_view_of_a_queue(bench: Bench) -> None:
 
 @shows("DUR-GUARD", of=Starter)
 async def nor_starts_any_of_a_full_batch(bench: Bench) -> None:
-    """The pass is superseded before the call, or after one of its first waits."""
+    """A large `start_many` starts nothing once its pass is superseded, even during the call."""
     stage = await guarded_stage(bench)
 
     async def check(wait: int, count: int) -> None:
@@ -158,7 +158,7 @@ async def _supersede_at(wait: int, stage: Stage, subject: Subject, what: str) ->
 
 @shows("DUR-GUARD")
 async def nothing_is_written_after_a_takeover(bench: Bench) -> None:
-    """The pass is superseded at each wait of each call, so the check is in the write's commit."""
+    """A takeover at any `await` of a call stops it, so the check must be in the write's commit."""
     stage = await guarded_stage(bench)
     for subject in in_time(bench, one_of_each_call(bench)):
         for path in await paths_of(stage, subject):
@@ -175,7 +175,7 @@ async def nothing_is_written_after_a_takeover(bench: Bench) -> None:
 
 @shows("DUR-GUARD")
 async def of_concurrent_senders_only_the_stale_one_is_refused(bench: Bench) -> None:
-    """A store may send the calls of several passes in one request."""
+    """Of concurrent calls, which a store may batch, only that of the superseded pass is fenced."""
     stage = await guarded_stage(bench)
     holders = [(await running_turn(stage)).holder for _ in range(3)]
     await take_over(stage, stale := holders.pop())
@@ -185,13 +185,14 @@ async def of_concurrent_senders_only_the_stale_one_is_refused(bench: Bench) -> N
             calls = [is_refused(stage.store, one, method, bench.workflow()) for one in senders]
             what = f"which of three concurrent calls of {method} is fenced"
             refused = await answers(together(*calls), what, times=3)
-            if method != "delete" or any(refused):  # there is nothing to delete
+            # A store need not fence a `delete` that has nothing to delete.
+            if method != "delete" or any(refused):
                 same(refused, [one is stale for one in senders], what)
 
 
 @shows("DUR-GUARD-KEPT")
 async def a_rightful_pass_writes_as_a_client_does(bench: Bench) -> None:
-    """Also with an expired claim, and after its end. A running pass then goes on."""
+    """A running, expired or ended pass that is not superseded writes to others as a client does."""
     stage = await guarded_stage(bench)
     turn, others = await running_turn(stage), await rightful_senders(stage)
     subjects = crossings_of(bench) if bench.long else one_of_each_call(bench)
@@ -199,7 +200,8 @@ async def a_rightful_pass_writes_as_a_client_does(bench: Bench) -> None:
     async def check(subject: Subject) -> None:
         of_a_client = await _outcome(stage, subject, None)
         senders = {"is running": Sender(turn.holder, has_ended=False)}
-        if bench.long or subject.method == "arrive":  # with which the engine reports an end
+        # The engine reports a workflow's end with `arrive`, so that is tried in every state.
+        if bench.long or subject.method == "arrive":
             senders |= others
         for state, sender in senders.items():
             what = f"{subject}, for a pass that {state}"
@@ -214,7 +216,7 @@ async def a_rightful_pass_writes_as_a_client_does(bench: Bench) -> None:
 
 @shows("DUR-GUARD-KEPT", of=Starter)
 async def also_with_a_full_batch(bench: Bench) -> None:
-    """Each start is made, each reply is at its position, and the pass goes on."""
+    """A running pass makes all starts of a large batch, gets replies in order, and continues."""
     stage = await guarded_stage(bench)
 
     async def check(count: int) -> None:
@@ -236,7 +238,7 @@ async def also_with_a_full_batch(bench: Bench) -> None:
 
 @shows("DUR-GUARD-KEPT")
 async def other_callers_are_not_guarded(bench: Bench) -> None:
-    """Another task or store object writes during the block, and the same task afterwards."""
+    """`on_behalf_of` fences no other task or store object, and no call after its block."""
     stage = await guarded_stage(bench)
     store, holder = stage.store, (await running_turn(stage)).holder
     await take_over(stage, holder)
@@ -256,11 +258,12 @@ async def other_callers_are_not_guarded(bench: Bench) -> None:
 
 @shows("DUR-GUARD-LOSS")
 async def nothing_is_written_over_a_gap(bench: Bench) -> None:
-    """The server has lost a record that the pass has seen, or the end of the pass."""
+    """A pass cannot write to other workflows once the server has lost its record or its end."""
     require_footing(bench, loses=False)
     stage = await guarded_stage(bench)
     require(bench, "rewind")
-    for subject in one_of_each_call(bench):  # a store may remember its first refusal
+    # Each call gets new passes, since a store may remember its first refusal.
+    for subject in one_of_each_call(bench):
         lost, unended = [(await running_turn(stage)).holder for _ in range(2)]
         await bench.checkpointer.record(lost, "seen", 1)
         await bench.harness.lose_records(bench.at, lost.workflow, 1)
@@ -279,7 +282,7 @@ def _footing_of(bench: Bench, holder: Pass) -> Footing:
 
 @shows("DUR-GUARD-LOSS")
 async def a_pass_builds_on_its_crossings(bench: Bench) -> None:
-    """Each call leaves a mark, and a pass is fenced if the server lacks its latest one."""
+    """A pass is fenced if the server has lost its latest write to another workflow."""
     require_footing(bench, loses=False)
     stage = await guarded_stage(bench)
     holder = (await running_turn(stage)).holder
@@ -293,7 +296,8 @@ async def a_pass_builds_on_its_crossings(bench: Bench) -> None:
     async def after_a_lost_crossing() -> Turn:
         turn = await running_turn(stage)
         footing = _footing_of(bench, turn.holder)
-        footing.crossed(*footing.begin_crossing())  # as if the server had accepted and lost one
+        # Simulates a write that the server has acknowledged and then lost.
+        footing.crossed(*footing.begin_crossing())
         return turn
 
     for name, call in {**RECORDS, **ENDS, **WAITS}.items():

@@ -14,9 +14,7 @@ WORDS = ("no", "unknown", "yes")
 
 @shows("DUR-DESCRIBE")
 async def it_is_a_description(bench: Bench) -> None:
-    """All three respond: product and version are named, the words are yes, no or unknown, the poll
-    interval is not negative.
-    """
+    """`describe()` of the store and both halves names a product and version, with valid values."""
     for part in (bench.durable, bench.checkpointer, bench.scheduler):
         described = await answers(part.describe(), "describe")
         holds(type(described) is Description, "describe gives a Description", described)
@@ -50,9 +48,7 @@ async def it_is_a_description(bench: Bench) -> None:
 
 @shows("DUR-DESCRIBE", "effects", when=transacts)
 async def declared_effects_work(bench: Bench) -> None:
-    """Where it says that it transacts, an effect is applied and recorded; where it says that it
-    undoes, a failed one is gone.
-    """
+    """With `transacts` declared, an effect is applied, and with `undoes` a failed one is undone."""
     holder, described = await bench.claim(bench.workflow()), bench.description
     same(
         await answers(
@@ -76,7 +72,7 @@ async def declared_effects_work(bench: Bench) -> None:
 
 @shows("DUR-DESCRIBE", when=never_transacts)
 async def undeclared_effects_are_refused(bench: Bench) -> None:
-    """Where it says that it does not transact, that is a Misconfigured."""
+    """A store that does not declare `transacts` refuses `transact` with Misconfigured."""
     holder = await bench.claim(bench.workflow())
     await raises(
         bench.checkpointer.transact(holder, "k", object()),
@@ -87,9 +83,7 @@ async def undeclared_effects_are_refused(bench: Bench) -> None:
 
 @shows("DUR-DESCRIBE")
 async def catalog_and_joined_are_there_when_declared(bench: Bench) -> None:
-    """`workflows` and `sweep` are there exactly when it says that it lists, and `joined` exactly
-    when it says that it joins.
-    """
+    """`workflows` and `sweep` exist exactly if `lists` is declared, and `joined` if `joins` is."""
     described, parts = bench.description, (bench.durable, bench.checkpointer, bench.scheduler)
     for name, declared in (
         ("workflows", described.lists),
@@ -106,9 +100,7 @@ async def catalog_and_joined_are_there_when_declared(bench: Bench) -> None:
 
 @shows("DUR-DESCRIBE", "joined", when=joins)
 async def a_declared_join_works(bench: Bench) -> None:
-    """Where it says that it joins, what the client wrote in the application's transaction is there
-    after the commit.
-    """
+    """In a store that declares `joins`, a write in the application's transaction is committed."""
     workflow = bench.workflow()
     async with bench.harness.application(bench.at) as application:
         await answers(
@@ -120,7 +112,7 @@ async def a_declared_join_works(bench: Bench) -> None:
 
 @shows("DUR-DESCRIBE", when=lists)
 async def a_declared_catalog_works(bench: Bench) -> None:
-    """Where it says that it lists, a workflow with a record is listed."""
+    """A store that declares `lists` lists a workflow that has a record."""
     workflow = bench.workflow()
     await bench.checkpointer.supply(workflow, "k", 1)
     listed = await answers(bench.catalog.workflows(prefix=workflow), "workflows")
@@ -129,9 +121,7 @@ async def a_declared_catalog_works(bench: Bench) -> None:
 
 @shows("DUR-DESCRIBE", when=splits)
 async def a_pair_says_the_weaker_word(bench: Bench) -> None:
-    """Of two stores the pair promises what both promise, polls as seldom as the slower, and names
-    both.
-    """
+    """A split store declares only what both halves promise, the slower poll, and both names."""
     one, other, pair = (
         await bench.checkpointer.describe(),
         await bench.scheduler.describe(),

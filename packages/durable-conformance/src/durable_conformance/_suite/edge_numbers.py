@@ -58,7 +58,7 @@ from durable_core.keys import (
 
 _PRECISION = timedelta(milliseconds=20)
 _CLOCK_ERROR = timedelta(minutes=10)
-_MOST_LAPSES = 100  # a worker fails a workflow long before
+_MOST_LAPSES = 100  # workers fail a workflow long before this many lease expiries
 
 
 @probes(COUNTS)
@@ -115,7 +115,7 @@ async def of_claims_and_steps(bench: Bench, duration: timedelta) -> None:
 
 @probes(DURATIONS)
 async def as_priorities(bench: Bench, ahead: timedelta) -> None:
-    """A workflow that is far ahead is due."""
+    """A workflow with a very large `ahead` (priority) is still delivered."""
     durable = bench.durable
     await durable.arrive(workflow := bench.workflow(), INPUT, 1, ahead=ahead)
     await bench.scheduler.done(await bench.take(workflow))
@@ -161,7 +161,7 @@ async def _put_to_sleep(bench: Bench, until: datetime) -> list[str]:
 
 @probes(TIMERS)
 async def end_on_time(bench: Bench, duration: timedelta) -> None:
-    """A sleep, a backoff and a delay end neither early nor never."""
+    """A long sleep, backoff or delay ends on time: not early, and not never."""
     durable = bench.durable
     failing = await bench.turn(await started(bench, "fail"))
     returned = await bench.turn(await started(bench, "hand_back"))
@@ -184,7 +184,7 @@ async def end_on_time(bench: Bench, duration: timedelta) -> None:
 
 @probes(TIMERS)
 async def of_slots(bench: Bench, keep: timedelta) -> None:
-    """A slot is kept for a long time, and not for less."""
+    """A slot with a very long `keep` stays taken for that whole time."""
     require(bench, "places")
     durable, holder = bench.durable, await bench.claim(bench.workflow())
     limits = [bench.workflow("enter")]
@@ -228,7 +228,7 @@ async def in_any_zone(bench: Bench, distant: datetime) -> None:
 
 
 async def _are_before(bench: Bench, instant: datetime, count: int) -> None:
-    """Checks on which side of an instant the lists have the only workflow, which has finished."""
+    """Checks that the lists have `count` workflows before an instant. The store has only one."""
     if bench.description.lists:
         recent = await bench.catalog.recent(before=(instant, "n/w"))
         same(len(recent), count, f"those that moved before {instant}")
@@ -240,7 +240,7 @@ async def _are_before(bench: Bench, instant: datetime, count: int) -> None:
 
 @shows("ANY-RANGE", real=True)
 async def waits_may_be_tiny_or_long(bench: Bench) -> None:
-    """A wait below a millisecond is not one without end, and one of 50 days is no error."""
+    """A wait below a millisecond does not mean "forever", and a wait of 50 days is not an error."""
     durable, turn = bench.durable, await begun(bench)
     workflow = turn.holder.workflow
 

@@ -1,4 +1,4 @@
-"""Counts and durations that are reached by repetition, where a queue may have a limit."""
+"""Large counts and durations that are reached by repetition, where a queue may have a limit."""
 
 from durable_conformance._suite._common import (
     require,

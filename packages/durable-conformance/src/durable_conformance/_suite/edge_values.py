@@ -50,7 +50,7 @@ from durable_core.keys import (
 
 _ALWAYS_ACCEPTED = 100_000  # bytes
 
-# What a database changes if it interprets the encoding, or a driver takes for "no value".
+# Values that a database changes if it parses the encoding, or that a driver takes for "no value".
 _UNUSUAL: Sequence[object] = (
     *(
         None,
@@ -79,7 +79,7 @@ class _Written(NamedTuple):
 
 
 def _sorted_keys(value: object) -> object:
-    """Returns a value with each dict in one order. Only ANY-DICT asks for the order."""
+    """Returns a value with every dict sorted by key, since only ANY-DICT specifies the order."""
     kind = type(value)
     if kind is dict:
         items = mapping(value)
@@ -223,7 +223,7 @@ async def are_kept_or_refused(bench: Bench, size: int) -> None:
     refusal = Exception if size > _ALWAYS_ACCEPTED else NotEncodable
     with patch.object(
         getLogger("durable_core"), "disabled", True
-    ):  # it would warn of each large value
+    ):  # silences the warning about each large value
         await _is_kept(bench, _text(bench, size), refusal)
 
 
@@ -236,10 +236,10 @@ async def unusual_values_are_kept(bench: Bench) -> None:
 
 @shows("ANY-MANY")
 async def megabytes_of_records_are_read(bench: Bench) -> None:
-    """No read ends at a number of bytes, and neither does a delete."""
+    """Reads and `delete` cover a history of several megabytes, and do not stop at a size limit."""
     turn, keys = await begun(bench), [INPUT]
     text = _text(bench, 90_000)
-    with suppress(NotEncodable):  # the store may have a limit, and say so
+    with suppress(NotEncodable):  # a store may have a limit, if it raises
         for number in range(50):
             await bench.checkpointer.record(turn.holder, f"k{number}", text)
             keys.append(f"k{number}")
@@ -250,7 +250,7 @@ async def megabytes_of_records_are_read(bench: Bench) -> None:
 
 @shows("ANY-MANY")
 async def a_history_of_11000_records_and_45_megabytes(bench: Bench) -> None:
-    """No read and no delete ends at the limits of a query that are common in databases."""
+    """Reads and `delete` cover a history beyond the usual row and size limits of a query."""
     turn, keys = await begun(bench), [INPUT]
     refusals: list[Exception] = []
 
@@ -259,9 +259,9 @@ async def a_history_of_11000_records_and_45_megabytes(bench: Bench) -> None:
             try:
                 await bench.checkpointer.record(turn.holder, key, value)
                 keys.append(key)
-            except Exception as refusal:  # a limit is no fault unless it is silent
+            except Exception as refusal:  # a store may have a limit, if it raises
                 refusals.append(refusal)
-            await sleep(0)  # or Ctrl+C would not reach a store that never suspends
+            await sleep(0)  # lets Ctrl+C through, even if the store never suspends
 
         before, is_time_up = len(keys), bench.allow(seconds)
         planned = (f"{prefix}{number}" for number in range(count))
@@ -293,7 +293,7 @@ async def _read_and_delete(bench: Bench, turn: Turn, keys: Sequence[str]) -> Non
 @shows("ANY-DICT")
 async def a_replay_sees_the_order_of_the_first_pass(bench: Bench) -> None:
     """After each write, every read has the keys of a dict as the write returned them."""
-    inner = {"bb": 1, "c": 2, "10": 3, "a": 4, "9": 5}  # in no order of text, length or number
+    inner = {"bb": 1, "c": 2, "10": 3, "a": 4, "9": 5}  # not sorted by text, length or number
     for method in _methods(bench):
         turn = await begun(bench)
         written = await _write(bench, method, turn, {**inner, "nested": [inner]})

@@ -19,9 +19,7 @@ from durable_core.errors import NotEncodable
 
 @shows("DUR-KEEP", short=True)
 async def it_renews_both(bench: Bench) -> None:
-    """Renewed every half lease, neither the claim nor the delivery is lost; when it ends both are,
-    within a lease.
-    """
+    """`renew` every half lease keeps claim and delivery. Both expire a lease after the last."""
     for window in bench.windows():
         store = await bench.open(lease=window)
         workflow = await started(bench)
@@ -59,9 +57,7 @@ async def it_renews_both(bench: Bench) -> None:
 
 @shows("DUR-KEEP", short=True)
 async def a_lost_claim_leaves_the_delivery(bench: Bench) -> None:
-    """None where the claim is lost or released; the delivery then expires when it would have, and
-    nothing of the rival's moves.
-    """
+    """`renew` returns None for a lost or released claim, and prolongs nobody's lease."""
     old = await begun(bench)
     await bench.checkpointer.discard(old.holder.workflow)
     await bench.elapse(bench.scheduler.lease / 2)
@@ -114,9 +110,7 @@ async def it_records_releases_and_answers(bench: Bench) -> None:
 
 @shows("DUR-FINISH")
 async def what_cannot_be_stored_changes_nothing(bench: Bench) -> None:
-    """A value that the codec refuses leaves the turn as it was: held, out, and able to end
-    otherwise.
-    """
+    """After a `finish` whose value the codec refuses, the turn is intact and can end otherwise."""
     turn, wrong = await begun(bench), unencodable(bench)
     async with unchanged(bench, turn.holder.workflow, "a refused finish"):
         refused = await raises(
@@ -144,7 +138,7 @@ async def what_cannot_be_stored_changes_nothing(bench: Bench) -> None:
 
 @shows("DUR-FINISH")
 async def a_newer_wakeup_runs_nothing_more(bench: Bench) -> None:
-    """What arrived while it ran does not run a finished workflow again."""
+    """A message that arrived during the last turn does not wake the finished workflow."""
     turn = await begun(bench)
     await bench.durable.deliver(turn.holder.workflow, "late")
     await bench.durable.finish(turn, "done")
@@ -153,9 +147,7 @@ async def a_newer_wakeup_runs_nothing_more(bench: Bench) -> None:
 
 @shows("DUR-PAUSE", short=True)
 async def it_releases_and_answers(bench: Bench) -> None:
-    """Without a due time the workflow is free and does not run until something wakes it, then at
-    attempt one.
-    """
+    """`pause` without a due time releases the claim, and the next wakeup comes as attempt one."""
     workflow = await started(bench)
     await bench.durable.fail(await bench.turn(workflow), "once", SECOND / 100)
     await bench.elapse(SECOND / 50)
@@ -170,9 +162,7 @@ async def it_releases_and_answers(bench: Bench) -> None:
 
 @shows("DUR-PAUSE", short=True)
 async def it_wakes_when_it_is_due(bench: Bench) -> None:
-    """With a due time it runs then and not before, and no later for being released; a newer wakeup
-    runs it immediately.
-    """
+    """`pause` with a due time wakes the workflow then, or immediately after a newer wakeup."""
     turn = await begun(bench)
     due = await bench.scheduler.now() + bench.window
     await bench.durable.pause(turn, due)
@@ -194,9 +184,7 @@ async def it_wakes_when_it_is_due(bench: Bench) -> None:
 
 @shows("DUR-FAIL")
 async def or_with_the_attempt_that_is_given(bench: Bench) -> None:
-    """A worker that counts otherwise, for instance from the last progress on, says which attempt
-    comes next.
-    """
+    """`fail` uses the attempt number that is passed, for a worker that counts in its own way."""
     turn = await begun(bench)
     for attempt in (7, 1):
         await answers(
@@ -214,7 +202,7 @@ async def or_with_the_attempt_that_is_given(bench: Bench) -> None:
 
 @shows("DUR-FAIL", short=True)
 async def it_comes_back_with_the_attempt_one_higher(bench: Bench) -> None:
-    """Released, not before the delay, then with attempt two, three and no lapses."""
+    """`fail` releases the claim, and after the delay the next attempt comes, with no lapses."""
     turn = await begun(bench)
     for attempt in (2, 3):
         again_in = bench.window
@@ -243,9 +231,7 @@ async def it_comes_back_with_the_attempt_one_higher(bench: Bench) -> None:
 
 @shows("DUR-FAIL")
 async def without_a_delay_it_is_given_up(bench: Bench) -> None:
-    """Released, failed permanently with the reason, which `result` and `given_up` return; it runs
-    again only when revived.
-    """
+    """`fail` without a delay is permanent: the reason is readable, and only a revival reruns it."""
     turn = await begun(bench)
     workflow = turn.holder.workflow
     await answers(bench.durable.fail(turn, "hopeless: \u00e9", None), "fail without a delay")
@@ -261,9 +247,7 @@ async def without_a_delay_it_is_given_up(bench: Bench) -> None:
 
 @shows("DUR-HAND-BACK", short=True)
 async def nothing_is_counted(bench: Bench) -> None:
-    """Released, and redelivered after the delay with the same attempt and lapses; immediately where
-    the delay is zero.
-    """
+    """`hand_back` releases the claim, and redelivers after the delay with the same counts."""
     workflow = await started(bench)
     await bench.scheduler.wake_at(
         await bench.take(workflow), await bench.scheduler.now(), attempt=5, lapses=2

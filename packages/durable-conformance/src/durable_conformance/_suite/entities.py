@@ -1,4 +1,4 @@
-"""An entity may forget the ids of its messages after a day, and no other workflow does with it."""
+"""An entity may forget the ids of its messages after a day, but other workflows keep theirs."""
 
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
@@ -12,7 +12,7 @@ from durable_core.contract import Filer, Start, Starter, Turn
 from durable_core.keys import ENTITY_TURN, INPUT
 
 type _Restart = Callable[[Bench, Turn, str], Awaitable[None]]
-"""Ends an entity's turn, after the message with a key."""
+"""Ends an entity's turn with a restart that removes the messages up to the given key."""
 
 _TURN = f"{ENTITY_TURN}1"
 _NO_TURNS = (ENTITY_TURN.rstrip(":"), ENTITY_TURN.upper(), f"my {_TURN}")
@@ -53,7 +53,7 @@ async def _is_known(bench: Bench, workflow: str, once: str, key: str, what: str)
 async def _live_side_by_side(
     bench: Bench, restart: _Restart, period: timedelta, times: int
 ) -> None:
-    """Restarts an entity with a new message in each period, and a loop that has had one."""
+    """Restarts an entity and an ordinary workflow each period, and checks the ids they remember."""
     entity = bench.workflow()
     loop = f"{entity}/loop"
     for workflow in (loop, entity):
@@ -63,7 +63,8 @@ async def _live_side_by_side(
     for number in range(times):
         if number and period:
             await bench.elapse(period)
-        await bench.checkpointer.supply(entity, _TURN, None)  # while the loop restarts
+        # This record marks an entity. It must not affect the other workflow's restart.
+        await bench.checkpointer.supply(entity, _TURN, None)
         turn = await _next_turn(bench, loop)
         for key in _NO_TURNS:
             await bench.checkpointer.record(turn.holder, key, None)
@@ -83,7 +84,7 @@ async def _live_side_by_side(
 
 @shows("DUR-RESTART-ONCE")
 async def an_entity_knows_its_last_messages(bench: Bench) -> None:
-    """A restart that removes an entity's turn keeps the ids that are not a day old."""
+    """After a restart, an entity still knows the message ids that are less than a day old."""
     await _live_side_by_side(bench, _restart, NOW, 2)
 
 
@@ -101,5 +102,5 @@ async def a_day_for_an_entity_that_begins_anew(bench: Bench) -> None:
 
 @shows("FIL-RESTART-REPEAT", "clock", of=Filer)
 async def a_day_for_an_entity_that_files(bench: Bench) -> None:
-    """An entity files and restarts every day, beside a workflow that has a week."""
+    """An entity uses `file_and_restart` daily, beside a workflow that keeps its ids for a week."""
     await _live_side_by_side(bench, _file_and_restart, ALMOST_A_DAY, 8)

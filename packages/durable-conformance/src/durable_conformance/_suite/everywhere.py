@@ -107,9 +107,7 @@ async def begun(bench: Bench, workflow: str) -> Turn:
 
 
 def told(calls: Mapping[str, Call], seconds: float) -> str:
-    """Makes the calls in an event loop of this thread; returns what the first one did that is not
-    refused as it should be.
-    """
+    """Makes the calls in a new event loop, and describes the first that is not rightly refused."""
 
     async def all_refused() -> str:
         for name, call in calls.items():
@@ -164,7 +162,7 @@ async def another_thread_is_refused(bench: Bench) -> None:
         thread = threading.Thread(
             target=lambda: loop.call_soon_threadsafe(settle, work()), daemon=True
         )
-        thread.start()  # not joined: a store that hangs there must not hold up what follows
+        thread.start()  # not joined, so that a store that hangs there does not block the run
         return await answer
 
     await refused_elsewhere(bench, in_a_thread, "in another thread")
@@ -182,7 +180,7 @@ async def in_a_fork(work: Callable[[], str]) -> str:
     """Forks, and returns what the work reports there. The child is killed if it takes too long."""
     source, sink = os.pipe()
     with warnings.catch_warnings():
-        # of a fork beside threads: that is what the case is about
+        # Python warns of a fork in a process with threads, which is what this case tests.
         warnings.simplefilter("ignore", DeprecationWarning)
         child = os.fork()
     if child == 0:
@@ -221,7 +219,7 @@ async def every_call_ends_when_nobody_answers(bench: Bench) -> None:
     workflow = bench.workflow()
     turn = await begun(bench, workflow)
     async with bench.harness.stall(bench.at) as limit:
-        within = limit + good_time.get() / 2  # a busy machine is late
+        within = limit + good_time.get() / 2  # slack for a busy machine
 
         async def ends(name: str, call: Call) -> None:
             task = asyncio.ensure_future(call())
@@ -235,7 +233,7 @@ async def every_call_ends_when_nobody_answers(bench: Bench) -> None:
                 note_late()
             holds(done, f"{name} returns or raises within {limit}", f"nothing in {within}")
             if not task.cancelled():
-                task.exception()  # any error will do
+                task.exception()  # marks the error as retrieved: any error is acceptable
 
         async with asyncio.TaskGroup() as group:
             for name, call in every_call(bench.durable, turn, workflow).items():
@@ -246,7 +244,7 @@ async def every_call_ends_when_nobody_answers(bench: Bench) -> None:
 
 
 async def refused(call: Awaitable[object], what: str) -> None:
-    """Asks for a `ValueError`."""
+    """Checks that a call raises a `ValueError` other than `ReservedKey`."""
     raised = await raises(call, ValueError, what)
     holds(
         not isinstance(raised, ReservedKey),
@@ -285,9 +283,7 @@ async def bad_names_are_refused_by_every_method(bench: Bench) -> None:
 
 @shows("ANY-VALID")
 async def odd_names_work_everywhere(bench: Bench) -> None:
-    """Everything else is an id, a key and a `once` like any other, up to 1 000 bytes; with a
-    reserved prefix, 1 032.
-    """
+    """Any other name of up to 1 000 bytes, or 1 032 with a reserved prefix, works everywhere."""
     for odd in ODD_NAMES:
         workflow = odd if len(odd.encode()) > 900 else f"{odd}{bench.at.name[:9]}"
         await answers(
@@ -331,7 +327,7 @@ async def odd_names_work_everywhere(bench: Bench) -> None:
 async def _or_fenced(call: Awaitable[object]) -> object:
     try:
         return await call
-    except Fenced as fenced:  # by an end of the turn, a few calls earlier
+    except Fenced as fenced:  # an earlier call of this case has ended the turn
         return fenced
 
 

@@ -34,7 +34,7 @@ async def has_at_least(
 
 @shows("CKP-EXCERPT", of=Excerpts)
 async def it_has_the_records_under_the_keys(bench: Bench) -> None:
-    """They come once and in the order of the history, and a key without a record is left out."""
+    """An excerpt has each requested key once, in history order, and omits keys without a record."""
     workflow = bench.workflow()
     await has_at_least(bench, workflow, [], ["a"], mentioning=["a"], last=1)
     await bench.checkpointer.supply(bench.workflow(), "missing", 0)
@@ -49,7 +49,7 @@ async def it_has_the_records_under_the_keys(bench: Bench) -> None:
 
 @shows("CKP-EXCERPT", of=Excerpts)
 async def it_has_the_entries_that_mention_a_text(bench: Bench) -> None:
-    """A text counts as a string and as a key, at any depth."""
+    """`mentioning` finds a text as a string or as a dict key, at any depth of a message."""
     workflow, entries = bench.workflow(), dict[str, list[str]]()
     for text in TEXTS:
         await bench.checkpointer.supply(workflow, text, text)
@@ -66,7 +66,7 @@ async def it_has_the_entries_that_mention_a_text(bench: Bench) -> None:
 
 @shows("CKP-EXCERPT", of=Excerpts)
 async def it_has_the_last_entries(bench: Bench) -> None:
-    """Also after a restart, and where their numbers have gaps."""
+    """`last` returns the newest messages, also after a restart and with gaps in their numbers."""
     turn = await begun(bench)
     workflow = turn.holder.workflow
     entries = [(await bench.checkpointer.append(workflow, number)).key for number in range(4)]
@@ -82,7 +82,7 @@ async def it_has_the_last_entries(bench: Bench) -> None:
 
 @shows("CKP-EXCERPT", of=Excerpts)
 async def a_long_inbox_is_searched_to_its_beginning(bench: Bench) -> None:
-    """A store may read it in parts."""
+    """An excerpt reaches the first message of a long inbox, which a store may read in parts."""
     workflow = bench.workflow()
     first = await bench.checkpointer.append(workflow, "paid")
     for _ in range(11):
@@ -116,7 +116,7 @@ class Reversing:
 
 @shows("CKP-EXCERPT-COST", of=Excerpts)
 async def it_has_nothing_else(bench: Bench) -> None:
-    """It has no other result of a step and, if the codec is JSON, no other entry."""
+    """An excerpt has no unrequested step result and, with JSON, no unrequested message."""
     workflow = bench.workflow()
     await together(*(bench.checkpointer.supply(workflow, f"k{n}", "paid") for n in range(20)))
     values = ("paid", "prepaid", "other", "last")
@@ -150,7 +150,7 @@ async def the_steps_are_not_read(bench: Bench) -> None:
 
 @shows("CKP-HAVING", of=RecordSearch)
 async def a_search_finds_the_workflows_that_have_a_key(bench: Bench) -> None:
-    """A value of `None` counts. Other keys, and workflows that are not asked for, do not."""
+    """`having` finds the given workflows that have the key, even with a value of `None`."""
     store = bench.as_a(RecordSearch, bench.checkpointer)
     plain, other, unasked, unknown = (bench.workflow() for _ in range(4))
     odd = bench.workflow('"größe", NULL')
@@ -163,7 +163,7 @@ async def a_search_finds_the_workflows_that_have_a_key(bench: Bench) -> None:
 
 @shows("CKP-MENTIONING", "codec", of=ValueSearch)
 async def a_search_finds_the_records_that_have_a_text(bench: Bench) -> None:
-    """A string and a key count. Another record, and a workflow that is not asked for, do not."""
+    """`mentioning` finds a text as a string or dict key, only under the given key and workflows."""
     checkpointer = (await bench.open(codec=JsonCodec())).checkpointer
     store = bench.as_a(ValueSearch, checkpointer)
     text = 'größe "%.*"'

@@ -38,7 +38,7 @@ _RIVALS: Mapping[str, Callable[[Bench, str], Awaitable[object]]] = {
 
 
 def _finisher(bench: Bench) -> Finisher:
-    """Returns the first instance, or ends the case as not applicable."""
+    """Returns the store as a `Finisher`, or ends the case as not applicable."""
     if not has_finisher(store := bench.durable):
         raise NotApplicable("the store does not offer Finisher, or no worker would use it")
     return store
@@ -50,7 +50,7 @@ async def _finish(bench: Bench, turn: Turn, outcome: object = "done") -> bool:
 
 
 async def _finish_or_leave(bench: Bench, turn: Turn) -> None:
-    """Ends the case as not applicable if the store declines, as it may."""
+    """Calls `finish_with`, and ends the case as not applicable if the store declines, as it may."""
     if not await _finish(bench, turn):
         raise NotApplicable("the store declines finish_with here")
 
@@ -62,7 +62,7 @@ async def _is_declined(bench: Bench, turn: Turn, what: str) -> None:
 
 @shows("DUR-WITH")
 async def both_records_are_there_in_their_order(bench: Bench) -> None:
-    """Another client reads them, with their writer and the step's duration."""
+    """Another client reads the step and the outcome, with their writer and the step's duration."""
     _finisher(bench)
     reader, workflow = await bench.open(), await started(bench)
     (turn,) = await bench.durable.begin(LONG, LONG, worker="finisher")
@@ -89,7 +89,7 @@ async def the_turn_ends(bench: Bench) -> None:
 
 @shows("DUR-WITH")
 async def a_watcher_hears_of_it(bench: Bench) -> None:
-    """As after `finish`."""
+    """`watch` returns when `finish_with` has finished the workflow."""
     _finisher(bench)
     turn = await begun(bench)
     watching = asyncio.ensure_future(bench.durable.watch(turn.holder.workflow, LONG))
@@ -104,7 +104,7 @@ async def a_watcher_hears_of_it(bench: Bench) -> None:
 
 @shows("DUR-WITH-DECLINED")
 async def another_writer_wins(bench: Bench) -> None:
-    """The turn goes on, and can end otherwise."""
+    """After a supplied result, outcome or message, `finish_with` declines, and the turn stays."""
     _finisher(bench)
     for what, write in _RIVALS.items():
         async with own_turn(bench) as turn:
@@ -116,7 +116,7 @@ async def another_writer_wins(bench: Bench) -> None:
 
 @shows("DUR-WITH-DECLINED")
 async def each_of_many_calls_gets_its_own_answer(bench: Bench) -> None:
-    """Every third workflow has a supplied result. A store may send the calls together."""
+    """Concurrent calls, which a store may batch, each get their own result, also when declined."""
     _finisher(bench)
     turns = [await begun(bench) for _ in range(_TOGETHER)]
     for turn in turns[::3]:
@@ -131,7 +131,7 @@ async def each_of_many_calls_gets_its_own_answer(bench: Bench) -> None:
 
 @shows("DUR-WITH-DECLINED", short=True)
 async def a_superseded_pass_is_declined(bench: Bench) -> None:
-    """Also once its successor has finished in the same way."""
+    """A superseded pass's `finish_with` is declined, also after its successor has finished."""
     _finisher(bench)
     old, new = await taken_over(bench)
     await _is_declined(bench, old, "by a superseded pass")
@@ -142,7 +142,7 @@ async def a_superseded_pass_is_declined(bench: Bench) -> None:
 
 @shows("DUR-WITH-DECLINED")
 async def a_released_pass_is_declined(bench: Bench) -> None:
-    """Its turn has ended otherwise."""
+    """`finish_with` is declined once the turn has ended with a pause."""
     _finisher(bench)
     turn = await begun(bench)
     await bench.durable.pause(turn, None)
@@ -151,7 +151,7 @@ async def a_released_pass_is_declined(bench: Bench) -> None:
 
 @shows("DUR-WITH-DECLINED")
 async def nothing_finishes_over_a_gap(bench: Bench) -> None:
-    """The store has lost a record that the pass has written."""
+    """`finish_with` is declined once the server has lost a record that the pass has written."""
     _finisher(bench)
     require_footing(bench)
     async with own_turn(bench) as turn:
@@ -177,7 +177,7 @@ async def a_refused_argument_changes_nothing(bench: Bench) -> None:
 
 @shows("DUR-WITH-REPEAT")
 async def a_repeat_is_answered_alike(bench: Bench) -> None:
-    """The worker has not got the first reply."""
+    """Repeating `finish_with`, as after a lost reply, returns true and changes nothing."""
     _finisher(bench)
     turn = await begun(bench)
     await _finish_or_leave(bench, turn)
@@ -187,7 +187,7 @@ async def a_repeat_is_answered_alike(bench: Bench) -> None:
 
 @shows("DUR-WITH-REPEAT")
 async def a_recorded_step_alone_is_no_repeat(bench: Bench) -> None:
-    """The holder has written the step, and the workflow has not finished."""
+    """`finish_with` is not taken for a repeat if the pass has recorded only the step."""
     _finisher(bench)
     turn = await begun(bench)
     await bench.checkpointer.record(turn.holder, _KEY, _VALUE)

@@ -36,7 +36,7 @@ from durable_core.errors import Fenced
 
 @asynccontextmanager
 async def _after_loss(bench: Bench, see: Sight) -> AsyncGenerator[Turn]:
-    """Yields a turn that has lost what it has seen last.
+    """Yields a turn whose last seen records the server has lost.
 
     Each call gets a turn of its own, because a store may remember its first refusal.
     """
@@ -47,7 +47,7 @@ async def _after_loss(bench: Bench, see: Sight) -> AsyncGenerator[Turn]:
 
 
 async def _is_refused(bench: Bench, turn: Turn, call: Call, what: str) -> None:
-    """Asks for `Fenced`, the same records, and a claim that is still held."""
+    """Checks that a call raises `Fenced`, changes no record, and leaves the claim held."""
     workflow = turn.holder.workflow
     async with unchanged(bench, workflow, what):
         await fenced(call(bench.durable, turn), what)
@@ -64,7 +64,7 @@ async def _all_are_refused(bench: Bench, calls: Mapping[str, Call]) -> None:
 
 
 async def _all_report_a_lost_claim(bench: Bench, calls: Mapping[str, Call]) -> None:
-    """Also asks that the pass stays fenced afterwards."""
+    """Checks that each call reports a lost claim after a loss, and that the pass stays fenced."""
     require_footing(bench)
     for seen, see in sights(bench).items():
         for name, call in calls.items():
@@ -76,7 +76,7 @@ async def _all_report_a_lost_claim(bench: Bench, calls: Mapping[str, Call]) -> N
 
 
 async def _goes_on(store: Durable[object], turn: Turn, when: str) -> None:
-    """Asks that heartbeats and records work."""
+    """Checks that the turn's heartbeats and records still work."""
     for name, call in {**HEARTBEATS, **RECORDS}.items():
         answer = await answers(call(store, turn), f"{name} {when}")
         holds(bool(answer), f"{name} {when}: the claim is held", answer)
@@ -87,25 +87,25 @@ async def _goes_on(store: Durable[object], turn: Turn, when: str) -> None:
 
 @shows("CKP-FOOTING")
 async def nothing_is_recorded_over_a_gap(bench: Bench) -> None:
-    """Whether the pass wrote the lost record, loaded it, or found it by writing."""
+    """`record` is fenced after the loss of a record that the pass wrote, loaded or found."""
     await _all_are_refused(bench, RECORDS)
 
 
 @shows("CKP-FOOTING")
 async def the_run_does_not_end(bench: Bench) -> None:
-    """finish and restart are refused."""
+    """`finish` and `restart` are fenced after the loss of a record that the pass has seen."""
     await _all_are_refused(bench, ENDS)
 
 
 @shows("CKP-FOOTING")
 async def the_workflow_does_not_wait_or_fail(bench: Bench) -> None:
-    """pause and fail are refused, or it would wait for what its history never got to."""
+    """`pause` and `fail` are fenced after a loss, or the workflow would wait at the wrong step."""
     await _all_are_refused(bench, WAITS)
 
 
 @shows("CKP-FOOTING", when=transacts)
 async def no_effect_runs(bench: Bench) -> None:
-    """transact is refused before its effect begins."""
+    """After a loss, `transact` is fenced before its effect begins."""
     require_footing(bench)
     require(bench, "effects")
     runs = list[None]()
@@ -121,7 +121,7 @@ async def no_effect_runs(bench: Bench) -> None:
 
 @shows("CKP-FOOTING", of=Host)
 async def a_guest_does_no_work(bench: Bench) -> None:
-    """Even a commit afterwards has nothing in it."""
+    """After a loss, `Guest.apply` is fenced before its work begins, so a commit stores nothing."""
     require_footing(bench)
     require(bench, "joined")
     guest = await host_of(bench).guest()
@@ -145,13 +145,13 @@ async def a_guest_does_no_work(bench: Bench) -> None:
 
 @shows("CKP-FOOTING")
 async def a_heartbeat_reports_a_lost_claim(bench: Bench) -> None:
-    """A long step would otherwise go on, and miss a cancellation."""
+    """After a loss, `renew` reports a lost claim, or a long step could miss a cancellation."""
     await _all_report_a_lost_claim(bench, HEARTBEATS)
 
 
 @shows("CKP-FOOTING")
 async def so_does_extend(bench: Bench) -> None:
-    """A step with a timeout would otherwise begin after a lost one."""
+    """After a loss, `extend` reports a lost claim, or a step with a timeout would still begin."""
     await _all_report_a_lost_claim(
         bench, {"extend": lambda store, turn: store.checkpointer.extend(turn.holder, LONG, LONG)}
     )
@@ -159,7 +159,7 @@ async def so_does_extend(bench: Bench) -> None:
 
 @shows("CKP-FOOTING")
 async def another_record_does_not_stand_in(bench: Bench) -> None:
-    """After the loss, others write as many records again, under the same keys or other ones."""
+    """A loss is still noticed after others have written as many records again, under any keys."""
     require_footing(bench)
     for seen, see in sights(bench).items():
         for under in ("the same key", "another key"):
@@ -181,7 +181,7 @@ async def another_record_does_not_stand_in(bench: Bench) -> None:
 
 @shows("CKP-FOOTING")
 async def a_later_load_does_not_hide_the_loss(bench: Bench) -> None:
-    """The pass has acted on the lost record, whatever it reads afterwards."""
+    """A pass stays fenced after a later `load`, since it has already acted on the lost record."""
     require_footing(bench)
     for seen, see in sights(bench).items():
         async with _after_loss(bench, see) as turn:
@@ -193,7 +193,7 @@ async def a_later_load_does_not_hide_the_loss(bench: Bench) -> None:
 
 @shows("CKP-FOOTING")
 async def a_write_in_flight_does_not_prove_another(bench: Bench) -> None:
-    """One record is held at each of its waits, while another is written and lost."""
+    """A write that was in flight does not hide the loss of another record, written meanwhile."""
     require_footing(bench)
     losses = 0
     for wait in range(MOST_WAITS):
@@ -210,7 +210,7 @@ async def a_write_in_flight_does_not_prove_another(bench: Bench) -> None:
 
 
 async def _lose_beside_a_write(bench: Bench, turn: Turn, wait: int) -> tuple[bool, bool]:
-    """Returns whether the held write has that wait, and whether a record was removed."""
+    """Loses a record during a held write. Returns whether it was held, and whether one was lost."""
     checkpointer, workflow = bench.checkpointer, turn.holder.workflow
     has_lost = False
 
@@ -223,7 +223,8 @@ async def _lose_beside_a_write(bench: Bench, turn: Turn, wait: int) -> tuple[boo
         is_earlier = "slow" in await checkpointer.history(workflow)
         await checkpointer.record(turn.holder, "quick", 1)
         is_later = "slow" not in await checkpointer.history(workflow)
-        if is_earlier or is_later:  # else they may be one commit, of which no server loses half
+        # Otherwise both records may be one commit, and no server loses half of a commit.
+        if is_earlier or is_later:
             await bench.harness.lose_records(bench.at, workflow, 1)
             has_lost = True
 
@@ -232,7 +233,7 @@ async def _lose_beside_a_write(bench: Bench, turn: Turn, wait: int) -> tuple[boo
 
 @shows("CKP-FOOTING", when=interleaves)
 async def nor_does_an_effect_in_flight(bench: Bench) -> None:
-    """A record is written and lost while an effect runs, whose own record comes afterwards."""
+    """The record of a running effect does not hide the loss of another one, written meanwhile."""
     require_footing(bench)
     require(bench, "effects")
     turn = await begun(bench)
@@ -252,7 +253,7 @@ async def nor_does_an_effect_in_flight(bench: Bench) -> None:
 
 @shows("CKP-FOOTING")
 async def the_workflow_is_given_back_and_goes_on(bench: Bench) -> None:
-    """release and hand_back work, also after a refusal, and the next pass fills the gap."""
+    """After a loss, `release` and `hand_back` work, and the next pass writes the lost record."""
     require_footing(bench)
     for seen, see in sights(bench).items():
         what = f"after the loss of {seen}"
@@ -273,7 +274,7 @@ async def the_workflow_is_given_back_and_goes_on(bench: Bench) -> None:
 
 @shows("CKP-FOOTING-KEPT")
 async def every_call_works_without_a_loss(bench: Bench) -> None:
-    """However the pass has seen its records, and although others have written since."""
+    """Without a loss no call is fenced, however the pass saw its records, whoever wrote since."""
     require_footing(bench, loses=False)
     for seen, see in sights(bench).items():
         for name, call in {**ENDS, **WAITS}.items():
@@ -289,7 +290,7 @@ async def every_call_works_without_a_loss(bench: Bench) -> None:
 
 @shows("CKP-FOOTING-KEPT")
 async def the_loss_of_unseen_records_fences_nobody(bench: Bench) -> None:
-    """A message and a signal come and go, with a heartbeat in between."""
+    """The loss of a message and a signal that the pass has not read does not fence it."""
     require_footing(bench)
     for seen, see in sights(bench).items():
         async with own_turn(bench) as turn:
@@ -306,7 +307,7 @@ async def the_loss_of_unseen_records_fences_nobody(bench: Bench) -> None:
 
 @shows("CKP-FOOTING-KEPT")
 async def parallel_branches_are_not_fenced(bench: Bench) -> None:
-    """They write, load and send heartbeats, in whatever order the replies come."""
+    """Concurrent writes, loads and heartbeats of one pass are never fenced, in any reply order."""
     require_footing(bench, loses=False)
     turn = await begun(bench)
 
@@ -324,7 +325,7 @@ async def parallel_branches_are_not_fenced(bench: Bench) -> None:
 
 @shows("CKP-FOOTING-KEPT")
 async def a_restart_is_no_loss(bench: Bench) -> None:
-    """It removes what the pass has seen. Its repeat still works, and so does the next pass."""
+    """A restart removes records that the pass has seen, yet its repeat and the next pass work."""
     require_footing(bench, loses=False)
     turn = await begun(bench)
     await bench.checkpointer.record(turn.holder, KEY, 1)
@@ -335,7 +336,7 @@ async def a_restart_is_no_loss(bench: Bench) -> None:
 
 @shows("CKP-FOOTING-KEPT")
 async def nor_is_a_lost_reply(bench: Bench) -> None:
-    """Whichever reply a record or a restart loses, the store or its caller can repeat it."""
+    """A lost reply is not a lost record: a `record` or a `restart` can still be retried."""
     require_footing(bench, loses=False)
     require(bench, "wire")
     async with line(bench) as wire:
@@ -360,7 +361,7 @@ async def nor_is_a_lost_reply(bench: Bench) -> None:
 
 @shows("CKP-FOOTING-KEPT", of=Host)
 async def nor_is_a_rollback(bench: Bench) -> None:
-    """The record of a guest whose transaction is rolled back was never there."""
+    """A guest's record that the application has rolled back does not count as lost."""
     require_footing(bench, loses=False)
     require(bench, "joined")
     turn = await begun(bench)

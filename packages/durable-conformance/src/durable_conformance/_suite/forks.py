@@ -14,7 +14,7 @@ from durable_core.keys import INPUT
 
 
 class _Starts:
-    """Makes starts after a fork, where a store may fail, and notes those that have returned."""
+    """Starts workflows after a fork, where a store may fail, and notes the acknowledged starts."""
 
     def __init__(self, bench: Bench) -> None:
         self.returned: dict[str, str] = {}  # who has started each workflow, and when
@@ -60,7 +60,7 @@ async def a_child_writes_after_its_parent_has_closed(bench: Bench) -> None:
     """
     require(bench, "processes")
     require(bench, "restart")
-    await bench.close()  # a client that stays could keep in place what the child relies on
+    await bench.close()  # an open client here could keep alive what the child depends on
     starts = _Starts(bench)
 
     parent = await answers(bench.process(may_fork=True), "a new process", times=6)

@@ -1,4 +1,4 @@
-"""A write with as many items as the engine sends is interrupted, meets rivals, and is refused.
+"""Writes with as many items as the engine sends must be atomic: interrupted, raced or refused.
 
 A database limits the size of a transaction, which invites a store to divide such a write.
 """
@@ -34,8 +34,8 @@ from durable_conformance._support.suspensions import Waits
 from durable_core.errors import Fenced, NotEncodable
 from durable_core.keys import INPUT, OUTCOME
 
-_MOST_POSITIONS = 6  # of lost replies: each costs a new connection
-_LOOKS = 100  # at a batch whose commit may have come amid the last look
+_MOST_POSITIONS = 6  # how many replies of one call are lost in turn: each costs a new connection
+_LOOKS = 100  # how often a batch is counted, since a late commit may land during a count
 
 
 def _require_filer(bench: Bench) -> None:
@@ -49,7 +49,7 @@ def _require_other_batches(bench: Bench) -> None:
 
 
 async def _is_stored(batch: Batch, what: str) -> bool:
-    """Returns whether all of a batch is stored, or nothing."""
+    """Returns whether a batch is stored in full. Raises `Broken` if only a part of it is."""
     counts: list[int] = []
     for _ in range(_LOOKS):
         counts = await answers(batch.count(), f"the reads after {batch.name}", times=LARGE_CALL)
@@ -83,7 +83,7 @@ async def a_full_batch_is_cancelled(bench: Bench) -> None:
 
 @shows("FIL-ATOMIC", real=True, when=survives_kill)
 async def a_full_batch_is_killed(bench: Bench) -> None:
-    """The same holds where the call never suspends, and so cannot be cancelled."""
+    """A large filing is atomic under a kill, which also reaches a call that never suspends."""
     _require_filer(bench)
     require(bench, "processes")
     for prepare in filings_of(bench) if bench.long else filings_of(bench, [0])[:1]:
@@ -91,7 +91,7 @@ async def a_full_batch_is_killed(bench: Bench) -> None:
 
 
 async def _end_at_each_wait(bench: Bench, prepare: Prepare) -> None:
-    """A repeat of `publish` adds its entries again, so each cancellation needs a new batch."""
+    """Aborts a new batch at each `await`. It must be new, because `publish` is not idempotent."""
     for wait in await _waits_of(bench, prepare):
         batch = await prepare()
         await answers(break_at(wait, batch.call(bench.durable)), batch.name, times=LARGE_CALL)
@@ -100,7 +100,7 @@ async def _end_at_each_wait(bench: Bench, prepare: Prepare) -> None:
 
 @shows("ANY-WHOLE")
 async def a_full_batch_ends_at_each_wait(bench: Bench) -> None:
-    """All its tags, stream entries or waits are stored, or none."""
+    """An aborted batch of tags, stream entries or waits is stored in full or not at all."""
     _require_other_batches(bench)
     await check_other_batches(bench, partial(_end_at_each_wait, bench), with_a_pause=True)
 
@@ -123,7 +123,7 @@ async def _lose_each_reply(bench: Bench, wire: Line, prepare: Prepare) -> None:
 
 @shows("ANY-REPEAT")
 async def a_full_batch_loses_each_reply(bench: Bench) -> None:
-    """It is stored once, and the repeat does not take its own first part for a rival's."""
+    """A batch whose reply is lost is stored once, and its retry does not conflict with itself."""
     require(bench, "wire")
     if not can_file(bench.durable):
         _require_other_batches(bench)
@@ -147,7 +147,7 @@ async def _waits_of(bench: Bench, prepare: Prepare) -> Iterable[int]:
 async def _call_beside(
     bench: Bench, batch: Batch, wait: int, rival: Callable[[], Awaitable[object]], what: str
 ) -> None:
-    """Lets a rival act at a wait of the call. At zero it comes first, and must stop the call."""
+    """Runs a rival after the call's `wait`-th suspension. With 0 it runs first, and must win."""
     is_accepted = False
 
     async def call() -> None:
@@ -186,7 +186,7 @@ async def _meet_takeovers(stage: Stage, prepare: Prepare) -> None:
 
 @shows("FIL-FENCED")
 async def a_full_batch_meets_a_takeover(bench: Bench) -> None:
-    """Before the call or at any wait: no part is filed once the successor has its claim."""
+    """No part of a large filing is stored after a takeover, before or during the call."""
     _require_filer(bench)
     stage = Stage(bench, bench.durable, await bench.open())
     for prepare in filings_of(bench):
@@ -195,7 +195,7 @@ async def a_full_batch_meets_a_takeover(bench: Bench) -> None:
 
 @shows("ANY-RACE")
 async def any_full_batch_meets_a_takeover(bench: Bench) -> None:
-    """No tag or stream entry of it is added once the successor has its claim."""
+    """No tag or stream entry of a large batch is stored after a takeover."""
     if not has_method(bench, "tag") and not has_method(bench, "checkpointer.publish"):
         raise NotApplicable("the store has no tags or streams")
     stage = Stage(bench, bench.durable, await bench.open())
@@ -204,7 +204,7 @@ async def any_full_batch_meets_a_takeover(bench: Bench) -> None:
 
 @shows("FIL-TAKEN")
 async def one_id_stops_a_full_batch(bench: Bench) -> None:
-    """It is the first, in the middle or the last, and is taken before the call or at any wait."""
+    """One taken id stops a large filing, wherever it is in the batch and whenever it is taken."""
     _require_filer(bench)
     rival = (await bench.open()).checkpointer
     for prepare in filings_of(bench):
@@ -222,7 +222,7 @@ async def one_id_stops_a_full_batch(bench: Bench) -> None:
 
 @shows("FIL-ATOMIC")
 async def the_last_value_stops_a_full_batch(bench: Bench) -> None:
-    """All are encoded before the first is written."""
+    """An unencodable last value stops a large filing: all are encoded before any is written."""
     _require_filer(bench)
     for method in FILINGS:
         batch = await filing(bench, method, most=OVER_A_PAGE, last=unencodable(bench))

@@ -23,7 +23,7 @@ from durable_core.keys import INPUT, STARTED
 
 
 def _starts(bench: Bench, count: int) -> list[Start]:
-    """Returns starts of which only the sample is due, so that few have to be taken."""
+    """Returns a batch of starts. All but a sample are delayed, so that few have to be taken."""
     starts = [Start(bench.workflow(), number, delay=LONG) for number in range(count)]
     for number in sample_of(range(count)):
         starts[number] = Start(starts[number].workflow, number, tags={"of": "batch"}, note="batch")
@@ -75,14 +75,15 @@ async def a_full_batch_is_cancelled(bench: Bench) -> None:
 
 
 async def _spoil_the_last(bench: Bench, count: int) -> None:
-    """A store may refuse more than a client sends with another error, but starts none of them."""
+    """Checks that a batch with an invalid last start raises, and starts nothing."""
     *starts, last = _starts(bench, count)
     wrong: dict[type[Exception], Start] = {
         NotEncodable: replace(last, value=unencodable(bench)),
         ValueError: replace(last, workflow=""),
     }
 
-    async def start_with(last: Start) -> None:  # a store may raise before its first wait
+    # This wrapper is needed because a store may raise before its first `await`.
+    async def start_with(last: Start) -> None:
         await bench.as_a(Starter).start_many([*starts, last])
 
     for error, start in wrong.items():
@@ -95,15 +96,15 @@ async def _spoil_the_last(bench: Bench, count: int) -> None:
 
 @shows("STA-ATOMIC", of=Starter)
 async def the_last_start_stops_a_full_batch(bench: Bench) -> None:
-    """All are checked and encoded before the first is written."""
+    """An invalid last start stops the batch: all are checked and encoded before any is written."""
     await with_largest_batch(bench, "start_many", MOST_STARTS, partial(_spoil_the_last, bench))
     await _spoil_the_last(bench, OVER_A_PAGE)
 
 
 async def _race(bench: Bench, rival: Starter, count: int, wait: int) -> int:
-    """Starts some of the workflows at a wait of the call, and returns how often that waits."""
+    """Has a rival start some of the same ids during the call. Returns how often the call waited."""
     starts = _starts(bench, count)
-    starts[-2] = _rival_of(starts[0])  # which loses within the call
+    starts[-2] = _rival_of(starts[0])  # repeats the first id, so it loses within the batch
     numbers = sample_of(range(count))
     contested = numbers[:0:-2]
     replies: list[Recorded] = []
@@ -134,7 +135,7 @@ async def _race(bench: Bench, rival: Starter, count: int, wait: int) -> int:
 
 @shows("STA-ONCE", of=Starter)
 async def a_full_batch_has_winners_and_losers(bench: Bench) -> None:
-    """Rivals come before the call or at its waits. Each reply is at the position of its start."""
+    """When rivals win some ids of a large batch, each reply is still at its start's position."""
     rival = bench.as_a(Starter, await bench.open())
 
     async def check(count: int) -> None:

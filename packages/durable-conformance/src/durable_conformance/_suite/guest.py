@@ -20,7 +20,7 @@ def host_of(bench: Bench) -> Host:
 
 
 async def in_plain_thread[T](coroutine: Coroutine[object, None, T]) -> T:
-    """Runs a coroutine in a thread without an event loop, and asks that it does not suspend."""
+    """Runs a coroutine in a thread without an event loop, and checks that it does not suspend."""
 
     def run() -> T:
         try:
@@ -41,7 +41,7 @@ async def apply(
     holder: Pass,
     then: Callable[[], object] = lambda: None,
 ) -> Recorded:
-    """Applies work that adds to the counter, calls `then`, and returns [1], under the key "k"."""
+    """Runs `Guest.apply` under "k", with work that adds to the counter and then calls `then`."""
 
     async def work() -> object:
         application.add("counter")
@@ -53,7 +53,7 @@ async def apply(
 
 
 async def is_left(bench: Bench, holder: Pass, records: dict[str, object], count: int) -> None:
-    """Asks what others see of the record and of the work."""
+    """Checks the committed records, and how often the work was committed."""
     same(await bench.checkpointer.load(holder.workflow), records, "the records")
     same(await bench.effects.applied("counter"), count, "how often the work was committed")
 
@@ -72,7 +72,7 @@ async def supersede(bench: Bench, holder: Pass) -> None:
 
 @shows("GST-ANYWHERE", "joined", of=Host)
 async def a_joined_client_needs_no_event_loop(bench: Bench) -> None:
-    """A start from a plain thread is there with the commit, and is given out."""
+    """A start from a thread without an event loop is stored with the commit, and is delivered."""
     workflow = bench.workflow()
     guest = await host_of(bench).guest()
     with bench.harness.blocking_application(bench.at) as application:
@@ -85,7 +85,7 @@ async def a_joined_client_needs_no_event_loop(bench: Bench) -> None:
 
 @shows("GST-ATOMIC", "joined", "effects", of=Host)
 async def work_and_record_are_one_commit(bench: Bench) -> None:
-    """Neither is seen before the commit, and both after it, with the token of the pass."""
+    """A guest's work and its record both appear with the commit, and neither before it."""
     holder = await bench.claim(bench.workflow())
     with bench.harness.blocking_application(bench.at) as application:
         same(await apply(bench, application, holder), Recorded([1], True), "what apply gives")
@@ -98,7 +98,7 @@ async def work_and_record_are_one_commit(bench: Bench) -> None:
 
 @shows("GST-ATOMIC", "joined", "effects", of=Host)
 async def a_rollback_leaves_neither(bench: Bench) -> None:
-    """The next attempt on that connection is the first."""
+    """A rollback removes the work and the record, so the next attempt counts as the first."""
     holder = await bench.claim(bench.workflow())
     with bench.harness.blocking_application(bench.at) as application:
         await apply(bench, application, holder)
@@ -111,7 +111,7 @@ async def a_rollback_leaves_neither(bench: Bench) -> None:
 
 @shows("GST-ONCE", "joined", "effects", of=Host)
 async def recorded_work_is_not_done_again(bench: Bench) -> None:
-    """It returns the record."""
+    """For a recorded key, `apply` returns the record, and does not run the work."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "k", "earlier")
     with bench.harness.blocking_application(bench.at) as application:
@@ -123,7 +123,7 @@ async def recorded_work_is_not_done_again(bench: Bench) -> None:
 
 @shows("GST-ONCE", "joined", "effects", of=Host, when=lambda description: description.interleaves)
 async def a_record_that_comes_meanwhile_undoes_the_work(bench: Bench) -> None:
-    """apply raises, so that the caller rolls back."""
+    """If the key is supplied during the work, `apply` raises, so that the caller rolls back."""
     holder = await bench.claim(bench.workflow())
     supply = from_thread(bench.checkpointer.supply(holder.workflow, "k", "other"))
     with bench.harness.blocking_application(bench.at) as application:
@@ -134,7 +134,7 @@ async def a_record_that_comes_meanwhile_undoes_the_work(bench: Bench) -> None:
 
 @shows("GST-FENCED", "joined", "effects", of=Host)
 async def a_superseded_pass_does_no_work(bench: Bench) -> None:
-    """Even a commit afterwards has nothing in it."""
+    """`apply` by a superseded pass is fenced before the work, so a commit stores nothing."""
     holder = await bench.claim(bench.workflow())
     await supersede(bench, holder)
     with bench.harness.blocking_application(bench.at) as application:
@@ -145,7 +145,7 @@ async def a_superseded_pass_does_no_work(bench: Bench) -> None:
 
 @shows("GST-FENCED", "joined", "effects", of=Host, when=lambda description: description.interleaves)
 async def a_pass_that_is_superseded_meanwhile_records_nothing(bench: Bench) -> None:
-    """The fence is checked again with the record."""
+    """`apply` checks the claim again when it writes the record, after the work."""
     holder = await bench.claim(bench.workflow())
     with bench.harness.blocking_application(bench.at) as application:
         applying = apply(bench, application, holder, from_thread(supersede(bench, holder)))
@@ -156,7 +156,7 @@ async def a_pass_that_is_superseded_meanwhile_records_nothing(bench: Bench) -> N
 
 @shows("GST-OWN", "joined", "effects", of=Host)
 async def work_cannot_commit(bench: Bench) -> None:
-    """Whether it lets the error through or hides it."""
+    """`apply` raises Misconfigured if the work commits, even if the work hides the error."""
     holder = await bench.claim(bench.workflow())
     with bench.harness.blocking_application(bench.at) as application:
 
@@ -172,7 +172,7 @@ async def work_cannot_commit(bench: Bench) -> None:
 
 @shows("GST-DECIDED", "joined", "effects", of=Host, real=True)
 async def it_waits_for_a_commit_under_way(bench: Bench) -> None:
-    """A load afterwards has the record."""
+    """`wait_for_guests` waits for an open transaction, so that a later `load` has its record."""
     holder = await bench.claim(bench.workflow())
     with bench.harness.blocking_application(bench.at) as application:
         await apply(bench, application, holder)
@@ -186,7 +186,7 @@ async def it_waits_for_a_commit_under_way(bench: Bench) -> None:
 
 @shows("GST-TURN", of=SingleWriter)
 async def steps_take_turns(bench: Bench) -> None:
-    """The second begins when the first has ended, although that has raised."""
+    """A second step begins when the first has ended, even if the first has raised."""
     store = bench.durable
     assert isinstance(store, SingleWriter)
     events: list[str] = []
@@ -211,7 +211,7 @@ async def steps_take_turns(bench: Bench) -> None:
 
 @shows("GST-HELD", "joined", of=SingleWriter)
 async def the_lock_of_another_thread_is_not_the_callers(bench: Bench) -> None:
-    """A call would be refused that only has to wait."""
+    """`is_locked_by_caller` ignores another thread's lock, for which a call only has to wait."""
     store = bench.durable
     assert isinstance(store, SingleWriter)
     guest = await host_of(bench).guest()
@@ -225,7 +225,7 @@ async def the_lock_of_another_thread_is_not_the_callers(bench: Bench) -> None:
 
 @shows("GST-CALLER", "joined", of=WorkflowLocks)
 async def only_a_workflow_of_the_open_transaction_is_refused(bench: Bench) -> None:
-    """Another workflow is not, and neither is this one after the commit."""
+    """`refuse_callers_lock` refuses only a workflow that the open transaction has written to."""
     store = bench.durable
     assert isinstance(store, WorkflowLocks)
     workflow = bench.workflow()

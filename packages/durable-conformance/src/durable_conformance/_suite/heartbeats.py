@@ -19,7 +19,7 @@ _PER_LEASE = 4
 
 
 class _LongTurn:
-    """One try with one lease duration."""
+    """One try at keeping a turn alive with heartbeats for over two leases."""
 
     def __init__(self, bench: Bench, worker: Durable[object], workflow: str) -> None:
         self._bench = bench
@@ -31,11 +31,11 @@ class _LongTurn:
 
     @property
     def was_late(self) -> bool:
-        """Whether the machine was so slow that a right store may have let the lease expire."""
+        """Whether the machine was so slow that a correct store may have let the lease expire."""
         return max(self._longest_gap, self._since_heartbeat()) >= self._lease / 2
 
     async def run(self, heartbeat: _Heartbeat) -> None:
-        """Raises `Broken` if the turn loses anything."""
+        """Runs the turn, and raises `Broken` if it loses its claim, delivery, slots or counts."""
         bench, workflow = self._bench, self._workflow
         rival = await bench.claim(bench.workflow("rival"))
         first = await bench.take(workflow)
@@ -109,14 +109,14 @@ async def by_renew(bench: Bench) -> None:
 
 @shows("DUR-KEEP-LONG")
 async def by_renew_with_waits(bench: Bench) -> None:
-    """The same holds if each heartbeat reports what the workflow waits for."""
+    """A long turn loses nothing if each heartbeat also reports what the workflow waits for."""
     waits = [Wait("value", "other", None)]
     await _outlasts_its_lease(bench, lambda worker, turn: worker.renew(turn, waiting=waits))
 
 
 @shows("DUR-KEEP-LONG")
 async def by_the_heartbeats_of_each_half(bench: Bench) -> None:
-    """The same holds with `renew` or `extend` of the claim, and `renew` of the delivery."""
+    """A long turn loses nothing if its claim and its delivery are renewed by separate calls."""
 
     async def renew(worker: Durable[object], turn: Turn) -> Turn | None:
         is_held = await worker.checkpointer.renew(turn.holder, worker.scheduler.lease)
@@ -132,7 +132,7 @@ async def by_the_heartbeats_of_each_half(bench: Bench) -> None:
 
 @shows("DUR-KEEP-LONG")
 async def by_records(bench: Bench) -> None:
-    """The slots also stay while only records keep the claim."""
+    """A long turn keeps its slots even if only its records keep the claim alive."""
     require(bench, "places")
 
     async def record(worker: Durable[object], turn: Turn) -> Turn:
@@ -144,7 +144,7 @@ async def by_records(bench: Bench) -> None:
 
 @shows("DUR-KEEP-LONG")
 async def not_beyond_the_budget(bench: Bench) -> None:
-    """Heartbeats do not keep a turn that hangs."""
+    """Heartbeats do not keep a turn alive beyond its budget, so one that hangs is ended."""
     lease = bench.window
     worker = await bench.open(lease=lease)
     await started(bench)
@@ -160,7 +160,7 @@ async def not_beyond_the_budget(bench: Bench) -> None:
 
 @shows("DUR-KEEP-LONG")
 async def nor_beyond_a_lease_after_the_last(bench: Bench) -> None:
-    """Heartbeats do not add up, so a worker that dies late is followed as soon as any."""
+    """Heartbeats do not add up: a turn expires one lease after the last, however many came."""
     worker = await bench.open(lease=bench.window)
     workflow = await started(bench)
     (turn,) = await answers(worker.begin(EVENTUALLY, LONG), "begin")

@@ -13,7 +13,7 @@ TICK = timedelta(milliseconds=2)
 
 @shows("CKP-HISTORY-SAME")
 async def the_same_records_in_the_same_order(bench: Bench) -> None:
-    """Recorded, supplied or appended, history and load show the same."""
+    """`history` and `load` show the same records in the same order, however they were written."""
     holder = await bench.claim(bench.workflow())
     for number in range(5):
         await bench.checkpointer.record(holder, f"z{5 - number}", number)
@@ -52,7 +52,7 @@ async def the_time_is_the_stores_at_the_write(bench: Bench) -> None:
 
 @shows("CKP-HISTORY-TIME")
 async def it_is_aware_and_utc(bench: Bench) -> None:
-    """Every time has a time zone, and it is UTC; so has the store's clock."""
+    """Every record's time, and the store's clock, is an aware `datetime` in UTC."""
     workflow = bench.workflow()
     await bench.checkpointer.supply(workflow, "k", 1)
     for at in ((await bench.checkpointer.history(workflow))["k"].at, await bench.scheduler.now()):
@@ -61,7 +61,7 @@ async def it_is_aware_and_utc(bench: Bench) -> None:
 
 @shows("CKP-HISTORY-TIME", short=True)
 async def reading_and_losing_do_not_change_it(bench: Bench) -> None:
-    """Two reads return the same times, and so does one after a losing write and a replay."""
+    """A record's time is not changed by a read, by a write that loses, or by a replay."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "k", 1)
     first = await bench.checkpointer.history(holder.workflow)
@@ -89,9 +89,7 @@ async def an_effects_time_is_when_it_ended(bench: Bench) -> None:
 
 @shows("CKP-HISTORY-MAKER")
 async def each_record_names_its_maker(bench: Bench) -> None:
-    """Token, worker and duration are those of the write that won; what came from outside a pass has
-    none.
-    """
+    """A record has the token, worker and duration of the write that won, if a pass made it."""
     workflow, took, first = (
         bench.workflow(),
         timedelta(milliseconds=1234),
@@ -221,7 +219,7 @@ async def a_new_life_starts_afresh(bench: Bench) -> None:
 
 @shows("CKP-DISCARD-FENCE")
 async def a_pass_outstanding_is_fenced(bench: Bench) -> None:
-    """Its next write is refused and the workflow stays empty; it can neither renew nor extend."""
+    """After `discard`, the running pass can neither write, renew nor extend."""
     from durable_conformance._support.expect import fenced
 
     holder = await bench.claim(bench.workflow())
@@ -245,7 +243,7 @@ async def a_pass_outstanding_is_fenced(bench: Bench) -> None:
 
 @shows("CKP-DISCARD-FENCE")
 async def also_when_another_has_claimed_since(bench: Bench) -> None:
-    """The old pass does not write into the new run."""
+    """A pass from before a `discard` cannot write into the new run of that id."""
     from durable_conformance._support.expect import fenced
 
     old = await bench.claim(bench.workflow())
@@ -295,7 +293,7 @@ async def there_is_no_gap_for_a_write(bench: Bench) -> None:
 
 @shows("CKP-DISCARD-FREE")
 async def it_can_be_claimed_at_once(bench: Bench) -> None:
-    """Though a pass was live, the next claim is granted, with a larger token."""
+    """After `discard`, the workflow can be claimed immediately, with a larger token."""
     old = await bench.claim(bench.workflow())
     await bench.checkpointer.record(old, "k", 1)
     await bench.checkpointer.discard(old.workflow)
@@ -311,9 +309,7 @@ async def it_can_be_claimed_at_once(bench: Bench) -> None:
 
 @shows("CKP-DISCARD-UNKNOWN")
 async def nothing_is_zero(bench: Bench) -> None:
-    """A workflow that has nothing returns zero, twice, and can be claimed and written as if nobody
-    had asked.
-    """
+    """`discard` of an unknown workflow returns zero, and leaves no trace."""
     workflow = bench.workflow()
     for _ in range(2):
         same(

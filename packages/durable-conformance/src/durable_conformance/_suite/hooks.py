@@ -29,7 +29,7 @@ def _as_a[T](protocol: Callable[..., T], part: object, name: str = "store") -> T
 
 @shows("CAT-ESTIMATE")
 async def it_counts_by_state(bench: Bench) -> None:
-    """A table without statistics does not make a count negative."""
+    """An estimate has known states and valid counts, also for a table without statistics."""
     estimator = _as_a(contract.CountEstimator, bench.durable)
     await started(bench)
     estimate = await answers(estimator.estimate_counts(), "estimate_counts") or {}
@@ -55,7 +55,7 @@ async def only_the_backlog_is_estimated(bench: Bench) -> None:
 
 @shows("DUR-JOINED-READ", when=joins)
 async def the_last_records_come_in_order(bench: Bench) -> None:
-    """Those of the transaction follow the committed ones."""
+    """`last_records` keeps the order, with the transaction's records after the committed ones."""
     require(bench, "joined")
     workflow = await started(bench)
     await bench.durable.arrive(workflow, "z", 2)
@@ -72,7 +72,7 @@ async def the_last_records_come_in_order(bench: Bench) -> None:
 
 @shows("DUR-JOINED-AGE", when=joins)
 async def it_is_that_of_the_first_record(bench: Bench) -> None:
-    """A later record does not make a workflow younger."""
+    """`age_of` counts from the first record, so a later one does not make a workflow younger."""
     require(bench, "joined")
     stopwatch, pause = bench.stopwatch(), LONG if bench.manual else SECOND / 20
     workflow = await started(bench)
@@ -88,7 +88,7 @@ async def it_is_that_of_the_first_record(bench: Bench) -> None:
 
 @shows("GST-EXPLAIN", of=Host)
 async def an_unknown_error_is_not_explained(bench: Bench) -> None:
-    """The step then fails with its own error."""
+    """`explain_commit` returns None for a foreign error, so that the step fails with that error."""
     explainer = _as_a(contract.CommitExplainer, await host_of(bench).guest(), "guest")
     explained = explainer.explain_commit(LookupError("of the application"), bench.workflow(), "k")
     same(explained, None, "the explanation of an error that is not the database's")
@@ -96,7 +96,7 @@ async def an_unknown_error_is_not_explained(bench: Bench) -> None:
 
 @shows("GST-PUBLISH", of=Host)
 async def entries_share_the_fate_of_the_record(bench: Bench) -> None:
-    """They are there with the commit, and a rollback leaves none."""
+    """A guest's stream entries are stored with the commit, and a rollback leaves none."""
     publisher = _as_a(contract.GuestPublisher, await host_of(bench).guest(), "guest")
     for hook in ("joined", "effects", "streams"):
         require(bench, hook)
@@ -113,7 +113,7 @@ async def entries_share_the_fate_of_the_record(bench: Bench) -> None:
 
 @shows("DUR-WATCHING")
 async def a_watcher_misses_no_end_and_keeps_none(bench: Bench) -> None:
-    """The end comes between `result` and `watch`. A later block does not remember it."""
+    """A watcher sees an end between `result` and `watch`, and a later watcher starts afresh."""
     store, other = _as_a(contract.Watchable, bench.durable), await bench.open()
     turn = await begun(bench)
     workflow = turn.holder.workflow
@@ -130,14 +130,14 @@ async def a_watcher_misses_no_end_and_keeps_none(bench: Bench) -> None:
 
 @shows("DUR-PIPELINE")
 async def there_is_at_least_one_group(bench: Bench) -> None:
-    """A worker divides its turns by this number."""
+    """`pipeline_depth` is at least one, since a worker divides its turns by it."""
     depth: object = _as_a(contract.Pipelined, bench.durable).pipeline_depth
     holds(_is_a_count(depth) and depth != 0, "pipeline_depth is an int of at least one", depth)
 
 
 @shows("ANY-OWN-CLOCK")
 async def it_keeps_pace_with_the_store(bench: Bench) -> None:
-    """It counts seconds."""
+    """`monotonic()` counts seconds at the pace of the store's clock."""
     monotonic = _as_a(contract.OwnClock, bench.durable).monotonic
     stopwatch, pause = bench.stopwatch(), LONG if bench.manual else SECOND / 20
     began = monotonic()
@@ -152,7 +152,7 @@ async def it_keeps_pace_with_the_store(bench: Bench) -> None:
 
 @shows("ANY-STAND-IN")
 async def a_store_that_processes_share_is_none(bench: Bench) -> None:
-    """A transactional step would lose its guarantee."""
+    """A store that processes share is not a test double, or transactional steps would be unsafe."""
     store = _as_a(contract.StandIn, bench.durable)
     promised = "a store whose harness offers processes is no test double"
     holds(not (store.is_test_double and "processes" in bench.harness.offers), promised, "it is one")
@@ -160,7 +160,7 @@ async def a_store_that_processes_share_is_none(bench: Bench) -> None:
 
 @shows("SCH-NAMED")
 async def it_is_the_queue_that_is_served(bench: Bench) -> None:
-    """Also in a view."""
+    """`scheduler.queue` names the queue that is served, also in a view."""
     scheduler = _as_a(contract.NamedQueue, bench.scheduler, "scheduler")
     require(bench, "queues")
     same(scheduler.queue, bench.at.queue, "the queue of the scheduler")
@@ -170,7 +170,7 @@ async def it_is_the_queue_that_is_served(bench: Bench) -> None:
 
 @shows("CKP-CODING")
 async def it_has_the_codec_of_the_store(bench: Bench) -> None:
-    """Otherwise tracebacks would be stored in the clear beside encrypted values."""
+    """The store exposes its codec, or tracebacks would be in the clear beside encrypted values."""
     _as_a(contract.Coded, bench.checkpointer, "checkpointer")
     require(bench, "codec")
     coding = find((await bench.open(codec=Marking())).checkpointer, "coding")

@@ -36,13 +36,13 @@ from durable_core.errors import (
 )
 
 type Race = Callable[[Call, Call], Awaitable[None]]
-"""Makes two calls in one certain interleaving."""
+"""Makes two calls concurrently, in one particular interleaving."""
 
-_HEAD_STARTS = (-4, -2, -1, 0, 0, 1, 2, 4)  # rounds of the event loop
+_HEAD_STARTS = (-4, -2, -1, 0, 0, 1, 2, 4)  # event loop iterations between the two calls
 
 
 async def _in_every_order(play: Callable[[Race], Awaitable[None]]) -> None:
-    """Plays a scene once for each interleaving of its two calls."""
+    """Runs a race once for each interleaving of its two calls."""
     is_reached = False
 
     async def hold(wait: int, is_swapped: bool, one: Call, other: Call) -> None:
@@ -56,7 +56,7 @@ async def _in_every_order(play: Callable[[Race], Awaitable[None]]) -> None:
             await play(partial(hold, wait, is_swapped))
             if not is_reached:
                 break
-    # Requests that a thread or another task makes cannot be held.
+    # Requests from a thread or another task cannot be held, so also race with head starts.
     for head_start in _HEAD_STARTS:
         await play(partial(_run_freely, head_start))
 
@@ -102,7 +102,8 @@ async def no_acknowledgement_loses_a_wakeup(bench: Bench) -> None:
         "make_due": client.scheduler.make_due,
         "deliver": lambda workflow: client.deliver(workflow, "message"),
     }
-    if bench.description.co_commits:  # otherwise it ends with `make_due`
+    # A split store's `arrive` ends with `make_due`, which is already covered.
+    if bench.description.co_commits:
         wakeups["arrive"] = lambda workflow: client.arrive(workflow, "k", 1)
 
     async def play(end: str, wakeup: str, race: Race) -> None:
@@ -171,7 +172,7 @@ async def a_takeover_stops_the_old_worker(bench: Bench) -> None:
                 await writes[name](turn)
 
         async def take_over() -> None:
-            await successor.checkpointer.release(turn.holder)  # in place of an expiry
+            await successor.checkpointer.release(turn.holder)  # simulates a lease expiry
             if holder := await successor.checkpointer.claim(workflow, LONG, LONG):
                 loaded[holder] = await successor.checkpointer.load(workflow)
 
@@ -188,7 +189,7 @@ async def a_takeover_stops_the_old_worker(bench: Bench) -> None:
 
 @shows("ANY-RACE")
 async def no_write_undoes_a_heartbeat(bench: Bench) -> None:
-    """A write that keeps the times which it has read must not shorten a lease or a budget."""
+    """A concurrent write does not shorten a lease or budget by writing back stale times."""
     store, other, window = bench.checkpointer, await bench.open(), bench.window
     writes: Mapping[str, Callable[[Pass], Awaitable[object]]] = {
         "record": lambda holder: store.record(holder, "k", 1),
@@ -197,7 +198,7 @@ async def no_write_undoes_a_heartbeat(bench: Bench) -> None:
         "supply": lambda holder: store.supply(holder.workflow, "k", 1),
         "append": lambda holder: store.append(holder.workflow, 1),
     }
-    extended: dict[str, str] = {}  # the write beside it, by workflow
+    extended: dict[str, str] = {}  # by workflow, the write that raced with `extend`
 
     async def extend(name: str, race: Race) -> None:
         holder = await bench.claim(bench.workflow(), window, window)
@@ -221,7 +222,7 @@ async def no_write_undoes_a_heartbeat(bench: Bench) -> None:
     for workflow, name in extended.items():
         what = f"a claim of a workflow whose pass was extended during {name}"
         same(await store.claim(workflow, LONG, LONG), None, what)
-    if bench.manual:  # or each interleaving would take a lease
+    if bench.manual:  # in real time, each interleaving would take a whole lease
         await _in_every_order(renew)
 
 

@@ -1,4 +1,4 @@
-"""Each call of the table meets a rival or loses its connection, at each of its waits."""
+"""Each example call is raced by another client, or loses its connection, at each `await`."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -45,8 +45,9 @@ from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_core.contract import Excerpts
 
-_MOST_WITHOUT_A_WIRE = 2  # rivals of a repeat
-_OF_A_RENEWAL = ("answer", "the rival's answers", OTHER_DATA)  # the parts that need no receipt
+_MOST_WITHOUT_A_WIRE = 2  # rivals tried before a retry, if connections cannot be dropped
+# The parts of an outcome that can be checked without the renewed delivery's receipt.
+_OF_A_RENEWAL = ("answer", "the rival's answers", OTHER_DATA)
 _BEFORE_A_REPEAT = (the_same_call, a_takeover, THE_NEXT_TURN, a_new_run, A_WHOLE_PASS)
 
 
@@ -62,7 +63,7 @@ async def _meet_rivals(bench: Bench, is_wanted: Callable[[Row], bool]) -> None:
 
 @shows("ANY-RACE")
 async def each_write_meets_rivals_at_each_wait(bench: Bench) -> None:
-    """Whatever others do between two requests of a write, it ends as if it were one step."""
+    """Whatever others do between two requests of a write, it ends as if it were atomic."""
     await _meet_rivals(bench, lambda row: row.method in WRITES)
 
 
@@ -81,7 +82,7 @@ async def it_is_of_one_instant(bench: Bench) -> None:
 @shows("ANY-REPEAT")
 async def each_call_loses_its_connection_at_each_wait(bench: Bench) -> None:
     """The store or its caller repeats the call, also after others have written in between."""
-    # A caller who gets no answer from these knows neither the workflow nor the current receipt.
+    # Takes and renewals are skipped: without a reply, the workflow and the receipt are unknown.
     subjects = subjects_of(bench, lambda row: row.method not in (*TAKES, *RENEWALS))
     subjects = [one for one in subjects if one.scene != "long"]
     async with connection_of(bench) as connection, judging(connection.stage) as judge:
@@ -101,13 +102,14 @@ async def _drop_on(path: Path, connection: Connection, judge: Judge) -> None:
 
     rivals = _rivals_of_a_repeat(bench, path)
     rivals = bench.random.sample(rivals, len(rivals))
-    if connection.wire is None and not bench.long:  # only the caller repeats
+    # Without a dropped connection, only the caller retries, so a few rivals are enough.
+    if connection.wire is None and not bench.long:
         rivals = [nobody, *[one for one in rivals if one is not nobody][:_MOST_WITHOUT_A_WIRE]]
     for rival in path.some(bench, rivals):
         await drop_before(rival)
         if connection.is_one_request(path) and not bench.long:
             break  # each drop costs a new connection
-    # Never left to a sample: the id of a message must outlive the message itself.
+    # Always tried, never sampled: a message's id must be known after the message is removed.
     if path.subject.method in MESSAGES and (not path.is_known or bench.long):
         beginning = the_same_pass if path.subject.has_a_pass else a_pass
         await drop_before(RivalTurn(beginning, reads_all_and_restarts))
@@ -144,10 +146,11 @@ async def _drop(
 
 @shows("ANY-WHOLE")
 async def a_repeat_completes_a_call_that_ended_at_any_wait(bench: Bench) -> None:
-    """The same store object gets the call again, and must not take it for done."""
+    """A store object that gets an aborted call again must not assume that it was done."""
     stage = Stage(bench, bench.durable, await bench.open())
     subjects = [one for one in subjects_of(bench) if one.is_repeatable and one.scene != "long"]
-    if "wire" not in bench.harness.offers:  # then the case of ANY-REPEAT ends the others so
+    # Without `wire`, the case of ANY-REPEAT already aborts the other calls in this way.
+    if "wire" not in bench.harness.offers:
         subjects = [one for one in subjects if one.method in RENEWALS]
     async with judging(stage) as judge:
         for subject in in_time(bench, subjects):

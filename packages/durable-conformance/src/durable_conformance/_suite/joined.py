@@ -1,4 +1,4 @@
-"""joined: the client half inside the application's own transaction."""
+"""`joined`: a client's writes inside the application's own transaction."""
 
 import asyncio
 
@@ -39,8 +39,8 @@ async def before_the_commit_nothing_is_seen(bench: Bench) -> None:
     workflow, other = bench.workflow(), await bench.open()
     async with bench.harness.application(bench.at) as application:
         await application.client.arrive(workflow, "input", 1)
-        # A store may have these wait for the transaction. They are not cancelled, because a take
-        # that is cancelled on its way may still succeed.
+        # A store may block these two calls until the transaction ends. They are not cancelled,
+        # because a take that is cancelled in flight may still succeed.
         async with asyncio.TaskGroup() as group:
             loading = group.create_task(other.checkpointer.load(workflow))
             taking = group.create_task(other.scheduler.next_delivery(NOW))

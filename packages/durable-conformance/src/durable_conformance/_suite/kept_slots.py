@@ -31,7 +31,7 @@ async def are_kept(
 
 @shows("PLC-KEPT", "places", of=KeptSlots)
 async def of_a_name_or_of_one_workflow(bench: Bench) -> None:
-    """It returns no slot without `keep`, of another name, or of a workflow with a longer id."""
+    """`kept` omits slots without `keep`, of another name, or of a workflow with a longer id."""
     holder = await bench.claim(bench.workflow())
     longer = await bench.claim(holder.workflow + "0")
     own = [await keep(bench, holder, "limit", step) for step in ("a", "é \N{SNOWMAN}")]
@@ -46,7 +46,7 @@ async def of_a_name_or_of_one_workflow(bench: Bench) -> None:
 
 @shows("PLC-KEPT", "places", of=KeptSlots)
 async def until_their_time_is_over(bench: Bench) -> None:
-    """A slot outlasts its pass and its workflow, and a shorter slot under the same name."""
+    """A kept slot outlasts its pass, its workflow, and a shorter slot of the same limit."""
     holder = await bench.claim(bench.workflow())
     lasting = await keep(bench, holder, "limit", "long")
     await keep(bench, holder, "limit", "short", MOMENT)
@@ -59,7 +59,7 @@ async def until_their_time_is_over(bench: Bench) -> None:
 
 @shows("PLC-DROP", "places", of=KeptSlots)
 async def only_that_slot(bench: Bench) -> None:
-    """Slots that differ in name, workflow, step or token stay, also after a repeat."""
+    """`drop` leaves slots that differ in name, workflow, step or token, also when repeated."""
     first = await bench.claim(bench.workflow())
     dropped = await keep(bench, first, "limit", "a")
     await keep(bench, first, "another limit", "a")
@@ -76,7 +76,7 @@ async def only_that_slot(bench: Bench) -> None:
 
 @shows("PLC-DROP", "places", of=KeptSlots)
 async def it_frees_one_slot(bench: Bench) -> None:
-    """One more caller gets a slot, however often it is dropped. One without `keep` stays."""
+    """`drop` frees exactly one slot, however often it is called, and none without `keep`."""
     holder = await bench.claim(bench.workflow())
     slots = [await keep(bench, holder, "limit", "a"), await keep(bench, holder, "limit", "b", None)]
     await keep(bench, holder, "limit", "c")
@@ -89,7 +89,7 @@ async def it_frees_one_slot(bench: Bench) -> None:
 
 @shows("PLC-DROP", "places", of=KeptSlots)
 async def it_can_be_taken_again(bench: Bench) -> None:
-    """The same step of the same pass takes it anew, and the first slot's time does not end it."""
+    """A step can take a dropped slot again, and the old slot's expiry does not end the new one."""
     holder = await bench.claim(bench.workflow())
     await keep(bench, holder, "limit", "another")
     slot = await keep(bench, holder, "limit", "a", MOMENT)
@@ -102,7 +102,7 @@ async def it_can_be_taken_again(bench: Bench) -> None:
 
 @shows("PLC-DROP", "places", of=KeptSlots)
 async def also_the_only_slot_of_a_name(bench: Bench) -> None:
-    """Then the name has none, and the same step can take one again."""
+    """After a limit's only slot is dropped, it has none, and the same step can take one again."""
     holder = await bench.claim(bench.workflow())
     for _ in range(2):
         slot = await keep(bench, holder, "limit", "s")

@@ -1,4 +1,4 @@
-"""A process is killed in the middle of each write of the table, and others go on."""
+"""A process is killed in the middle of each example write, and other clients must continue."""
 
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
@@ -30,9 +30,9 @@ from durable_conformance._support.expect import Broken, answers, holds, same, to
 from durable_conformance._support.processes import Died, Process
 from durable_core.keys import INBOX
 
-_KILLS = 4  # of each write
+_KILLS = 4  # how often each write is killed
 _KILLS_OF_A_SUSPECT = 24
-_FRACTIONS = (0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9)  # of a take or a renewal
+_FRACTIONS = (0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9)  # how far into a take or renewal a kill comes
 _SECONDS = 3
 
 
@@ -51,7 +51,7 @@ async def processes_die_inside_each_write(bench: Bench) -> None:
 
 
 async def _kill_around_the_commit(bench: Bench, write: Write) -> None:
-    """Bisects the call's time. Half a write lies between a kill that is too early and too late."""
+    """Kills a write several times, and bisects for its commit, where a partial write would show."""
     controls = await Controls.measure(bench, [write])
     absent = controls.absent[write.name]
     await delete_trials(bench, controls.trials)
@@ -65,17 +65,20 @@ async def _kill_around_the_commit(bench: Bench, write: Write) -> None:
         except Broken:
             if is_suspect:
                 raise
-            is_suspect = True  # once, a server's late commit may have come amid the observation
+            # One failure may be a late commit during the reads, so try more kills.
+            is_suspect = True
         else:
             step = max(0.5 / 2**kills, 0.1)
             fraction += step if trial.state == absent.state else -step
-            await delete_trials(bench, [trial])  # that of a suspect may be beyond deleting
+            # Not done after a failure, whose workflow may be too damaged to delete.
+            await delete_trials(bench, [trial])
 
 
 async def _judge(bench: Bench, controls: Controls, trial: Trial) -> None:
     write, state = trial.write, trial.state
     controls.judge(trial, "whose process was killed", repeats_the_case=False)
-    if write.method == "checkpointer.discard" and not state["records"]:  # it may fence first
+    # `discard` may fence the pass before it removes the records, but not after.
+    if write.method == "checkpointer.discard" and not state["records"]:
         same(state["claim"], "free", f"the claim, once a killed {write.name} has left no records")
     if write.has_once:
         await _repeat_the_message(bench, trial)
@@ -83,7 +86,7 @@ async def _judge(bench: Bench, controls: Controls, trial: Trial) -> None:
 
 
 async def _repeat_the_message(bench: Bench, trial: Trial) -> None:
-    """Only a repeat shows whether the message and its id were committed together."""
+    """Resends a killed message, to check that it and its id were committed together."""
     what = f"{trial.write.name}, repeated after a kill"
     await answers(trial.write.call(trial.target), what)
     records = await bench.checkpointer.load(trial.target.workflow)
@@ -91,7 +94,7 @@ async def _repeat_the_message(bench: Bench, trial: Trial) -> None:
 
 
 async def _add_a_record(bench: Bench, trial: Trial) -> None:
-    """What the dead process has left uncommitted, as at the end of a log, must not surface."""
+    """Checks that a later write does not expose what the killed process left uncommitted."""
     store, workflow = bench.checkpointer, trial.target.workflow
     what = f"the records after a kill in {trial.write.name} and one more write"
     before = dict(await store.load(workflow))
@@ -116,7 +119,7 @@ async def _kill_and_observe(bench: Bench, write: Write, fraction: float) -> Tria
 async def _kill_inside(
     bench: Bench, rehearsals: Sequence[Trial], trial: Trial, fraction: float
 ) -> None:
-    """The rehearsals warm a new process up, and the faster one shows how long the write takes."""
+    """Kills a process during a write. Rehearsals warm it up, and show how long the write takes."""
     process = await answers(bench.process(), "a new process that opens the store", times=6)
     for rehearsal in rehearsals:
         await answers(rehearsal.run(process.like(bench.durable)), trial.write.name, times=3)
@@ -124,7 +127,8 @@ async def _kill_inside(
     with suppress(Died):
         await trial.run(process.like(bench.durable))
     await process.aclose()
-    if trial.write.method == "checkpointer.claim":  # which may end with its connection
+    # A claim may end with its connection, so even a granted one need not remain.
+    if trial.write.method == "checkpointer.claim":
         trial.has_answered = False
 
 
@@ -160,7 +164,7 @@ async def no_take_or_renewal_loses_a_workflow(bench: Bench) -> None:
 
 
 async def _die_in_third_call(process: Process, method: str, fraction: float) -> None:
-    """The first call warms the process up, and the second shows how long one takes."""
+    """Kills a process in its third call. The first warms it up, and the second is timed."""
     for _ in range(2):
         await (await _prepare_call(process, method))()
     seconds = process.call_seconds[-1]

@@ -34,7 +34,7 @@ _SECONDS = 3
 
 @dataclass(frozen=True)
 class _Removal:
-    """A method, and the keys that it leaves. One that leaves none makes the id unknown."""
+    """A method that removes records, and the keys that it leaves, if any."""
 
     method: str
     leaves: Sequence[str] = ()
@@ -48,7 +48,7 @@ _REMOVALS = (
     _Removal("sweep", needs_an_end=True),
     _Removal("deliver_or_start", [INPUT, LIFE, INBOX], needs_an_end=True),
 )
-_OF_THE_CHECKPOINTER = (  # the first two of a split store call these
+_OF_THE_CHECKPOINTER = (  # In a split store, `delete` and `restart` call these two.
     _Removal("checkpointer.discard"),
     _Removal("checkpointer.restart", [INPUT, LIFE]),
 )
@@ -59,9 +59,9 @@ async def _send_messages(bench: Bench, workflow: str) -> dict[str, str]:
     try:
         for name in _NAMES:
             messages[name] = (await bench.checkpointer.append(workflow, 1, once=name)).key
-            await sleep(0)  # or Ctrl+C would not reach a store that never suspends
+            await sleep(0)  # lets Ctrl+C through, even if the store never suspends
             note_milestone()
-    except Exception as refusal:  # a limit is no fault unless it is silent
+    except Exception as refusal:  # a store may have a limit, if it raises
         why = f"because the store raised {type(refusal).__name__}"
         bench.leave_out("the removal of a page of messages", why)
     return messages
@@ -73,11 +73,11 @@ class _Large:
 
     bench: Bench
     turn: Turn
-    messages: Mapping[str, str]  # the keys, by `once`
+    messages: Mapping[str, str]  # each message's key, by its `once` id
 
     @classmethod
     async def fill(cls, bench: Bench) -> _Large:
-        """Starts and fills one."""
+        """Starts a workflow, and fills it with steps, messages and stream entries."""
         turn, store = await begun(bench), bench.checkpointer
         holder = turn.holder
         await for_each(_NAMES, lambda name: store.record(holder, name, 1))
@@ -89,11 +89,11 @@ class _Large:
 
     @property
     def workflow(self) -> str:
-        """The id."""
+        """The workflow's id."""
         return self.turn.holder.workflow
 
     async def remove(self, method: str, through: Durable[object]) -> None:
-        """Makes a call, which may be repeated."""
+        """Calls a method that removes the records. The call may be repeated."""
         call = find(through, method)
         last_message = max(self.messages.values(), default=None)
         match method:
@@ -130,7 +130,8 @@ class _Large:
                 await bench.as_a(Starter).deliver_or_start(Start(self.workflow), 2, once=name)
             else:
                 await bench.checkpointer.append(self.workflow, 2, once=name)
-        promised = removal.leaves or [INBOX] * len(repeated)  # see DUR-RESTART-ONCE
+        # A restart remembers the ids, so repeats add nothing. See DUR-RESTART-ONCE.
+        promised = removal.leaves or [INBOX] * len(repeated)
         exactly(await self.keys(), promised, f"the records {after} and repeated messages")
 
 
@@ -164,7 +165,7 @@ async def _interrupt(large: _Large, removal: _Removal, interruptions: Interrupti
 
 
 async def _check_it_is_whole(large: _Large, removal: _Removal, what: str, count: int) -> None:
-    """A task of the store may still be at work, or have committed between two pages of a load."""
+    """Checks that the removal is complete. It polls, since the store may still be at work."""
     left: list[str] = []
     for _ in range(100):
         if (left := await large.keys()) == sorted(removal.leaves):
@@ -193,14 +194,14 @@ async def when_a_removal_is_cancelled(bench: Bench) -> None:
 
 @shows("ANY-WHOLE-LARGE", real=True, when=survives_kill)
 async def when_a_removal_is_killed(bench: Bench) -> None:
-    """The same holds where the call never suspends, and so cannot be cancelled."""
+    """A removal is all or nothing under a kill, which also reaches a call that never suspends."""
     require(bench, "processes")
     await _interrupt_each(bench, kills, "kills")
 
 
 @shows("ANY-WHOLE-LARGE")
 async def when_the_retention_is_over(bench: Bench) -> None:
-    """Nothing is left of a long history."""
+    """After the retention period, nothing is left of a long history."""
     require(bench, "retention")
     large = await _Large.fill(bench)
     async with bench.opened(retention=bench.window) as store:
@@ -215,7 +216,7 @@ async def when_the_retention_is_over(bench: Bench) -> None:
 
 @shows("ANY-WHOLE-LARGE")
 async def when_a_pass_with_many_slots_ends(bench: Bench) -> None:
-    """All its slots are free for the next pass."""
+    """When a pass that holds very many slots ends, all of them are free for the next."""
     require(bench, "places")
     store, enter = bench.durable, bench.places.enter
     ends: dict[str, Callable[[Turn], Awaitable[object]]] = {

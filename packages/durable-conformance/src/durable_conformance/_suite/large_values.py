@@ -1,4 +1,4 @@
-"""A store may keep a large value in another way. It must still lose, be fenced, and be whole."""
+"""A store may keep large values differently, but conflicts, fencing and atomicity still apply."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -35,7 +35,7 @@ def _sampled(bench: Bench, subjects: list[Subject]) -> Iterator[Subject]:
 
 
 async def _in_turn(stage: Stage, subject: Subject, large: str) -> Outcome:
-    """Makes the call and then the rival's. Those that `large` names have the subject's size."""
+    """Makes the call, and then the rival's. `large` says which of the two have a large value."""
     async with stage.play(subject) as play:
         first = replace(play.on, value=OWN_VALUE) if large == "the second" else play.on
         second = replace(play.rival, value=RIVAL_VALUE) if large == "the first" else play.rival
@@ -68,7 +68,7 @@ async def _alone(stage: Stage, subject: Subject) -> Outcome:
 
 @shows("ANY-RANGE")
 async def a_large_value_is_refused_as_a_small_one(bench: Bench) -> None:
-    """The pass is superseded, or the workflow has finished."""
+    """A large write by a superseded pass, or to a finished workflow, ends as a small one does."""
     stage = Stage(bench, bench.durable, await bench.open())
 
     async def check(subject: Subject) -> None:
@@ -91,7 +91,7 @@ async def _end_at(wait: int, subject: Subject, stage: Stage) -> Seen:
 
 @shows("ANY-WHOLE")
 async def a_large_write_ends_at_each_wait(bench: Bench) -> None:
-    """Where it makes other requests than a small one, it is whole or absent without a repeat."""
+    """An aborted large write is complete or absent, even if it takes several requests."""
     stage = Stage(bench, bench.durable, await bench.open())
     subjects = [one for one in _writes_of_a_value(bench) if Own.BATCH not in one.example.args]
     async with judging(stage) as judge:

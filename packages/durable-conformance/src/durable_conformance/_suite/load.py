@@ -39,9 +39,7 @@ STRANGE = (
 
 
 def strange(bench: Bench) -> list[str]:
-    """Returns ids of which some store might take two for one, or read one as something else; no
-    other case uses them.
-    """
+    """Returns ids that a store might confuse or misread. No other case uses them."""
     ids = dict.fromkeys(part for pair in STRANGE for part in pair)
     return [name if len(name) > 900 else f"{name}{bench.at.name[:8]}" for name in ids] + [
         name for name in ids if len(name) < 900
@@ -79,7 +77,7 @@ async def reading_creates_nothing(bench: Bench) -> None:
 
 @shows("CKP-LOAD-ORDER")
 async def keys_come_as_they_were_first_recorded(bench: Bench) -> None:
-    """Not by name: c, a, b stays c, a, b."""
+    """`load` orders keys by when they were first recorded, and not by name."""
     holder = await bench.claim(bench.workflow())
     for key in ("c", "a", "b", "B", "10", "9", "\u00e9"):
         await bench.checkpointer.record(holder, key, key)
@@ -114,7 +112,7 @@ async def all_methods_share_one_order(bench: Bench) -> None:
 
 @shows("CKP-LOAD-ORDER", "effects", when=transacts)
 async def an_effect_takes_its_place(bench: Bench) -> None:
-    """transact shares the order of the others."""
+    """A record of `transact` takes its place in the same order as all other records."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "z", 1)
     await bench.checkpointer.transact(holder, "y", bench.effects.add("order", "done"))
@@ -124,7 +122,7 @@ async def an_effect_takes_its_place(bench: Bench) -> None:
 
 @shows("CKP-LOAD-ORDER")
 async def the_order_outlives_size(bench: Bench) -> None:
-    """Six hundred records, or one of more than 64 bytes among ten, come in their order."""
+    """Records keep their order when there are six hundred, or one is over 64 bytes."""
     await _ordered(
         bench,
         [f"k{bench.random.randrange(10**9)}-{number}" for number in range(600)],
@@ -162,7 +160,7 @@ async def one_tick_of_the_clock_is_no_tie(bench: Bench) -> None:
 
 @shows("CKP-LOAD-ORDER")
 async def a_supply_after_the_load_stands_before_the_record(bench: Bench) -> None:
-    """What somebody supplied after a pass loaded stands before what the pass records next."""
+    """A value that is supplied after a pass has loaded comes before the pass's next record."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "a", 1)
     await bench.checkpointer.load(holder.workflow)
@@ -414,9 +412,7 @@ class Counting:
 
 @shows("CKP-LOAD-SKIP", "codec")
 async def what_is_left_out_is_not_decoded(bench: Bench) -> None:
-    """Of fifty records a load that skips all but some decodes these; and none when there is nothing
-    new.
-    """
+    """`load` with `skip` decodes only the records that it returns."""
     codec, workflow = Counting(), bench.workflow()
     store = (await bench.open(codec=codec)).checkpointer
     for number in range(50):
@@ -430,7 +426,7 @@ async def what_is_left_out_is_not_decoded(bench: Bench) -> None:
 
 @shows("CKP-LOAD-SKIP", "meter")
 async def nor_read_from_the_store(bench: Bench) -> None:
-    """What a load of the last record touches does not grow with the records before it."""
+    """Loading only the last record costs the same, however many records come before it."""
     workflow, touched, written = bench.workflow(), list[int](), 0
     for size in (20, 2_000 if bench.long else 320):
         await together(

@@ -1,4 +1,4 @@
-"""Footed: the server loses its latest writes at each wait of each call, and for each turn."""
+"""`Footed`: the server loses its latest writes at each `await` of each call, and in each turn."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -55,7 +55,7 @@ from durable_core.contract import Durable, Pass, Turn
 from durable_core.errors import Fenced
 from durable_core.keys import INPUT
 
-_AFTER_THE_CALL = 10**9  # waits
+_AFTER_THE_CALL = 10**9  # a wait number that no call reaches, so the loss comes after it
 _SHOWN_KEYS = {
     "checkpointer.record": "k",
     "checkpointer.transact": "k",
@@ -74,7 +74,7 @@ def _is_of_a_pass(subject: Subject) -> bool:
 
 
 async def _confirmed(play: Callable[[], Awaitable[None]], what: str) -> None:
-    """Fails if a play fails three times. Once, the harness may have raced a request in flight."""
+    """Fails only if a play fails three times, since the harness may race a request in flight."""
     for _ in range(2):
         with suppress(Broken):
             return await answers(play(), what, times=12)
@@ -101,13 +101,14 @@ async def _lose_during_each_call(bench: Bench, is_wanted: Callable[[Row], bool])
                 lose = partial(_lose_seen, path.subject, wait, what)
                 try:
                     await answers(lose(Connection(stage, None)), what, times=12)
-                except Broken:  # unless the call was in a transaction, which a failover ends
+                # Retry with a dropped connection: a real failover would end an open transaction.
+                except Broken:
                     async with connection_of(bench) as connection:
                         await _confirmed(partial(lose, connection), what)
 
 
 def _outlives_a_loss(bench: Bench, subject: Subject) -> bool:
-    """Returns whether a call may check, and commit later in a transaction without a lock."""
+    """Returns whether a call may check for a loss early, and commit later without a lock."""
     has_connections = "wire" in bench.harness.offers
     is_transact = subject.method == "checkpointer.transact"
     return is_transact and has_connections and bench.description.interleaves
@@ -134,7 +135,8 @@ async def _lose_seen(subject: Subject, wait: int, what: str, connection: Connect
             if not wait:
                 check_refusal(play, what)
             await check_no_change(play, loss, what)
-        if stage.bench.description.co_commits or subject.is_of_a_half:  # or it may have released
+        # A split store may have released the claim before it noticed the loss.
+        if stage.bench.description.co_commits or subject.is_of_a_half:
             await check_fenced(stage.store, play.on.holder, what)
 
 
@@ -171,7 +173,7 @@ async def _lose_shown(stage: Stage, subject: Subject, wait: int, what: str) -> N
 
 @shows("CKP-FOOTING")
 async def a_loss_at_each_wait_of_each_call_is_noticed(bench: Bench) -> None:
-    """No call writes over the gap, with values of any size, or makes the store forget the loss."""
+    """No call, with values of any size, writes after a lost record or hides the loss."""
     require_footing(bench)
     await _lose_during_each_call(bench, _is_no_filing)
     await _lose_what_each_call_shows(bench, _is_no_filing)
@@ -256,7 +258,7 @@ async def _with_a_refused_value(play: Play) -> None:
 
 
 async def _beside_news(play: Play) -> None:
-    """Makes a `finish` with `seen` raise `Unread`, and a filing return false."""
+    """Adds rival records, so that `finish` with `seen` raises `Unread`, and filing fails."""
     await play.rival.records.append(play.on.workflow, "unread")
     for other in play.neighbours:
         await play.rival.records.supply(other, INPUT, 1)
@@ -282,14 +284,14 @@ async def _refuse_and_lose(
 
 @shows("CKP-FOOTING")
 async def a_call_that_fails_does_not_hide_a_loss(bench: Bench) -> None:
-    """A failover also drops connections, and a pass goes on after a refusal."""
+    """A loss is still noticed after a call that was refused or lost its connection."""
     require_footing(bench)
     await _lose_around_each_failure(bench, _is_no_filing)
 
 
 @shows("FIL-FENCED")
 async def no_loss_at_any_wait_is_filed_over(bench: Bench) -> None:
-    """Whenever the server loses a record of the pass, and whatever becomes of the connection."""
+    """Nothing is filed after a loss, whenever it happens and whatever becomes of the connection."""
     require_footing(bench)
     if not can_file(bench.durable):
         raise NotApplicable("the store cannot file")
@@ -321,7 +323,7 @@ async def _batch(bench: Bench, store: Durable[object], values: Sequence[object])
 
 @shows("CKP-FOOTING")
 async def each_turn_of_a_batch_is_guarded(bench: Bench) -> None:
-    """Whatever its position and the size of its history, and also through a view of a queue."""
+    """Each turn of a batch notices a loss, at any position and size, also through a view."""
     require_footing(bench)
     stores = {"the store": bench.durable}
     if has_method(bench, "put_back"):
@@ -339,7 +341,7 @@ async def each_turn_of_a_batch_is_guarded(bench: Bench) -> None:
 
 @shows("CKP-FOOTING")
 async def of_concurrent_writes_only_the_lost_one_is_refused(bench: Bench) -> None:
-    """A store may send the writes of several turns in one request."""
+    """Of concurrent writes, which a store may batch, only the one after a loss is fenced."""
     require_footing(bench)
     store = bench.durable
     writes: dict[str, Callable[[Turn], Awaitable[object]]] = {
@@ -366,7 +368,7 @@ async def of_concurrent_writes_only_the_lost_one_is_refused(bench: Bench) -> Non
 
 @shows("CKP-FOOTING")
 async def a_turn_is_guarded_after_a_dropped_take(bench: Bench) -> None:
-    """A claim or a begin that the store has repeated grants a pass like any other."""
+    """A pass notices a loss even if the store had to retry its `claim` or `begin`."""
     require_footing(bench)
     require(bench, "wire")
     async with line(bench) as wire:
@@ -392,7 +394,7 @@ async def a_turn_is_guarded_after_a_dropped_take(bench: Bench) -> None:
 
 @shows("CKP-FOOTING")
 async def a_late_call_does_not_unguard_the_next_pass(bench: Bench) -> None:
-    """The same store object takes the workflow again, at each wait of a call of the old pass."""
+    """A pass notices a loss even after a late call of the same store object's earlier pass."""
     require_footing(bench)
     stage = Stage(bench, bench.durable, await bench.open())
     subjects = beside_a_pass(bench, lambda row: row.method in (*AFTER_A_LOSS, *RELEASES))
@@ -408,7 +410,7 @@ async def _take_over(stage: Stage, subject: Subject, wait: int, what: str) -> No
         on, successors = play.on, list[Pass]()
 
         async def take_over() -> None:
-            await play.rival.records.release(on.holder)  # in place of an expiry
+            await play.rival.records.release(on.holder)  # simulates a lease expiry
             if holder := await on.records.claim(on.workflow, LONG, LONG):
                 await on.records.record(holder, SEEN, 1)
                 successors.append(holder)
@@ -425,7 +427,7 @@ async def _take_over(stage: Stage, subject: Subject, wait: int, what: str) -> No
 
 @shows("CKP-FOOTING-KEPT")
 async def a_load_does_not_see_what_comes_during_it(bench: Bench) -> None:
-    """A record comes at each wait of a load. If the load has missed it, its loss fences nobody."""
+    """A record that a concurrent `load` has missed is unseen, so its loss fences nobody."""
     require_footing(bench)
     stage = Stage(bench, bench.durable, await bench.open())
     subject, *_ = subjects_of(bench, lambda row: row.method == "checkpointer.load")
@@ -444,7 +446,7 @@ async def a_load_does_not_see_what_comes_during_it(bench: Bench) -> None:
 
 @shows("CKP-FOOTING")
 async def a_repeat_of_an_earlier_record_proves_nothing(bench: Bench) -> None:
-    """One branch repeats its record after a lost reply, when another has written a later one."""
+    """Retrying an earlier record after a lost reply does not hide the loss of a later one."""
     require_footing(bench)
     holder = (await begun(bench)).holder
     for key in ("earlier", SEEN, "earlier"):

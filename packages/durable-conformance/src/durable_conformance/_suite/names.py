@@ -12,7 +12,7 @@ from durable_conformance._support.expect import answers, holds, same
 from durable_core.contract import Listed, NameCatalog, NameSeen, Roster, State
 
 _COUNTED: tuple[State, ...] = "due", "failed", "retrying", "running", "sleeping"
-# Ids that lie around those of the name `due`, and the name of each.
+# Ids that sort next to those of the workflow name `due`, each with its own workflow name.
 _NEIGHBOURS = {"due": "", "due.x/1": "due.x", "due/a/b": "due", "due0": "", "d%_/é": "d%_"}
 
 
@@ -53,7 +53,7 @@ async def each_state_in_each_queue(bench: Bench) -> None:
 
 @shows("CAT-NAMES", of=NameCatalog)
 async def a_claim_makes_a_due_workflow_running(bench: Bench) -> None:
-    """Also without a delivery. A claim without a wakeup is in no queue, and does not count."""
+    """A claim makes a due workflow count as running. A claim without any wakeup does not count."""
     catalog = bench.as_a(NameCatalog)
     same(list(await catalog.counts_by_name()), [], "the rows of an empty store")
     await bench.durable.arrive("job/1", "input", 1)
@@ -68,7 +68,7 @@ async def a_claim_makes_a_due_workflow_running(bench: Bench) -> None:
 
 @shows("CAT-FAILURES", "queues", of=NameCatalog)
 async def those_of_another_queue_do_not_wait(bench: Bench) -> None:
-    """In the lists, in the counts and in the minutes."""
+    """A failed workflow of another queue is listed and counted as failed, and not as waiting."""
     began = await bench.scheduler.now()
     other = await bench.open(queue=f"z-{bench.at.queue}", lease=LONG)
     for store, workflow in (bench.durable, "here"), (other, "there"):
@@ -110,7 +110,7 @@ async def every_combination_of_filters(bench: Bench) -> None:
 
 @shows("CAT-NAMED", "queues", of=NameCatalog)
 async def pages_of_several_queues(bench: Bench) -> None:
-    """They are full, and together they are the whole list."""
+    """Pages that span several queues are full, and together they are the whole list."""
     catalog, _, _ = await _fill_two_queues(bench)
     every = [one.workflow for one in await catalog.workflows_by_name()]
     page: list[Listed] = []
@@ -122,7 +122,7 @@ async def pages_of_several_queues(bench: Bench) -> None:
 
 @shows("CAT-ANNOUNCE", "queues", of=Roster)
 async def one_profile_for_each_worker_and_queue(bench: Bench) -> None:
-    """A later announcement replaces it. No names, and a function for all names, differ."""
+    """A new announcement replaces a worker's profile. "No names" and "all names" stay distinct."""
     own, other = bench.at.queue, f"z-{bench.at.queue}"
     here, there = bench.as_a(Roster), bench.as_a(Roster, await bench.open(queue=other))
     await there.announce("a", 3, None, LONG)
@@ -143,7 +143,7 @@ async def one_profile_for_each_worker_and_queue(bench: Bench) -> None:
 
 @shows("CAT-ROSTER", of=Roster)
 async def an_inactive_worker_stays(bench: Bench) -> None:
-    """Both one that has announced its end, and one that has fallen silent."""
+    """The roster keeps a worker that has announced its end, and one that has fallen silent."""
     roster = bench.as_a(Roster)
     before = await bench.scheduler.now()
     await roster.announce("silent", 1, None, timedelta(milliseconds=1))
@@ -158,7 +158,7 @@ async def an_inactive_worker_stays(bench: Bench) -> None:
 
 @shows("CAT-ROSTER", "clock", of=Roster)
 async def a_profile_goes_after_ten_minutes(bench: Bench) -> None:
-    """Not before."""
+    """A worker's profile is still listed after nine minutes, and gone after eleven."""
     roster = bench.as_a(Roster)
     await roster.announce("w", 1, None, NOW)
     await bench.elapse(timedelta(minutes=9))

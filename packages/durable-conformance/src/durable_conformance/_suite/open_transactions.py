@@ -29,15 +29,17 @@ from durable_conformance.harness import Application
 from durable_core.contract import Start, Turn
 
 _DONE = "committed"
-_MISTAKES = (TypeError, AttributeError, NameError, NotImplementedError)  # which are no conflicts
+# Errors that are bugs, and so are never taken for a conflict between transactions.
+_MISTAKES = (TypeError, AttributeError, NameError, NotImplementedError)
 _ENDS = ("finish", "restart", "pause", "file_and_restart", "sweep")
 _OF_A_CLIENT = ("arrive", "deliver", "start_many", "deliver_or_start")
-_TIMED = frozenset({*AFTER_A_LOSS, *MESSAGES})  # an entity compares the times of these
+# An entity compares the times of these calls' records, so their order is checked.
+_TIMED = frozenset({*AFTER_A_LOSS, *MESSAGES})
 
 
 @dataclass(frozen=True)
 class _Joined:
-    """A call in the transaction."""
+    """A client's call that is made inside the application's transaction."""
 
     name: str
     send: Callable[[Play, Dynamic], Awaitable[object]]
@@ -154,7 +156,8 @@ async def _write_beside(commits: _Commits, subject: Subject, joined: _Joined, st
                     play.rival_answers.append(_DONE)
         if subject.method in _TIMED:
             await _check_times(play)
-        has_passed_over = subject.method in TAKES and not play.answer  # a locked workflow
+        # A take may skip a workflow that the transaction has locked.
+        has_passed_over = subject.method in TAKES and not play.answer
         outcome = await play.outcome()
     if _DONE not in play.rival_answers:
         await commits.control(stage, subject, joined, ages=True)
@@ -170,7 +173,7 @@ async def _check_times(play: Play) -> None:
 
 @shows("CKP-HISTORY-RISING", when=joins)
 async def also_beside_an_open_transaction(bench: Bench) -> None:
-    """A message is not stamped before a write that it follows, or a timer would overtake it."""
+    """A message's time is not before that of an earlier write, or a timer would overtake it."""
     await _write_beside_transactions(
         bench, "the times of writes", lambda row: row.method in _TIMED - set(FILINGS)
     )
@@ -178,7 +181,7 @@ async def also_beside_an_open_transaction(bench: Bench) -> None:
 
 @shows("FIL-ATOMIC", when=joins)
 async def filing_beside_an_open_transaction(bench: Bench) -> None:
-    """The message is kept and wakes the workflow, and the times rise."""
+    """Filing keeps an open transaction's message, which wakes the workflow. Times keep rising."""
     if not can_file(bench.durable):
         raise NotApplicable("the store cannot file")
     await _write_beside_transactions(bench, "filing", lambda row: row.method in FILINGS)
@@ -186,7 +189,7 @@ async def filing_beside_an_open_transaction(bench: Bench) -> None:
 
 @shows("ANY-RACE", when=joins)
 async def no_write_undoes_an_open_transaction(bench: Bench) -> None:
-    """It ends as if it had come before the transaction, or after it."""
+    """A write beside an open transaction ends as if it had come before or after it."""
     await _write_beside_transactions(bench, "writes", lambda row: row.method in WRITES - _TIMED)
 
 

@@ -1,4 +1,4 @@
-"""Every read and every write goes through an outage, and through a long time of rest."""
+"""Every read and every write goes through an outage, and data survives a long idle time."""
 
 import asyncio
 from asyncio.tasks import sleep
@@ -44,11 +44,11 @@ from durable_core.contract import (
     Durable,
 )
 
-_BACKLOG = 30  # more workflows than all takes of a case get
+_BACKLOG = 30  # more due workflows than all the takes of one case consume
 
 
 async def _use_new_instance(bench: Bench) -> None:
-    """Replaces the first instance. Whether that still works is a matter of ANY-RECOVER."""
+    """Opens a new store object. ANY-RECOVER checks whether the old one still works."""
     await eventually(bench, bench.begin, "the store can be opened after an outage")
 
 
@@ -121,7 +121,7 @@ async def writes_during_a_stall(bench: Bench) -> None:
     await _write_through(bench, "stall")
 
 
-# One case for both outages, so that a gap for the clause is not "closed" by the other.
+# One case covers both outages, so that passing one does not "close" a gap declared for the other.
 @shows("ANY-RECOVER", real=True)
 async def the_same_instance_works_again(bench: Bench) -> None:
     """After an outage every read and every write works, and a waiting worker is woken."""
@@ -132,7 +132,7 @@ async def the_same_instance_works_again(bench: Bench) -> None:
     reads = await prepare_reads(bench)
 
     async def read_all(when: str) -> None:
-        await started(bench)  # for `due`
+        await started(bench)  # gives the read `due` something to list
         await for_each(_checks(reads, when), lambda check: check())
 
     async def write_all(when: str, observer: Durable[object]) -> None:
@@ -144,7 +144,8 @@ async def the_same_instance_works_again(bench: Bench) -> None:
 
     for outage in outages_of(bench):
         failing = await prepare_trials(bench, writes)
-        await _is_woken(bench, bench.durable)  # so that it has subscribed, if it does
+        # Lets a store that uses notifications subscribe before the outage.
+        await _is_woken(bench, bench.durable)
         calls = [*reads.calls.values(), *(trial.run for trial in failing)]
         await go_through(bench, outage, during=calls)
         when = f"after a {outage}"

@@ -21,9 +21,7 @@ from durable_core.errors import Unread
 
 @shows("DUR-FINISH-UNREAD")
 async def a_message_that_the_pass_has_not_seen_stops_it(bench: Bench) -> None:
-    """It raises Unread and changes nothing; the pass continues, and finishes when it has seen the
-    message.
-    """
+    """With an unread message, `finish` with `seen` raises Unread, and works once that is read."""
     turn = await begun(bench)
     workflow, seen = turn.holder.workflow, ""
     for number in range(2):
@@ -108,7 +106,7 @@ async def no_message_slips_between(bench: Bench) -> None:
 async def told(
     bench: Bench, workflow: str, promised: tuple[tuple[Wait, ...], Failure | None], when: str
 ) -> None:
-    """Asks what the catalog shows of the waits and the failure of a workflow."""
+    """Checks the waits and the failure that the catalog shows for a workflow."""
     waiting, failure = promised
     (listed,) = await answers(bench.catalog.workflows(prefix=workflow), "workflows")
     same(listed.waiting, waiting, f"what it waits for, {when}")
@@ -135,9 +133,7 @@ async def told(
 async def until_the_next_end(
     bench: Bench, workflow: str, promised: tuple[tuple[Wait, ...], Failure | None]
 ) -> None:
-    """Checks that the catalog shows it while the workflow waits, while it runs again, and when that
-    pass is requeued.
-    """
+    """Checks that the catalog shows a report while the workflow waits, reruns and is requeued."""
     await told(bench, workflow, promised, "while it waits")
     await bench.scheduler.make_due(workflow, revive=True)
     turn = await bench.turn(workflow)
@@ -176,9 +172,7 @@ async def the_catalog_shows_what_it_waits_for(bench: Bench) -> None:
 
 @shows("DUR-KEEP-SAID", when=lists)
 async def what_a_turn_waits_for_can_be_answered(bench: Bench) -> None:
-    """While the turn continues; the last failure stays, and a pass that lost its workflow changes
-    nothing.
-    """
+    """Waits that a heartbeat reports can be signalled during the turn. The last failure stays."""
     turn = await begun(bench)
     workflow, at = turn.holder.workflow, turn.holder.at
     await bench.durable.fail(turn, "it broke", SECOND / 100)

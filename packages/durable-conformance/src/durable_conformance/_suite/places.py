@@ -65,9 +65,7 @@ async def each_is_held_to_its_own_limit(bench: Bench) -> None:
 
 @shows("PLC-END", "places")
 async def with_leave_or_with_the_claim(bench: Bench) -> None:
-    """Leaving, releasing, discarding and restarting pass the slot to the next; another step's
-    leave does not.
-    """
+    """Its own `leave`, a release, a discard or a restart frees a slot, but no other `leave`."""
     holder = await bench.claim(bench.workflow())
     for end in ("leave", "release", "discard", "restart"):
         await taken(bench, holder, "name", True, f"before {end}")
@@ -115,7 +113,7 @@ async def a_dead_worker_leaves_its_place(bench: Bench) -> None:
 
 @shows("PLC-END", "places", short=True)
 async def one_that_is_kept_ends_by_time_alone(bench: Bench) -> None:
-    """Neither leave nor the end of the pass frees it, and its time does."""
+    """A slot with `keep` ends only with its time, and not with `leave` or the end of its pass."""
     rival, keep = await bench.claim(bench.workflow()), bench.window
     for keep in bench.windows():
         watch = bench.stopwatch()
@@ -143,7 +141,7 @@ async def one_that_is_kept_ends_by_time_alone(bench: Bench) -> None:
 
 @shows("PLC-END", "places", when=lists)
 async def a_sweep_frees_no_slot(bench: Bench) -> None:
-    """Not even the kept slot of a workflow that it purges."""
+    """`sweep` frees no slot in use, not even the kept slot of a workflow that it purges."""
     running, finishing = await begun(bench), await begun(bench)
     await taken(bench, running.holder, "held", True, "at first")
     await bench.places.enter(finishing.holder, "kept", "s", most=1, keep=LONG)
@@ -158,9 +156,7 @@ async def a_sweep_frees_no_slot(bench: Bench) -> None:
 
 @shows("PLC-REPEAT", "places")
 async def a_step_has_one(bench: Bench) -> None:
-    """However often it asks, also when all are taken; another step of the same pass needs one of
-    its own.
-    """
+    """A step has one slot however often it asks, and another step of the pass needs its own."""
     holder, rival = await bench.claim(bench.workflow()), await bench.claim(bench.workflow())
     for keep in (None, LONG):
         name = f"kept for {keep}"
@@ -189,9 +185,7 @@ async def a_step_has_one(bench: Bench) -> None:
 
 @shows("PLC-FULL", "places")
 async def it_says_when_to_ask_again(bench: Bench) -> None:
-    """After the time that it returns, a slot has ended; a refused caller has none, and leaves none
-    behind.
-    """
+    """A refused `enter` returns the time after which a slot is free, and takes none itself."""
     holder, rival, third = [await bench.claim(bench.workflow()) for _ in range(3)]
     short = timedelta(milliseconds=50)
     await bench.places.enter(holder, "name", "s", most=2, keep=short)

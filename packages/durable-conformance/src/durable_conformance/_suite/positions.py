@@ -19,7 +19,7 @@ from durable_conformance._support.expect import holds
 from durable_core.contract import Description, Pass, Start, Starter, Turn, WaitList
 
 BACKLOG = TOLERANCE + 100
-SHORT = timedelta(milliseconds=1)  # a patience that moves nobody ahead of the backlog
+SHORT = timedelta(milliseconds=1)  # a `patience` too short to move a waiter ahead of the backlog
 
 
 def keeps_position(description: Description) -> bool:
@@ -28,7 +28,7 @@ def keeps_position(description: Description) -> bool:
 
 
 async def start_backlog(bench: Bench, ahead: timedelta = NOW) -> None:
-    """Starts more workflows than the order of a queue may be wrong by."""
+    """Starts a backlog that is longer than the tolerance for a queue's order."""
     starts = [Start(bench.workflow(), ahead=ahead) for _ in range(BACKLOG)]
     await in_batches(bench.as_a(Starter).start_many, starts)
     await bench.elapse(MOMENT)

@@ -36,7 +36,7 @@ from durable_core.contract import Checkpointer, Finished, Pass, Recorded, Turn
 HOUR = timedelta(hours=1)
 TICK = timedelta(milliseconds=2)
 
-_WRITES_AT_ONCE = 10  # a store may read all its data in each call
+_WRITES_AT_ONCE = 10  # kept small, since a store may read all its data in each call
 
 
 # ------------------------------------------------------------------------------------- checkpointer
@@ -55,7 +55,8 @@ async def _take_turns(bench: Bench, writes: Sequence[Write]) -> None:
     await delete_trials(bench, controls.trials)
     for is_writer_here in (False, True):
         trials = await prepare_trials(bench, writes)
-        process = await bench.process()  # it opens the store amid all those scenes
+        # It opens the store while workflows are in all those states.
+        process = await bench.process()
         here, there = bench.durable, process.like(bench.durable)
         writer, reader = (here, there) if is_writer_here else (there, here)
         await for_each(trials, partial(Trial.run, through=writer))
@@ -140,7 +141,8 @@ async def a_supply_outlives_its_process(bench: Bench) -> None:
 async def of_several_processes_one_is_granted(bench: Bench) -> None:
     """Concurrent claims, in this process and two others: one pass for each workflow."""
     stores = [(await bench.process()).checkpointer for _ in range(2)]
-    stores.append(bench.checkpointer)  # last, or it may be done before the others are asked
+    # Last, or the local claim may win before the other processes are even asked.
+    stores.append(bench.checkpointer)
     races, is_time_up = 200, bench.allow(0.5)
     for done in range(races):
         if done >= 15 and is_time_up():
@@ -214,7 +216,7 @@ async def _record(process: Process, holder: object) -> object:
 
 @shows("CKP-CLAIM-LAPSE", "processes", real=True, short=True)
 async def a_killed_holder_is_followed_within_its_window(bench: Bench) -> None:
-    """Its budget plays no part: after one window the workflow is free."""
+    """A killed holder's workflow is free after one lease, however long its budget is."""
     process, workflow = await bench.process(), bench.workflow()
     await bench.claim(workflow, LONG, bench.window, by=process.checkpointer)
     await process.kill()
@@ -273,9 +275,7 @@ async def a_clients_wrong_clock_does_not_matter(bench: Bench) -> None:
 
 @shows("CKP-CLAIM-CLOCK", "joined", real=True, short=True, when=joins)
 async def it_is_read_when_the_decision_is_made(bench: Bench) -> None:
-    """A claim that had to wait for another's commit begins, and is counted, from when it was
-    granted.
-    """
+    """A claim that had to wait for another's commit counts its lease from when it was granted."""
     workflow = bench.workflow()
     async with bench.harness.application(bench.at) as application:
         await application.client.arrive(workflow, "k", 1)
@@ -364,10 +364,8 @@ async def _transact(process: Process, holder: object, key: str, effect: EffectOf
 
 @shows("CKP-TRANSACT-ONCE", "processes", "effects", real=True, when=transacts)
 async def it_is_applied_once_over_crashes(bench: Bench) -> None:
-    """Processes that are killed at any moment of a run of effects, and a last one that is not: each
-    is applied once.
-    """
-    workflow, keys = bench.workflow(), ["k0"]  # only the last has had no answer
+    """Each effect is applied once, although processes are killed at any moment among them."""
+    workflow, keys = bench.workflow(), ["k0"]  # only the last key is unacknowledged
 
     async def work(process: Process, holder: Pass) -> None:
         while True:
@@ -402,7 +400,7 @@ async def it_is_applied_once_over_crashes(bench: Bench) -> None:
 async def _claim_when_free(
     bench: Bench, store: Checkpointer, workflow: str, lease: timedelta
 ) -> Pass:
-    """A server may still commit the last call of a killed holder, which renews its lease."""
+    """Polls for the claim, since a late commit of a killed holder may have renewed its lease."""
 
     async def claim() -> Pass:
         while (holder := await store.claim(workflow, LONG, lease)) is None:
@@ -417,9 +415,7 @@ async def _claim_when_free(
 
 @shows("SCH-READY-EVENTUALLY", "processes", real=True, short=True)
 async def though_the_takers_process_is_killed(bench: Bench) -> None:
-    """What it had taken is given out again within its lease, counted, with a wakeup that came
-    meanwhile.
-    """
+    """A killed process's delivery is redelivered within its lease, and the expiry is counted."""
     process, workflow = await bench.process(), bench.workflow()
     await bench.scheduler.make_due(workflow)
     await bench.take(workflow, by=process.scheduler)
@@ -490,9 +486,9 @@ async def a_killed_client_shows_both_or_neither(bench: Bench) -> None:
             return None
 
         await killed_at_work(bench, process, asyncio.create_task(start()), fraction)
-        # A server may still commit what the client had sent when it was killed: whoever has a value
-        # before the look at the queue must be in it, and whoever is in it must have a value
-        # afterwards.
+        # A server may still commit what the client had sent when it was killed. So a workflow with
+        # a value before the queue is read must be in the queue, and one in the queue must have a
+        # value afterwards.
         names = [f"{prefix}.{number}" for number in range(started[0] + 2)]
         before = {workflow for workflow in names if await bench.checkpointer.load(workflow)}
         woken: set[str] = set()
@@ -527,7 +523,7 @@ async def a_killed_worker_shows_both_or_neither(bench: Bench) -> None:
     await killed_at_work(bench, process, asyncio.create_task(work(first)))
     await bench.elapse(bench.scheduler.lease)
     back: set[str] = set()
-    # the server may have taken one after the kill
+    # Wait a lease: the server may have committed a take of the worker after the kill.
     while turns := await bench.durable.begin(bench.scheduler.lease, LONG):
         for turn in turns:
             back.add(turn.holder.workflow)
@@ -561,9 +557,7 @@ async def a_watch_sees_another_process(bench: Bench) -> None:
 
 @shows("DUR-DESCRIBE", "processes", real=True, when=survives_kill)
 async def a_kill_is_survived_as_it_says(bench: Bench) -> None:
-    """Where it says that an acknowledged write survives a kill, what another process wrote and woke
-    is there after its kill.
-    """
+    """If the store declares `survives_kill`, a killed process's acknowledged writes remain."""
     process, workflow = await bench.process(), bench.workflow()
     await process.durable.arrive(workflow, "k", 1)
     await process.kill()

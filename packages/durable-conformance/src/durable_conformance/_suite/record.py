@@ -50,7 +50,7 @@ async def it_is_there_after_a_restart(bench: Bench) -> None:
 
 @shows("CKP-RECORD-ONCE")
 async def winner_and_loser_get_the_stored_value(bench: Bench) -> None:
-    """The first value stands, for the same pass and for a later one, and both get it back."""
+    """The first value of a key wins, and a later writer in any pass gets it back."""
     holder = await bench.claim(bench.workflow())
     same((await bench.checkpointer.record(holder, "k", 1)).value, 1, "what the first writer gets")
     same(
@@ -128,7 +128,7 @@ async def a_different_value_is_not(bench: Bench) -> None:
 
 @shows("CKP-RECORD-FIRST")
 async def a_tie_is_a_win_for_both(bench: Bench) -> None:
-    """Who comes second with the same value is first too, by whatever method."""
+    """A second writer of the same value also gets `first` true, by whatever method."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "k", ["same", 1])
     same(
@@ -145,9 +145,7 @@ async def a_tie_is_a_win_for_both(bench: Bench) -> None:
 
 @shows("CKP-RECORD-FIRST")
 async def what_the_codec_reshapes_is_a_win(bench: Bench) -> None:
-    """A tuple that comes back as a list was first all the same: what counts is the value as it is
-    stored.
-    """
+    """A tuple that comes back as a list still gets `first` true: the stored form is compared."""
     holder = await bench.claim(bench.workflow())
     value = ("a", ("b", 1))
     for name in ("lone", "repeated"):
@@ -217,9 +215,7 @@ async def a_superseded_pass_is_refused(bench: Bench) -> None:
 
 @shows("CKP-RECORD-FENCED", short=True)
 async def a_pass_superseded_by_lapse_is_refused(bench: Bench) -> None:
-    """Who lost the claim by silence is fenced, while the next pass is live and after it
-    released.
-    """
+    """A pass whose lease expired is fenced by the next, also after that one's release."""
     old = await bench.claim(bench.workflow(), LONG, bench.window)
     await bench.elapse(bench.window)
     new = await free(bench, old.workflow, "the lease has expired")
@@ -236,9 +232,7 @@ async def a_pass_superseded_by_lapse_is_refused(bench: Bench) -> None:
 
 @shows("CKP-RECORD-FENCED")
 async def a_token_never_issued_is_refused(bench: Bench) -> None:
-    """Equality decides: a token above the last one is refused, and so is any where none was
-    issued.
-    """
+    """A token must equal the last one issued: a higher one is refused, as is any if none was."""
     holder = await bench.claim(bench.workflow())
     for stranger in (
         above(holder),
@@ -267,7 +261,7 @@ async def a_lost_claim_lets_nobody_pass(bench: Bench) -> None:
 
 @shows("CKP-RECORD-FENCED")
 async def also_for_a_key_that_is_there(bench: Bench) -> None:
-    """The fence is asked before the record: a superseded pass does not get the stored value."""
+    """The token is checked first, so a superseded pass is fenced even for a recorded key."""
     workflow = bench.workflow()
     await bench.checkpointer.supply(workflow, "k", "stored")
     old, _ = await superseded(bench, workflow)
@@ -339,7 +333,7 @@ async def a_lapsed_pass_writes_until_somebody_claims(bench: Bench) -> None:
 
 @shows("CKP-RECORD-LIVE", short=True)
 async def a_record_is_a_sign_of_life(bench: Bench) -> None:
-    """Records every half window keep the claim without a renewal."""
+    """A record counts as a heartbeat: one every half lease keeps the claim."""
     await kept_alive(
         bench,
         LONG,
@@ -350,7 +344,7 @@ async def a_record_is_a_sign_of_life(bench: Bench) -> None:
 
 @shows("CKP-RECORD-LIVE", short=True)
 async def a_losing_record_is_one_too(bench: Bench) -> None:
-    """An accepted write that finds the key taken keeps the claim as well."""
+    """A `record` of a key that is already taken also counts as a heartbeat."""
     await kept_alive(
         bench,
         LONG,

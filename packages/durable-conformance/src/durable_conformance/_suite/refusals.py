@@ -1,4 +1,4 @@
-"""Calls that are refused or find nothing, more often than a pool has connections."""
+"""Calls that are refused or find nothing, repeated more often than a pool has connections."""
 
 from contextlib import (
     suppress,

@@ -36,7 +36,8 @@ class _Removal:
         takes = [one for one in writes if one.method in TAKES]
         others = [one for one in writes if one not in starts + takes]
         groups = [starts, *(others[index : index + 10] for index in range(0, len(others), 10))]
-        groups += [[take] for take in takes]  # alone, or it would take the workflow of another
+        # Each take races alone, or it would take another trial's workflow.
+        groups += [[take] for take in takes]
         for done, group in enumerate(groups):
             if done and self.is_time_up():
                 left = sum(map(len, groups[done:]))
@@ -96,10 +97,12 @@ class _Removal:
         bench = self.bench
         trials = await prepare_trials(bench, writes)
         for trial in trials:
-            if self.needs_an_end:  # and not sooner, or the sweep of another trial would take it
+            # Finish only now, or another trial's `sweep` would have purged this workflow.
+            if self.needs_an_end:
                 await bench.durable.finish(trial.target.turn, 1)
             await answers(scene(trial), f"{trial.write.name} beside {self.name}", times=3)
-        if self.needs_an_end:  # a sweep may skip a workflow that is being written
+        # Sweep again, since a sweep may have skipped a workflow that was being written.
+        if self.needs_an_end:
             await self.remove(trials[-1])
         await observe(bench, trials, bench.durable, is_settled=True)
         await for_each(trials, lambda trial: bench.durable.delete(trial.target.workflow))
@@ -131,15 +134,16 @@ async def _take_a_new_run(take: Write, on: Target) -> None:
 
 @shows("ANY-RACE")
 async def each_write_races_a_delete(bench: Bench) -> None:
-    """Wherever a write and a delete meet, they leave what one after the other leaves."""
+    """A write that races with a delete leaves the same state as one after the other would."""
 
     async def delete(trial: Trial) -> None:
         await bench.durable.delete(trial.target.workflow)
 
     removal = _Removal(bench, await bench.open(), "delete", delete, bench.allow(_SECONDS))
-    # The delete frees the slot, and one that the deleted pass then gets has ended already.
+    # Left out: the delete frees the slot, so the deleted pass may get one that has already ended.
     writes = [one for one in all_writes_of(bench) if one.scene != "at a full limit"]
-    if not bench.description.co_commits:  # its claim may follow the delete, and then expires
+    # A split store's `begin` may claim after the delete, and that claim then just expires.
+    if not bench.description.co_commits:
         writes = [one for one in writes if one.method != "begin"]
     await removal.race_all(writes)
 

@@ -1,4 +1,4 @@
-"""restart: the same id with another input, and nothing of the old iteration but unread messages."""
+"""restart: the same id with another input, and nothing of the old run but its unread messages."""
 
 import asyncio
 from asyncio.tasks import sleep
@@ -23,9 +23,7 @@ from durable_core.errors import NotEncodable
 
 @shows("DUR-RESTART")
 async def it_begins_anew_with_another_input(bench: Bench) -> None:
-    """Records and read messages go, unread ones and the new input are there, and it runs
-    immediately with attempt one.
-    """
+    """A restart keeps only unread messages and the new input, and is due at attempt one."""
     turn = await begun(bench)
     workflow = turn.holder.workflow
     await bench.durable.fail(turn, "once", NOW + LONG / 3_600_000)
@@ -61,7 +59,7 @@ async def it_begins_anew_with_another_input(bench: Bench) -> None:
 
 @shows("DUR-RESTART")
 async def without_after_every_message_stays(bench: Bench) -> None:
-    """`None` and an empty text both say that no message was read."""
+    """With `after=None` or `after=""`, a restart keeps every message."""
     for after in (None, ""):
         workflow = await started(bench)
         entries = [await bench.durable.deliver(workflow, number) for number in range(2)]
@@ -76,10 +74,10 @@ async def without_after_every_message_stays(bench: Bench) -> None:
 
 @shows("CKP-APPEND-ABOVE")
 async def messages_are_numbered_on(bench: Bench) -> None:
-    """A new iteration may ask for what comes after the last message that an earlier one read."""
+    """Message keys keep rising across restarts, so that a reader's cursor stays valid."""
     workflow = await started(bench)
     last = (await bench.durable.deliver(workflow, 0)).key
-    for _ in range(2):  # the second time there is nothing left to see
+    for _ in range(2):  # the second restart finds an empty inbox
         await bench.durable.restart(await bench.turn(workflow), 2, after=last)
     for number in range(1, 3):
         key = (await bench.durable.deliver(workflow, number)).key
@@ -90,9 +88,7 @@ async def messages_are_numbered_on(bench: Bench) -> None:
 
 @shows("DUR-RESTART")
 async def a_cancellation_and_a_parent_stay(bench: Bench) -> None:
-    """The next iteration keeps its parent, and a cancellation until the workflow has received it:
-    otherwise it would receive it forever.
-    """
+    """A restart keeps the parent, and a cancellation that the workflow has not yet received."""
     workflow = await started(bench)
     for key in ("parent:", "k", "cancel:"):
         await bench.checkpointer.supply(workflow, key, key)
@@ -163,7 +159,7 @@ async def after_another_end(bench: Bench) -> None:
 
 @shows("DUR-RESTART-FENCED")
 async def it_does_not_acknowledge(bench: Bench) -> None:
-    """A pass has lost its claim and not its delivery, which a fenced restart leaves taken."""
+    """A fenced restart does not acknowledge the delivery, which stays taken."""
     turn = await begun(bench)
     await bench.checkpointer.release(turn.holder)
     await bench.checkpointer.release(await bench.claim(turn.holder.workflow))
@@ -200,7 +196,7 @@ async def one_that_landed_may_be_repeated(bench: Bench) -> None:
 
 @shows("DUR-RESTART-ONCE", "clock")
 async def for_seven_days(bench: Bench) -> None:
-    """A message does not come again, although the workflow has restarted every day."""
+    """A message id is remembered for seven days, although the workflow restarts every day."""
     workflow = await started(bench)
     entry = await bench.durable.deliver(workflow, "pay", once="id")
     for day in range(8):
@@ -258,7 +254,7 @@ async def other_messages_are_no_repeats(bench: Bench) -> None:
 
 @shows("CKP-RESTART")
 async def the_records_half_by_itself(bench: Bench) -> None:
-    """It replaces the records and releases the claim; a superseded pass is Fenced."""
+    """The checkpointer's `restart` replaces the records and releases the claim, unless fenced."""
     workflow = bench.workflow()
     holder = await bench.claim(workflow)
     await bench.checkpointer.record(holder, "k", 1)
@@ -286,7 +282,7 @@ async def in_one_commit(bench: Bench) -> None:
     async def read() -> None:
         while True:
             seen.append(await other.checkpointer.load(workflow))
-            await sleep(0)  # a read that never suspends would keep the writer from its turn
+            await sleep(0)  # or a read that never suspends would starve the writer
 
     reading = asyncio.create_task(read())
     for number in range(10):

@@ -87,7 +87,7 @@ async def a_write_repeated_by_the_caller_changes_nothing(bench: Bench) -> None:
 
 @shows("ANY-REPEAT", short=True)
 async def so_does_a_second_claim(bench: Bench) -> None:
-    """A claim that the caller repeats is refused until the window ends, and the first stands."""
+    """A claim that its caller repeats is refused until the first one's lease ends."""
     holder = await bench.claim(bench.workflow(), LONG, bench.window * 3)
     same(
         await answers(bench.checkpointer.claim(holder.workflow, LONG, LONG), "a repeated claim"),

@@ -21,7 +21,7 @@ async def lapse(bench: Bench) -> None:
 
 @shows("SCH-READY-EVENTUALLY")
 async def what_was_made_ready_is_given_out(bench: Bench) -> None:
-    """With attempt one, no lapses, due by now, whichever instance asks."""
+    """After `make_due`, any store object gets the workflow, as attempt one and without lapses."""
     other, workflow = await bench.open(), bench.workflow()
     before = await bench.scheduler.now()
     await bench.scheduler.make_due(workflow)
@@ -67,7 +67,7 @@ async def though_the_taker_dies(bench: Bench) -> None:
 
 @shows("SCH-READY-EVENTUALLY")
 async def a_due_time_and_a_count_are_kept(bench: Bench) -> None:
-    """It brings a later due time forward, keeps an earlier one, and keeps the count."""
+    """`make_due` brings a later due time forward, keeps an earlier one, and keeps the counts."""
     early, late = bench.workflow("early"), bench.workflow("late")
     for workflow in (early, late):
         await bench.scheduler.make_due(workflow)
@@ -78,7 +78,7 @@ async def a_due_time_and_a_count_are_kept(bench: Bench) -> None:
     for workflow in (early, late):
         await bench.scheduler.make_due(workflow)
     left = {early, late}
-    # in whatever order: the longest due goes first only roughly
+    # Either order is accepted, since "longest due first" holds only roughly.
     for again in [await bench.take() for _ in range(2)]:
         holds(again.workflow in left, f"each of {sorted(left)} is delivered once", again)
         left.remove(again.workflow)
@@ -112,7 +112,7 @@ async def only_revive_revives(bench: Bench) -> None:
 
 @shows("SCH-READY-EVENTUALLY", "restart", short=True)
 async def though_everybody_closes(bench: Bench) -> None:
-    """What was due, asleep, taken or failed is so after a restart."""
+    """Due, sleeping, taken and failed workflows keep their state when the store is reopened."""
     due, asleep, taken, failed = (
         bench.workflow(hint) for hint in ("due", "asleep", "taken", "failed")
     )
@@ -173,7 +173,7 @@ async def many_before_a_take_do_not_pile_up(bench: Bench) -> None:
 
 @shows("SCH-READY-COALESCE")
 async def one_after_a_take_waits_for_the_answer(bench: Bench) -> None:
-    """It causes another delivery, but only once the running one is acknowledged or expires."""
+    """A wakeup during a delivery causes another, but only once that is acknowledged or expires."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -192,7 +192,7 @@ async def one_after_a_take_waits_for_the_answer(bench: Bench) -> None:
 
 @shows("SCH-NEXT-WAIT", real=True)
 async def nothing_due_is_none_after_the_wait(bench: Bench) -> None:
-    """Nothing became due: None, when the wait is over."""
+    """With nothing due, `next_delivery` returns None when its wait is over."""
     for wait in (NOW, timedelta(milliseconds=50), -LONG):
         given = await answers(
             bench.scheduler.next_delivery(wait), f"next_delivery that waits {wait}"
@@ -203,7 +203,7 @@ async def nothing_due_is_none_after_the_wait(bench: Bench) -> None:
         for _ in range(10):
             await bench.nothing_due("nothing is due")
 
-    # A busy machine makes some calls late, and a store that always waits makes all of them late.
+    # Ten calls, since a busy machine delays some, but a store that always waits delays all.
     await answers(ten_looks(), "ten calls of next_delivery without a wait")
 
 
@@ -231,7 +231,7 @@ async def what_becomes_ready_ends_the_wait(bench: Bench) -> None:
 
 @shows("SCH-NEXT-WAIT", real=True)
 async def each_of_several_waits_ends(bench: Bench) -> None:
-    """Of four that wait, each gets one of four wakeups."""
+    """Four waiting calls of `next_delivery` each get one of four wakeups."""
     workflows = [bench.workflow() for _ in range(4)]
     waits = together(*(bench.scheduler.next_delivery(LONG) for _ in workflows))
     waiting = asyncio.create_task(waits)
@@ -269,9 +269,7 @@ async def so_does_what_becomes_due(bench: Bench) -> None:
 
 @shows("SCH-NEXT-WAIT", "meter", real=True)
 async def and_it_asks_seldom(bench: Bench) -> None:
-    """While nothing is due it asks at most once a poll interval, and hardly at all where wakeups
-    are announced.
-    """
+    """With nothing due, a wait makes one request per poll interval, or hardly any if notified."""
     wait, poll = 0.6, bench.description.poll.total_seconds()
     allowed = 6 + (wait / poll if poll else 4)
     async with bench.harness.meter(bench.at, bench.durable) as meter:
@@ -320,7 +318,7 @@ async def at_once_one_gets_it(bench: Bench) -> None:
 
 @shows("SCH-NEXT-ONE", short=True)
 async def as_long_as_its_lease(bench: Bench) -> None:
-    """Before the lease is over it is nobody else's, and a renewal keeps it for another."""
+    """A delivery goes to nobody else during its lease, and a renewal adds another lease."""
     for window in bench.windows():
         store = await bench.open(lease=window)
         workflow = bench.workflow()
@@ -343,7 +341,7 @@ async def as_long_as_its_lease(bench: Bench) -> None:
 
 @shows("SCH-NEXT-ONE", short=True)
 async def the_takers_lease_counts(bench: Bench) -> None:
-    """Somebody whose own lease is short does not take over what was taken with a long one."""
+    """A worker with a short lease does not take over a delivery that was taken with a long one."""
     patient = await bench.open(lease=bench.window * 20)
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
@@ -385,7 +383,8 @@ async def a_take_touches_the_same_at_any_depth(bench: Bench) -> None:
     for size in sizes:
         await _fill(bench, done, size // 4)
         done = size // 4
-        for number in range(10):  # a server may plan its statements anew for what has come
+        # Warm up, since a server may plan its statements anew for the larger tables.
+        for number in range(10):
             await bench.scheduler.make_due(f"warm {size} {number}")
             await take()
         touched.append(await touched_by_ten(bench, take, touched))
@@ -448,7 +447,7 @@ async def _answer(bench: Bench, delivery: Delivery, answer: str) -> None:
 
 @shows("SCH-RENEW-NAME", short=True)
 async def it_keeps_the_delivery(bench: Bench) -> None:
-    """Renewed every half lease it is nobody else's, and when the renewals end it comes back."""
+    """A delivery that is renewed every half lease goes to nobody else, until the renewals end."""
     workflow = bench.workflow()
     for window in bench.windows():
         store = await bench.open(lease=window)
@@ -476,9 +475,7 @@ async def it_keeps_the_delivery(bench: Bench) -> None:
 
 @shows("SCH-RENEW-SILENT", short=True)
 async def on_a_lost_delivery_it_does_nothing(bench: Bench) -> None:
-    """Taken over, acknowledged or cancelled: the delivery comes back as it is, and nobody's lease
-    moves.
-    """
+    """Renewing a delivery that was taken over, acknowledged or cancelled moves nobody's lease."""
     over, answered, cancelled = (bench.workflow(hint) for hint in ("over", "answered", "cancelled"))
     for workflow in (over, answered, cancelled):
         await bench.scheduler.make_due(workflow)
@@ -515,9 +512,7 @@ async def on_a_lost_delivery_it_does_nothing(bench: Bench) -> None:
 
 @shows("SCH-WAKE-ANSWERS", short=True)
 async def it_answers_and_sets_the_next(bench: Bench) -> None:
-    """The delivery does not come back when its lease is over, and the workflow does when it is due,
-    once.
-    """
+    """`wake_at` acknowledges the delivery, and the workflow is delivered once at its due time."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -539,7 +534,7 @@ async def it_answers_and_sets_the_next(bench: Bench) -> None:
 
 @shows("SCH-WAKE-COUNT", short=True)
 async def the_next_delivery_carries_the_count(bench: Bench) -> None:
-    """Exactly what was passed, for whatever was passed; and an expiry adds one to both."""
+    """The next delivery has the attempt and lapses given to `wake_at`. An expiry adds to both."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -598,7 +593,7 @@ async def not_before_it_is_due(bench: Bench) -> None:
 
 @shows("SCH-WAKE-NOT-BEFORE")
 async def unless_something_else_makes_it_ready(bench: Bench) -> None:
-    """make_due wakes a sleeper."""
+    """`make_due` wakes a sleeping workflow before its due time."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     await bench.scheduler.wake_at(await bench.take(workflow), await bench.scheduler.now() + LONG)
@@ -609,9 +604,7 @@ async def unless_something_else_makes_it_ready(bench: Bench) -> None:
 
 @shows("SCH-WAKE-NEWER")
 async def a_newer_wakeup_makes_it_due_at_once(bench: Bench) -> None:
-    """It is neither delayed nor dropped by the due time that the pass chose, is one delivery, and
-    the count passed stands.
-    """
+    """A wakeup since the take overrides the due time of `wake_at`, and the passed counts stay."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -670,7 +663,7 @@ async def untouched(bench: Bench, new: Delivery, what: str) -> None:
 
 @shows("SCH-WAKE-STALE", short=True)
 async def wake_at_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
-    """Neither the taker's delivery nor what it acknowledged is touched."""
+    """`wake_at` with a stale receipt does not touch the current delivery."""
     old, new = await stale(bench, bench.workflow())
     for when in (await bench.scheduler.now() - LONG, await bench.scheduler.now() + LONG):
         await answers(bench.scheduler.wake_at(old, when, attempt=9), "wake_at with a stale receipt")
@@ -706,9 +699,7 @@ async def nor_what_was_answered(bench: Bench) -> None:
 
 @shows("SCH-DONE-ANSWERS", short=True)
 async def it_does_not_come_back(bench: Bench) -> None:
-    """An acknowledged delivery is not delivered again, not after its lease either; the next wakeup
-    is, as a first.
-    """
+    """`done` ends a delivery for good, and the workflow's next wakeup is attempt one again."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     await bench.scheduler.done(await bench.take(workflow))
@@ -721,9 +712,7 @@ async def it_does_not_come_back(bench: Bench) -> None:
 
 @shows("SCH-DONE-NEWER")
 async def a_newer_wakeup_outlives_done(bench: Bench) -> None:
-    """What arrived since the take makes it due immediately, with attempt one, whatever the attempt
-    was.
-    """
+    """A wakeup since the take makes the workflow due immediately after `done`, as attempt one."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     await bench.scheduler.wake_at(
@@ -742,7 +731,7 @@ async def a_newer_wakeup_outlives_done(bench: Bench) -> None:
 
 @shows("SCH-DONE-STALE", short=True)
 async def done_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
-    """The taker still has its delivery, and the next wakeup is not lost."""
+    """`done` with a stale receipt leaves the current delivery, and loses no wakeup."""
     old, new = await stale(bench, bench.workflow())
     await answers(bench.scheduler.done(old), "done with a stale receipt")
     await untouched(bench, new, "done")
@@ -750,7 +739,7 @@ async def done_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
 
 @shows("SCH-DONE-CANCELLED", short=True)
 async def done_reinstates_nothing(bench: Bench) -> None:
-    """A workflow cancelled since is not delivered, though a wakeup had come before the cancel."""
+    """`done` does not requeue a workflow that was cancelled since, even if a wakeup had come."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -764,9 +753,7 @@ async def done_reinstates_nothing(bench: Bench) -> None:
 
 @shows("SCH-BURY-KEEPS", short=True)
 async def it_is_given_up_with_its_reason(bench: Bench) -> None:
-    """Not delivered, not after the lease either; the reason is there, for another instance too;
-    others have none.
-    """
+    """After `give_up` the workflow is not delivered, and every store object reads the reason."""
     workflow, other = bench.workflow(), await bench.open()
     await bench.scheduler.make_due(workflow)
     reason = "ValueError: \u00e9 " + "x" * 3_900
@@ -785,7 +772,7 @@ async def it_is_given_up_with_its_reason(bench: Bench) -> None:
 
 @shows("SCH-BURY-KEEPS")
 async def a_wakeup_that_arrived_waits_with_it(bench: Bench) -> None:
-    """Failed with a newer wakeup it is not delivered, and it is not lost: it can be revived."""
+    """A wakeup that came before `give_up` is not delivered, but the workflow can be revived."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -800,7 +787,7 @@ async def a_wakeup_that_arrived_waits_with_it(bench: Bench) -> None:
 
 @shows("SCH-BURY-CANCELLED", short=True)
 async def give_up_reinstates_nothing(bench: Bench) -> None:
-    """A workflow cancelled since is neither failed nor delivered."""
+    """`give_up` neither fails nor requeues a workflow that was cancelled since its delivery."""
     workflow = bench.workflow()
     await bench.scheduler.make_due(workflow)
     delivery = await bench.take(workflow)
@@ -813,7 +800,7 @@ async def give_up_reinstates_nothing(bench: Bench) -> None:
 
 @shows("SCH-BURY-STALE", short=True)
 async def give_up_with_a_stale_receipt_changes_nothing(bench: Bench) -> None:
-    """The taker still has its delivery, and nothing has failed."""
+    """`give_up` with a stale receipt leaves the current delivery, and fails nothing."""
     old, new = await stale(bench, bench.workflow())
     await answers(bench.scheduler.give_up(old, "stale"), "give_up with a stale receipt")
     same(

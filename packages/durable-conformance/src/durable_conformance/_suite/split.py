@@ -28,19 +28,19 @@ WRITES = (
 
 
 class Crash(Exception):
-    """What stands for a process that dies between two writes."""
+    """Simulates the death of a process between two writes."""
 
 
 @dataclass
 class Log:
-    """The calls that two halves got, and before which one to crash."""
+    """The calls that the checkpointer and scheduler got, and the one before which to crash."""
 
     calls: list[str] = field(default_factory=list[str])
     crash_before: str = ""
 
 
 class Spied:
-    """A half whose calls are noted."""
+    """Wraps a checkpointer or a scheduler, and logs its calls."""
 
     def __init__(self, half: object, log: Log) -> None:
         self._half, self._log = half, log
@@ -66,7 +66,7 @@ def spied(bench: Bench) -> tuple[Durable[object], Log]:
     Raises: `NotShown` when the store's class is not made of two halves.
     """
     log = Log()
-    # a spy has every method of the half behind it
+    # A `Spied` forwards every method, so it can stand in for the part that it wraps.
     made = cast(Callable[[Spied, Spied], Durable[object]], type(bench.durable))
     try:
         return made(Spied(bench.checkpointer, log), Spied(bench.scheduler, log)), log
@@ -83,7 +83,7 @@ async def begun(bench: Bench, durable: Durable[object]) -> Turn:
 
 
 def ordered(log: Log, promised: list[str], what: str) -> None:
-    """Checks that the writes that matter went in an order, and forgets them."""
+    """Checks that the named calls were made in this order, and clears the log."""
     same(
         [name for name in log.calls if name in promised],
         promised,
@@ -162,9 +162,7 @@ async def asking_again_heals_a_client(bench: Bench) -> None:
 
 @shows("DUR-SPLIT-ORDER", when=splits, short=True)
 async def a_worker_that_died_is_healed_by_the_next(bench: Bench) -> None:
-    """A finish that died before the release is finished: no turn, and the result is there; a pause
-    that did is begun again.
-    """
+    """After a crash before the release, a finished workflow stays so, and a paused one reruns."""
     durable, log = spied(bench)
     turn = await begun(bench, durable)
     log.crash_before = "release"

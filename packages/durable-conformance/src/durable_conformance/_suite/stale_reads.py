@@ -1,4 +1,4 @@
-"""A store acts on what it has read earlier: for another caller, or to delete what has expired."""
+"""A store must not act on a stale read: for another caller, or to delete what has expired."""
 
 from functools import partial
 
@@ -17,7 +17,7 @@ from durable_conformance._support.expect import answers, same
 from durable_conformance._support.suspensions import MOST_WAITS, Intruder, Waits
 from durable_core.keys import OUTCOME
 
-_FIRST_WAITS = 8  # that a default run tries
+_FIRST_WAITS = 8  # how many of a call's suspensions a default run tries
 
 
 def _waits(bench: Bench) -> range:
@@ -71,7 +71,7 @@ async def _read_twice(stage: Stage, subject: Subject, rival: Rival, wait: int, w
 
 @shows("DUR-RETENTION", "retention")
 async def a_new_run_at_any_wait_of_begin_stays(bench: Bench) -> None:
-    """An expired id is started again while `begin` deletes what has expired."""
+    """A new run of an expired id survives, even if it starts while `begin` deletes the old one."""
     rivals: list[Rival] = [a_new_run]
     if has_method(bench, "deliver_or_start"):
         rivals.append(a_message_that_starts)

@@ -13,7 +13,7 @@ _MOMENT = timedelta(milliseconds=5)
 
 
 def _order_of(bench: Bench) -> StartOrder:
-    """Returns the store or, as of a split store, its checkpointer."""
+    """Returns the part that has `newest`: the store, or a split store's checkpointer."""
     if isinstance(bench.durable, StartOrder):
         return bench.durable
     return bench.as_a(StartOrder, bench.checkpointer)
@@ -35,7 +35,7 @@ async def _pair(bench: Bench, workflow: str) -> tuple[datetime, str]:
 
 @shows("CAT-NEWEST", of=StartOrder)
 async def the_first_record_gives_the_order(bench: Bench) -> None:
-    """Neither the id nor a later record does. A workflow without records is left out."""
+    """`newest` orders by the first record's time, and omits a workflow without records."""
     await bench.durable.arrive("a/5", "input", 1)
     turn = await bench.turn("a/5")
     for workflow in "a/9", "a/deleted", "a/1":
@@ -50,7 +50,7 @@ async def the_first_record_gives_the_order(bench: Bench) -> None:
 
 @shows("CAT-NEWEST", of=StartOrder)
 async def a_restarted_workflow_is_there_once(bench: Bench) -> None:
-    """It has the time that the catalog shows, also if it has kept a message."""
+    """`newest` lists a restarted workflow once, with the time that the catalog shows."""
     await bench.durable.arrive("a/1", "input", 1)
     for has_message in False, True:
         if has_message:
@@ -71,7 +71,7 @@ async def every_queue_counts(bench: Bench) -> None:
 
 @shows("CAT-NEWEST-FILTER", of=StartOrder)
 async def the_prefix_is_plain_text(bench: Bench) -> None:
-    """Names that lie around the name are left out, and the prefix may be a whole id."""
+    """The prefix of `newest` is literal, so similar names are left out. It may be a whole id."""
     own = ["a/%_", "a/%_/é", "a/xy", "a/\U0010ffff"]
     for workflow in *own, "a", "a.b/1", "a0", "ab/1", "A/1", "b/a/1":
         await bench.checkpointer.supply(workflow, "input", 1)
@@ -82,7 +82,7 @@ async def the_prefix_is_plain_text(bench: Bench) -> None:
 
 @shows("CAT-NEWEST-FILTER", of=StartOrder)
 async def every_tag_counts(bench: Bench) -> None:
-    """A value matches as a whole. In a store without tags, no workflow has one."""
+    """`newest` matches a tag's whole value. In a store without tags, no workflow has one."""
     await bench.checkpointer.supply("a/untagged", "input", 1)
     same(await _ids(bench, "a/", {"x": "1"}), [], "what an unknown tag finds")
     if not isinstance(bench.durable, Tags):
@@ -103,7 +103,7 @@ async def every_tag_counts(bench: Bench) -> None:
 
 @shows("CAT-NEWEST-PAGE", of=StartOrder)
 async def pages_have_each_workflow_once(bench: Bench) -> None:
-    """Also workflows of one commit, and when the last one of a page has been deleted."""
+    """Pages have each workflow once, also with equal times, or if a page's last one is deleted."""
     promised: list[tuple[datetime, str]] = []
     for group in "201":
         await bench.elapse(_MOMENT)

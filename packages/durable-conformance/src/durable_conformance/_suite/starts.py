@@ -37,12 +37,12 @@ from durable_core.contract import (
 from durable_core.errors import NotAsked, NotEncodable
 from durable_core.keys import ENDING, INPUT, LIFE, STARTED, first_life
 
-TOLERANCE = 256  # places, of SCH-NEXT-OLDEST
+TOLERANCE = 256  # by how many positions SCH-NEXT-OLDEST lets a queue's order be off
 MOMENT = timedelta(milliseconds=50)
 
 
 async def start(bench: Bench, one: Start) -> Recorded:
-    """Makes one start."""
+    """Starts one workflow through `start_many`."""
     (recorded,) = await answers(bench.as_a(Starter).start_many([one]), "start_many")
     return recorded
 
@@ -88,7 +88,7 @@ async def a_bad_start_stops_all(bench: Bench) -> None:
 
 @shows("STA-ATOMIC", of=Starter)
 async def it_wakes_a_workflow_that_was_taken_before(bench: Bench) -> None:
-    """A message has come first, and the pass that it has caused pauses without the input."""
+    """A start wakes a workflow that has run for an earlier message, and paused without input."""
     workflow = bench.workflow()
     await bench.durable.deliver(workflow, "early")
     turn = await bench.turn(workflow)
@@ -121,7 +121,7 @@ async def in_the_transaction_of_the_application(bench: Bench) -> None:
 
 @shows("STA-ONCE", of=Starter)
 async def a_second_start_changes_nothing(bench: Bench) -> None:
-    """It brings no note, does not end the delay, and learns the first input."""
+    """A second start adds no note, does not end the delay, and returns the first input."""
     workflow = bench.workflow()
     starts = [Start(workflow, 1, delay=LONG), Start(workflow, 2, note=1), Start(workflow, 1)]
     recorded = await answers(bench.as_a(Starter).start_many(starts), "start_many")
@@ -134,7 +134,7 @@ async def a_second_start_changes_nothing(bench: Bench) -> None:
 
 @shows("STA-ONCE", of=Starter)
 async def a_supplied_input_is_woken_once(bench: Bench) -> None:
-    """If a start wakes it, as it should, it runs with that input, and a repeat wakes nothing."""
+    """A start may wake a workflow whose input was supplied, but only once, and with that input."""
     workflow = bench.workflow()
     await bench.checkpointer.supply(workflow, INPUT, 1)
     recorded = await start(bench, Start(workflow, 2))
@@ -150,7 +150,7 @@ async def a_supplied_input_is_woken_once(bench: Bench) -> None:
 
 @shows("STA-ONCE", of=Starter)
 async def a_start_with_options_wakes_no_supplied_input(bench: Bench) -> None:
-    """The options would be lost, so the workflow must not run."""
+    """A start with options does not wake a supplied input, or the options would be lost."""
     workflow = bench.workflow()
     await bench.checkpointer.supply(workflow, INPUT, 1)
     for one in (
@@ -166,7 +166,7 @@ async def a_start_with_options_wakes_no_supplied_input(bench: Bench) -> None:
 
 @shows("STA-ONCE", of=Starter)
 async def it_ends_no_wait_but_that_for_the_input(bench: Bench) -> None:
-    """A workflow that waits for another value goes on waiting. One that waits for it may run."""
+    """A start may wake a workflow that waits for its input, but no other waiting workflow."""
     for key in ("approval", INPUT):
         workflow = bench.workflow()
         await bench.scheduler.make_due(workflow)
@@ -305,7 +305,7 @@ async def a_priority_can_be_removed(bench: Bench) -> None:
 
 @shows("STA-NOTE", of=Starter)
 async def a_restart_keeps_it(bench: Bench) -> None:
-    """The note stays with its time."""
+    """A restart keeps the note of the start, with its original time."""
     workflow = bench.workflow()
     await start(bench, Start(workflow, 1, note={"n": 1}))
     before = (await bench.checkpointer.history(workflow))[STARTED]
@@ -332,7 +332,7 @@ async def it_starts_once_and_then_delivers(bench: Bench) -> None:
 
 @shows("STA-DELIVER", of=Starter)
 async def only_a_repeat_gets_the_life_of_a_deleted_run(bench: Bench) -> None:
-    """A message with another `once`, or with none, begins another life under the same id."""
+    """After a delete, only a message with the same `once` gets the old run's `life:` again."""
     one = Start(bench.workflow())
     lives: list[object] = []
     for once in ("a", "b", "a", None, None):
@@ -346,7 +346,7 @@ async def only_a_repeat_gets_the_life_of_a_deleted_run(bench: Bench) -> None:
 
 @shows("STA-DELIVER", of=Starter)
 async def a_workflow_with_records_gets_no_life(bench: Bench) -> None:
-    """It may have used its idempotency keys, although it has no input."""
+    """A workflow that has records gets no `life:`, as it may have used its idempotency keys."""
     workflow = bench.workflow()
     await bench.checkpointer.supply(workflow, "step", 1)
     entry = await send(bench, Start(workflow, 2), "a")
@@ -367,7 +367,7 @@ async def for_seven_days(bench: Bench) -> None:
 
 @shows("STA-REPEAT", of=Starter)
 async def a_message_of_an_earlier_run_starts_nothing(bench: Bench) -> None:
-    """Its run is gone, and the later runs have finished too. Another id does start one."""
+    """A resent message starts no run, even after later runs have finished. A new id does."""
     one = Start(bench.workflow())
     entry = await send(bench, one, "a", "id")
     await bench.durable.finish(await bench.turn(one.workflow), "first")
@@ -381,7 +381,7 @@ async def a_message_of_an_earlier_run_starts_nothing(bench: Bench) -> None:
 
 @shows("STA-AGAIN", of=Starter)
 async def a_finished_workflow_begins_anew(bench: Bench) -> None:
-    """It has only the new records, a new run id, a later inbox key, and no result."""
+    """A message to a finished workflow begins a run with only new records, and no result."""
     workflow = bench.workflow()
     old = await send(bench, Start(workflow, 1, note="old"), "a")
     turn = await bench.turn(workflow)
@@ -425,7 +425,7 @@ async def concurrent_senders_share_one_new_run(bench: Bench) -> None:
 
 @shows("STA-ENDING", of=Starter)
 async def it_stops_a_pass_that_is_ending(bench: Bench) -> None:
-    """The pass cannot finish. The next one can, because the note has another token."""
+    """A message stops a pass that has noted that it is ending, but the next pass can finish."""
     one = Start(bench.workflow())
     await send(bench, one, "a")
     turn = await bench.turn(one.workflow)

@@ -55,9 +55,7 @@ async def and_one_that_lapsed_too(bench: Bench) -> None:
 
 @shows("STR-PUBLISH-RISING", "streams")
 async def numbers_rise_for_ever(bench: Bench) -> None:
-    """Through passes, a restart and a delete; each entry says who wrote it, and the last number is
-    what publish returns.
-    """
+    """Entry numbers rise across passes, a restart and a delete, and entries name their writer."""
     workflow, last = bench.workflow(), 0
     for life in ("first", "restarted", "deleted"):
         for step in ("a", "b"):
@@ -111,12 +109,12 @@ async def when_processes_take_turns(bench: Bench) -> None:
 
 
 async def _publish_in_turns(bench: Bench, other: Durable[object]) -> None:
-    """A worker that has reserved numbers in advance returns with lower ones than the other's."""
+    """Publishes from two workers in turn, to expose a store that reserves numbers in advance."""
     workflow, last = bench.workflow(), 0
     for end in ("release", "restart", "delete"):
         for turn, worker in enumerate((bench.durable, other) * 2):
             holder = await bench.claim(workflow, by=worker.checkpointer)
-            streams = cast(Streams, worker.checkpointer)  # the harness offers them
+            streams = cast(Streams, worker.checkpointer)  # the harness offers streams
             value = f"turn {turn}, before a {end}"
             number = await answers(streams.publish(holder, "s", [value]), "publish")
             same(
@@ -137,7 +135,7 @@ async def _publish_in_turns(bench: Bench, other: Durable[object]) -> None:
 async def a_lost_number_is_not_given_out_again(bench: Bench) -> None:
     """A reader that has seen entries which the server then loses gets all later ones."""
     require(bench, "rewind")
-    for lost in (2, 3):  # of three
+    for lost in (2, 3):  # how many of the three entries are lost
         holder = await bench.claim(bench.workflow())
         await bench.streams.publish(holder, "s", ["first"])
         last = await bench.streams.publish(holder, "s", ["second", "third"])
@@ -171,7 +169,7 @@ async def a_reader_misses_nothing(bench: Bench) -> None:
                 break
             seen += [one.value for one in new]
             last = new[-1].number if new else last
-            await sleep(0)  # a read that never suspends would keep the writers from their turn
+            await sleep(0)  # or a read that never suspends would starve the writers
     same(
         sorted(map(str, seen)),
         sorted(str([branch, number]) for branch in range(5) for number in range(10)),
@@ -200,7 +198,7 @@ async def the_last_stay(bench: Bench) -> None:
 
 @shows("STR-PUBLISH-APART", "streams")
 async def they_are_no_records(bench: Bench) -> None:
-    """load and history do not show them, discard does not count them, and they go with delete."""
+    """Stream entries are not records: `load` omits them, and `discard` does not count them."""
     turn = await begun(bench)
     workflow = turn.holder.workflow
     await bench.streams.publish(turn.holder, "s", [1, 2, 3])
@@ -216,7 +214,7 @@ async def they_are_no_records(bench: Bench) -> None:
 
 @shows("STR-PUBLISH-APART", "streams", when=lists, short=True)
 async def and_go_with_a_sweep(bench: Bench) -> None:
-    """The catalog does not count them, and a sweep takes them along."""
+    """The catalog does not count stream entries, and `sweep` removes them."""
     turn = await begun(bench)
     workflow = turn.holder.workflow
     await bench.streams.publish(turn.holder, "s", [1, 2, 3])
@@ -234,9 +232,7 @@ async def and_go_with_a_sweep(bench: Bench) -> None:
 
 @shows("STR-READ", "streams", real=True)
 async def it_waits_for_the_first(bench: Bench) -> None:
-    """It returns immediately with what is there, when something is published through another
-    instance, and else after the wait.
-    """
+    """`published` returns existing entries immediately, or else waits for the first."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
     reader = other.checkpointer
     assert isinstance(reader, Streams)
@@ -282,7 +278,7 @@ async def a_reader_sees_another_process(bench: Bench) -> None:
 
 @shows("STR-END", "streams")
 async def the_last_number_is_that_of_the_latest_entry(bench: Bench) -> None:
-    """Whatever other workflows publish, and also after a restart; without an entry it is zero."""
+    """`last_number` is that of the workflow's latest entry, also after a restart, or else zero."""
     checkpointer = bench.checkpointer
     if not offers(checkpointer, StreamEnd):
         raise NotApplicable("the checkpointer has no last_number()")

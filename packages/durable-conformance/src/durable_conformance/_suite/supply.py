@@ -9,7 +9,7 @@ from durable_core.contract import Recorded
 
 @shows("CKP-SUPPLY-FREE")
 async def it_needs_no_claim(bench: Bench) -> None:
-    """It writes where nobody ever claimed, where a pass is live, and after one released."""
+    """`supply` works on a workflow that was never claimed, is claimed, or was released."""
     workflow = bench.workflow()
     same(
         await answers(
@@ -35,7 +35,7 @@ async def it_needs_no_claim(bench: Bench) -> None:
 
 @shows("CKP-SUPPLY-FREE", short=True)
 async def it_disturbs_no_pass(bench: Bench) -> None:
-    """The pass stays current and live, and its claim expires when it would have."""
+    """`supply` leaves the current pass valid, and does not move the expiry of its claim."""
     for window in bench.windows():
         watch = bench.stopwatch()
         holder = await bench.claim(bench.workflow(), LONG, window)
@@ -62,7 +62,7 @@ async def it_disturbs_no_pass(bench: Bench) -> None:
 
 @shows("CKP-SUPPLY-FREE", "effects", when=interleaves)
 async def a_long_effect_does_not_hold_it_up(bench: Bench) -> None:
-    """It returns while a pass is inside a transact of the same workflow."""
+    """`supply` returns while a pass is inside a `transact` of the same workflow."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
 
     async def supply() -> None:
@@ -79,7 +79,7 @@ async def a_long_effect_does_not_hold_it_up(bench: Bench) -> None:
 
 @shows("CKP-SUPPLY-ONCE")
 async def the_first_supply_stands(bench: Bench) -> None:
-    """A later one gets the stored value and learns that it lost; the same value again is a tie."""
+    """A later `supply` gets the stored value, with `first` false unless its value is the same."""
     workflow = bench.workflow()
     same(
         await bench.checkpointer.supply(workflow, "k", "first"),

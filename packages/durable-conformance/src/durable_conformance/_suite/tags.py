@@ -20,7 +20,7 @@ async def tagged(bench: Bench, tags: Mapping[str, str]) -> Turn:
 
 
 async def nearly_alike(bench: Bench) -> tuple[dict[str, str], str]:
-    """Returns several tags and the only workflow with all. For each, another differs only in it."""
+    """Returns several tags and the only workflow with all of them. Others differ in one each."""
     tags = {f"tag {number}": "1" for number in range(SEVERAL)}
     workflows = [bench.workflow("alike/") for _ in range(SEVERAL + 1)]
     for workflow, own in zip(workflows, [tags, *(tags | {one: "2"} for one in tags)], strict=True):
@@ -71,7 +71,7 @@ async def it_sets_replaces_and_removes(bench: Bench) -> None:
 
 @shows("TAG-SET", of=Tags)
 async def a_superseded_pass_sets_none(bench: Bench) -> None:
-    """It gets Fenced."""
+    """`tag` by a superseded pass raises Fenced, and sets no tag."""
     old, _ = await superseded(bench)
     await fenced(bench.as_a(Tags).tag(old, {"a": "1"}), "tag by a superseded pass")
     await has(bench, old.workflow, {}, "after a fenced call")
@@ -79,7 +79,7 @@ async def a_superseded_pass_sets_none(bench: Bench) -> None:
 
 @shows("TAG-SET", of=Tags)
 async def a_deleted_workflow_gets_none(bench: Bench) -> None:
-    """Its pass gets Fenced, although no other pass has followed."""
+    """`tag` for a deleted workflow raises Fenced, although no other pass has followed."""
     holder = (await begun(bench)).holder
     await bench.durable.delete(holder.workflow)
     await fenced(bench.as_a(Tags).tag(holder, {"a": "1"}), "tag after a delete")
@@ -88,7 +88,7 @@ async def a_deleted_workflow_gets_none(bench: Bench) -> None:
 
 @shows("TAG-KEPT", of=Tags)
 async def until_the_workflow_goes(bench: Bench) -> None:
-    """They are no records, outlive a restart and the end, and go with delete, discard and sweep."""
+    """Tags are not records, and outlive a restart and the end until the workflow is removed."""
     tags = {"customer": "42"}
     for end in ("delete", "discard", "sweep"):
         turn = await tagged(bench, tags)
@@ -144,7 +144,7 @@ async def every_filter_counts(bench: Bench) -> None:
 
 @shows("TAG-FIND", of=Tags)
 async def each_of_several_tags_counts(bench: Bench) -> None:
-    """A workflow that differs in any one of them is left out."""
+    """A search for several tags leaves out a workflow that differs in any one of them."""
     tags, workflow = await nearly_alike(bench)
     same(await found(bench, tags), [workflow], f"what {len(tags)} tags find")
 
@@ -171,7 +171,7 @@ async def from_another_queue(bench: Bench) -> None:
 
 @shows("TAG-CONTAINS", of=Tags)
 async def any_part_and_no_wildcard(bench: Bench) -> None:
-    """A part is found at the start, in the middle and at the end, as exactly that text."""
+    """`contains` finds literal text at the start, in the middle and at the end of an id."""
     parts = ["%", "_", "*", "?", "[x]", "\\", ".", "É", "é", "Z", "{"]
     ids = {part: await started(bench, f"<{part}>") for part in parts}
     for part, workflow in ids.items():

@@ -33,7 +33,7 @@ from durable_core.errors import EffectTorn, Misconfigured, NotEncodable
 
 
 async def applied(bench: Bench, counter: str, times: int, promised: str) -> None:
-    """Asks how often an effect was applied."""
+    """Checks how often an effect was applied."""
     same(
         await bench.effects.applied(counter), times, f"{promised}: how often the effect is applied"
     )
@@ -110,9 +110,7 @@ async def it_is_applied_once_over_a_restart(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-ATOMIC", "effects", when=undoes)
 async def an_effect_that_fails_leaves_nothing(bench: Bench) -> None:
-    """Its own error passes through, what it wrote is undone, the key is free, and the next call
-    runs it.
-    """
+    """A failing effect's error is raised, its writes are undone, and the next call reruns it."""
     holder = await bench.claim(bench.workflow())
     for first in (True, False):
         async with unchanged(bench, holder.workflow, "an effect that failed"):
@@ -182,7 +180,7 @@ async def a_cancelled_caller_leaves_both_or_neither(bench: Bench) -> None:
 
 
 async def _settled(bench: Bench, workflow: str, counter: str, what: str) -> None:
-    """The cancelled call may still be in flight, and commit between two looks."""
+    """Checks for as many effects as records. It polls, as a cancelled call may commit late."""
     records = times = 0
     for pause in 0, 0.1, 0.5:
         await sleep(pause)
@@ -267,7 +265,7 @@ async def the_fence_is_asked_first(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-FENCED", "effects", when=transacts)
 async def a_superseded_pass_applies_nothing(bench: Bench) -> None:
-    """It is refused, its effect does not run, and nothing changes."""
+    """`transact` by a superseded pass is fenced, runs no effect, and changes nothing."""
     old, new = await superseded(bench)
     ran: list[str] = []
     async with unchanged(bench, new.workflow, "a refused transact"):
@@ -342,7 +340,7 @@ async def nothing_is_held_while_an_effect_is_at_work(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-SUPPLIED", "effects", when=transacts)
 async def a_value_supplied_before_stands(bench: Bench) -> None:
-    """It comes back, and the effect is not applied."""
+    """`transact` returns a value that was supplied before, and does not apply the effect."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.supply(holder.workflow, "k", "supplied")
     same(
@@ -355,7 +353,7 @@ async def a_value_supplied_before_stands(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-SUPPLIED", "effects", when=interleaves)
 async def a_value_supplied_meanwhile_undoes_the_effect(bench: Bench) -> None:
-    """It was first: it stands, it comes back, and the effect is undone."""
+    """A value that is supplied during the effect wins, and the effect is rolled back."""
     other, holder = await bench.open(), await bench.claim(bench.workflow())
 
     async def supply() -> None:
@@ -424,7 +422,7 @@ async def a_swallowed_error_is_no_record(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-TORN", "effects", when=tears)
 async def a_failure_before_the_first_write_leaves_nothing(bench: Bench) -> None:
-    """Nothing is torn, and the next call runs the effect."""
+    """An effect that fails before it writes leaves no `Torn` mark, and the next call runs it."""
     holder = await bench.claim(bench.workflow())
     await raises(
         bench.checkpointer.transact(holder, "k", bench.effects.fail("c", first=True)),
@@ -447,9 +445,7 @@ async def a_failure_before_the_first_write_leaves_nothing(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-TORN", "effects", when=tears)
 async def a_failure_after_it_tears_the_key(bench: Bench) -> None:
-    """The mark takes key, position and time, load and history show it, and it is never repeated or
-    reported done.
-    """
+    """An effect that fails after a write leaves a `Torn` record, and is never run again."""
     holder = await bench.claim(bench.workflow())
     await bench.checkpointer.record(holder, "before", 1)
     await raises(
@@ -479,7 +475,7 @@ async def a_failure_after_it_tears_the_key(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-TORN", "effects", when=tears)
 async def mend_replaces_the_mark(bench: Bench) -> None:
-    """What an operator found to be true takes the mark's place, once."""
+    """`mend` replaces a `Torn` mark with the result that an operator has found, once."""
     holder = await bench.claim(bench.workflow())
     await raises(
         bench.checkpointer.transact(holder, "k", bench.effects.fail("c", first=False)),
@@ -523,7 +519,7 @@ async def an_effect_is_a_sign_of_life(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-NEVER", when=never_transacts)
 async def a_store_without_effects_refuses_them(bench: Bench) -> None:
-    """It says so with Misconfigured, runs nothing and writes nothing."""
+    """A store without effects refuses `transact` with Misconfigured, and does nothing."""
     holder, ran = await bench.claim(bench.workflow()), list[str]()
 
     def effect(*_arguments: object) -> None:

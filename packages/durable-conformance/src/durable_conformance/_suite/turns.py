@@ -21,7 +21,7 @@ from durable_core.contract import Failed, Finished, Recorded, Turn
 
 @shows("DUR-TURN-FENCED", short=True)
 async def finish_by_a_superseded_pass_changes_neither_half(bench: Bench) -> None:
-    """It is Fenced, nothing is recorded, and the rival still has claim and delivery."""
+    """`finish` by a superseded pass is fenced, and leaves the successor's claim and delivery."""
     old, new = await taken_over(bench)
     workflow = new.holder.workflow
     async with unchanged(bench, workflow, "a fenced finish"):
@@ -74,7 +74,7 @@ async def the_other_ends_change_nothing_of_the_rivals(bench: Bench) -> None:
 
 @shows("DUR-TURN-FENCED", short=True)
 async def they_answer_while_the_receipt_is_current(bench: Bench) -> None:
-    """Where only the claim was lost, the end releases nothing and acknowledges the delivery."""
+    """A turn that has lost only its claim still acknowledges its delivery, and releases nothing."""
     turn = await begun(bench)
     workflow = turn.holder.workflow
     await bench.checkpointer.discard(workflow)
@@ -130,7 +130,7 @@ async def a_finish_after_another_end_is(bench: Bench) -> None:
 
 @shows("DUR-RESULT")
 async def it_says_how_the_workflow_ended(bench: Bench) -> None:
-    """None while it has not, Finished also of None, Failed when it has failed; for any instance."""
+    """`result` is None while a workflow runs, and then Finished (also for None) or Failed."""
     other, workflow = await bench.open(), await started(bench)
     for store in (bench.durable, other):
         same(await store.result(workflow), None, "result of a workflow that has not run")
@@ -155,9 +155,7 @@ async def it_says_how_the_workflow_ended(bench: Bench) -> None:
 
 @shows("DUR-RESULT", real=True)
 async def watch_returns_when_it_has_one(bench: Bench) -> None:
-    """Immediately where there is a result, soon where one comes, by whichever instance, and after
-    the wait where none does.
-    """
+    """`watch` returns as soon as there is a result, whoever wrote it, or else after its wait."""
     other = await bench.open()
     for ending in ("finish", "give_up"):
         turn = await begun(bench)
@@ -177,7 +175,7 @@ async def watch_returns_when_it_has_one(bench: Bench) -> None:
 
 @shows("DUR-RESULT", "meter", real=True)
 async def and_does_not_spin(bench: Bench) -> None:
-    """While nothing changes watch asks seldom."""
+    """While nothing changes, `watch` makes few requests."""
     workflow, poll = await started(bench), bench.description.poll.total_seconds()
     allowed = 20 + (0.4 / poll if poll else 4)
     async with bench.harness.meter(bench.at, bench.durable) as meter:

@@ -26,7 +26,7 @@ async def everything(bench: Bench) -> list[Listed]:
 
 @shows("CAT-QUEUE", "queues", when=lists)
 async def one_of_another_queue_says_which(bench: Bench) -> None:
-    """Whether it has failed, is retrying or waits. One of the caller's own queue names none."""
+    """A failed, retrying or waiting workflow of another queue is listed with that queue's name."""
     name = f"{bench.at.queue}-other"
     other, own = await bench.open(queue=name), await begun(bench)
     await bench.durable.fail(own, "broken", None)
@@ -61,9 +61,7 @@ async def locate_shows_it_as_its_own_queue_does(bench: Bench) -> None:
 
 @shows("CAT-LIST", when=lists)
 async def one_that_failed_is_retrying(bench: Bench) -> None:
-    """It waits for its next attempt, after `fail` and after a `pause` with a reason, and is listed
-    as such until it is due.
-    """
+    """After `fail`, or a `pause` with a reason, a workflow is listed as retrying until due."""
     failed, paused, asleep = await begun(bench), await begun(bench), await begun(bench)
     later = await bench.scheduler.now() + LONG
     await bench.durable.fail(failed, "broken", LONG)
@@ -86,9 +84,7 @@ async def one_that_failed_is_retrying(bench: Bench) -> None:
 
 @shows("CAT-COUNTS", when=lists)
 async def they_agree_with_the_list(bench: Bench) -> None:
-    """Each state has as many as are listed in it, also of workflows that are in two states by
-    halves.
-    """
+    """`counts` agrees with the list, also where records and wakeup suggest different states."""
     nothing = await answers(bench.catalog.counts(), "counts of an empty store")
     same(set(nothing.values()), {0}, "the counts of an empty store")
     for _ in range(3):
@@ -119,9 +115,7 @@ async def they_agree_with_the_list(bench: Bench) -> None:
 
 @shows("CAT-RECENT", when=lists)
 async def the_last_to_move_comes_first(bench: Bench) -> None:
-    """Who began or ended a pass last is first, and pages give each once; who never ran is not
-    there.
-    """
+    """`recent` orders by the latest start or end of a pass, and omits workflows that never ran."""
     turns = list[Turn]()
     for _ in range(6):
         turns.append(await begun(bench))
@@ -153,7 +147,7 @@ async def the_last_to_move_comes_first(bench: Bench) -> None:
 
 @shows("CAT-LIST", when=lists)
 async def not_an_id_that_only_had_a_claim(bench: Bench) -> None:
-    """Nothing is left of it, in any view. The workflow beside it is due, and has had no pass."""
+    """An id that only had a claim, now released, appears in no view of the catalog."""
     catalog, holder = bench.catalog, await bench.claim(bench.workflow())
     await bench.checkpointer.release(holder)
     workflow = await started(bench)
@@ -169,9 +163,7 @@ async def not_an_id_that_only_had_a_claim(bench: Bench) -> None:
 
 @shows("CAT-DUE", when=lists)
 async def the_longest_due_comes_first(bench: Bench) -> None:
-    """Who waits for a worker is there in the order of its time; who is held, asleep or was due
-    later is not.
-    """
+    """`due` lists the workflows that wait for a worker, oldest first, up to the given instant."""
     await bench.durable.pause(await begun(bench), await bench.scheduler.now() + LONG)
     ids = list[str]()
     for _ in range(5):
@@ -237,9 +229,7 @@ async def minute_by_minute(bench: Bench) -> None:
 
 @shows("CAT-WORKERS", when=lists)
 async def who_holds_or_asks(bench: Bench) -> None:
-    """A worker that holds a workflow is there, and so is one that asked for one and got none; a
-    nameless one is not.
-    """
+    """`workers` lists each named worker that holds a workflow or has asked for one."""
     began = await bench.scheduler.now()
     await started(bench)
     (turn,) = await bench.durable.begin(NOW, LONG, worker="busy")

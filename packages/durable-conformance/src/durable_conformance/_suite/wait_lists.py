@@ -20,7 +20,7 @@ MOMENT = timedelta(milliseconds=50)
 
 @runtime_checkable
 class StarterWithWaitList(Starter, WaitList, Protocol):
-    """What some cases need."""
+    """A store with both protocols, which some cases need."""
 
 
 async def holding(bench: Bench, slots: Sequence[Slot]) -> Pass:
@@ -65,7 +65,7 @@ async def woken(bench: Bench, promised: Sequence[str], when: str) -> dict[str, T
 
 @shows("LIM-SLOTS", "places", of=WaitList)
 async def shared_with_enter_and_all_or_none(bench: Bench) -> None:
-    """Both calls count the same slots, a repeat takes no second one, and a refusal takes none."""
+    """`acquire` and `enter` count the same slots. Neither a repeat nor a refusal takes one."""
     rate = Slot("rate", "s", 1, LONG)
     holder = await holding(bench, (*TWO, rate))
     await granted(bench, holder, (*TWO, rate), "to a repeat")
@@ -84,14 +84,14 @@ def _several(prefix: str, keep: timedelta | None) -> list[Slot]:
 
 
 async def _are_free(bench: Bench, slots: Sequence[Slot]) -> list[bool]:
-    """Returns which of the slots a new pass gets, which then has those."""
+    """Returns which of the slots are free, by taking them for a new pass."""
     enter = partial(bench.places.enter, await bench.claim(bench.workflow()))
     return [await enter(one.name, one.step, most=one.most, keep=one.keep) is None for one in slots]
 
 
 @shows("LIM-SLOTS", "places", of=WaitList)
 async def each_of_several_slots_counts(bench: Bench) -> None:
-    """Each is taken and vacated, and stops the whole call if it is full."""
+    """Each of several slots is acquired and vacated, and one full limit refuses the whole call."""
     for kind, keep in (("concurrency", None), ("rate", LONG)):
         holder = await holding(bench, slots := _several(kind, keep))
         same(await _are_free(bench, slots), [False] * SEVERAL, "which slots are free after acquire")
@@ -148,7 +148,7 @@ async def in_a_later_pass(bench: Bench) -> None:
 
 @shows("LIM-NEXT", of=WaitList)
 async def only_the_first_has_a_time(bench: Bench) -> None:
-    """The first waiter learns when the slot ends, and the second is not."""
+    """Only the first waiter is told when the slot ends (`ask_in`)."""
     rate = [Slot("rate", "s", 1, LONG)]
     await holding(bench, rate)
     first, second = [await refused(bench, (await begun(bench)).holder, rate, "") for _ in range(2)]
@@ -171,7 +171,7 @@ async def who_moves_up_gets_a_timer(bench: Bench) -> None:
 
 @shows("LIM-OVERDUE", of=WaitList)
 async def the_next_takes_its_slot(bench: Bench) -> None:
-    """A waiter that was woken and does not come keeps its slot only for the patience."""
+    """A woken waiter that does not come keeps its slot only for the duration of `patience`."""
     holder = await holding(bench, ONE)
     await asleep(bench, ONE)
     second = (await begun(bench)).holder
@@ -208,7 +208,7 @@ async def in_its_own_queue(bench: Bench) -> None:
 
 @shows("LIM-WAKE", of=StarterWithWaitList)
 async def also_one_that_asked_without_a_delivery(bench: Bench) -> None:
-    """Its pass came from `claim`, so it has no position in the queue to keep."""
+    """A waiter is woken even if its pass came from `claim`, and so has no position in the queue."""
     holder, waiter = await holding(bench, ONE), bench.workflow()
     await bench.as_a(Starter).start_many([Start(waiter, delay=7 * DAY)])
     asking = await bench.claim(waiter)
@@ -312,7 +312,7 @@ async def holders_and_waiters(bench: Bench) -> None:
 
 @shows("LIM-LIST", of=WaitList)
 async def not_a_slot_whose_time_is_over(bench: Bench) -> None:
-    """Nobody has asked for it since, and its pass still runs."""
+    """`limits` omits an expired slot, although its pass still runs and nobody has asked since."""
     await holding(bench, [Slot("rate", "s", 1, MOMENT)])
     await bench.elapse(MOMENT)
     same(list(await answers(bench.as_a(WaitList).limits(), "limits")), [], "the limits")

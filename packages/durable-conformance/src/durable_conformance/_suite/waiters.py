@@ -16,7 +16,7 @@ from durable_core.contract import Durable, Finished, Turn, Watchable, Watcher, o
 from durable_core.keys import INPUT
 
 _CALLERS = 200
-_TIMES = 6  # as long may a call take, since all callers may poll through one connection
+_TIMES = 6  # a call may take this many times as long: all callers may share one connection
 
 
 @asynccontextmanager
@@ -57,7 +57,7 @@ async def _each_sees_its_event(
     wait: Callable[[str], Awaitable[object]],
     wake: Callable[[Durable[object], Turn], Awaitable[object]],
 ) -> None:
-    """`wake` writes the workflow's id, which `wait` returns. Some callers share a workflow."""
+    """Checks that each of many waiting callers gets its own workflow's event, sent by `wake`."""
     workflows = await for_each(range(_CALLERS - 10), lambda _: started(bench))
     turns = {turn.holder.workflow: turn for turn in await turns_of(bench, workflows)}
     awaited = [*[workflows[0]] * 10, *workflows]
@@ -94,7 +94,7 @@ async def many_watch_for_results(bench: Bench) -> None:
 
 @shows("ANY-WAITERS", real=True)
 async def many_watch_through_watchers(bench: Bench) -> None:
-    """So does the `watch` of each watcher, which clients use if the store has `watching`."""
+    """The `watch` of each watcher from `watching` returns when its workflow finishes."""
     store = bench.durable
     if not offers(store, Watchable):
         raise NotApplicable("the store does not offer Watchable")

@@ -22,15 +22,17 @@ from durable_core.contract import Recorded, Streams
 
 @shows("ANY-REPEAT", "wire")
 async def a_lost_reply_changes_no_answer(bench: Bench) -> None:
-    """Whichever reply a write loses, it answers and writes as it does otherwise, or raises."""
+    """Whichever reply of a write is lost, it raises, or returns and writes as usual."""
     if has_method(bench, "sweep"):
         async with line(bench) as wire:
             await lose_replies_of_sweep(bench, wire)
     elsewhere = ("scheduler.", "checkpointer.publish", "checkpointer.transact", "deliver_or_start")
     writes = [one for one in writes_of(bench) if not one.method.startswith(elsewhere)]
     await lose_each_reply(bench, writes)
-    make = Line.attempt if "repeat" in bench.harness.absent else Line.lossy  # which must not raise
-    async with line(bench) as wire:  # the table omits the counts, which a caller's repeat changes
+    # Unlike `attempt`, `lossy` requires the store to retry instead of raising.
+    make = Line.attempt if "repeat" in bench.harness.absent else Line.lossy
+    # The checks above ignore the count of removed records, which a caller's repeat changes.
+    async with line(bench) as wire:
         for remove in (wire.durable.checkpointer.discard, wire.durable.delete):
             with suppress(Unanswered):
                 count = await make(wire, remove(await started(bench)), "a removal", 0)

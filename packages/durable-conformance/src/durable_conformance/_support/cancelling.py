@@ -1,7 +1,7 @@
-"""Cancels a call at each turn of the event loop.
+"""Cancels a call at each "turn" of the event loop, which here means one iteration of it.
 
-The loop's turns are counted, and not the caller's waits: a caller may wait only once, for a task
-of the store that makes many requests.
+The loop's turns are counted, and not the caller's suspensions: a caller may suspend only once, to
+await a task of the store that makes many requests.
 """
 
 import asyncio
@@ -13,12 +13,14 @@ from durable_conformance._support.loop_turns import between_turns, let_brief_tas
 
 type _Call = Callable[[], Awaitable[object]]
 
-_MOST_TURNS = 400  # of one call: a call that polls has any number
-_MISSES = 2  # end a series. One does not, because an early reply saves a call some turns
+_MOST_TURNS = 400  # the most turns tried of one call, since a call that polls has no limit
+# A series ends after this many cancellations have come too late. One is not enough, because an
+# early reply makes a call some turns shorter.
+_MISSES = 2
 
 
 class Cancellation:
-    """Cancels one call once, at a turn that is counted from zero."""
+    """Cancels one call once, at an iteration (`turn`) of the event loop, counted from zero."""
 
     def __init__(self, turn: int) -> None:
         self.turn = turn
@@ -29,12 +31,12 @@ class Cancellation:
 
     @property
     def is_reached(self) -> bool:
-        """Whether the call was still running at the turn."""
+        """Whether the call was still running when it was to be cancelled."""
         return self._turns_seen > self.turn
 
     @property
     def cleanup_turns(self) -> int:
-        """For how many further turns it ran."""
+        """For how many event loop iterations the call ran on after its cancellation."""
         return max(0, self._turns_seen - self.turn - 1)
 
     def again(self) -> Cancellation:
@@ -49,7 +51,7 @@ class Cancellation:
         await self._run(call)
 
     async def interrupt_among(self, calls: Sequence[_Call], position: int) -> None:
-        """Begins calls in one turn, and cancels the one at a position. The others must return."""
+        """Starts calls together, and cancels the one at `position`. The others must return."""
 
         async def make(neighbour: _Call) -> None:
             await neighbour()
@@ -83,7 +85,7 @@ class Cancellation:
 
 
 class _Twice(Cancellation):
-    """As a timeout, and then a shutdown."""
+    """Cancels a call twice, as a timeout followed by a shutdown does."""
 
     def __init__(self, turn: int, second_turn: int) -> None:
         super().__init__(turn)
@@ -98,7 +100,7 @@ class _Twice(Cancellation):
 
 
 class _Persistent(Cancellation):
-    """As a cancel scope of anyio."""
+    """Cancels a call again at every later turn, as a cancel scope of anyio does."""
 
     def __str__(self) -> str:
         return f"cancelled at every turn of the event loop from turn {self.turn} on"
@@ -109,7 +111,7 @@ class _Persistent(Cancellation):
 
 
 def at_each_turn(kind: type[Cancellation] = Cancellation) -> Iterator[Cancellation]:
-    """Yields a cancellation for each turn of a call. Each must be used before the next is taken."""
+    """Yields a cancellation for each turn of a call. Use each before asking for the next."""
     misses = 0
     for turn in range(_MOST_TURNS):
         cancellation = kind(turn)
@@ -120,7 +122,7 @@ def at_each_turn(kind: type[Cancellation] = Cancellation) -> Iterator[Cancellati
 
 
 def cancellations() -> Iterator[Cancellation]:
-    """As `at_each_turn`. Where the call outlasts one cancellation, also yields repeated ones."""
+    """Like `at_each_turn`, and adds repeated cancellations if the call outlasts the first."""
     for once in at_each_turn():
         yield once
         if once.cleanup_turns:

@@ -17,12 +17,15 @@ type Applies = Callable[[Description], bool]
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One observation of one clause.
+    """One test of one clause.
 
-    `needs` are the hooks without which it is not covered; `when` says for which descriptions the
-    clause applies; `real` asks for real time even where the store's clock could be moved; `short`
-    says that windows and leases run out in it, which else they do not; `apart` names the mix of
-    random programs that run instead of its body; `of` is the optional protocol that it shows.
+    Attributes:
+        needs: The harness hooks without which the case is "not covered".
+        when: Says from the store's description whether the clause applies.
+        real: Whether it needs real time, even if the store's clock could be moved.
+        short: Whether it gets a lease so short that it can expire.
+        apart: The name of a mix of random programs that run instead of `body`.
+        of: The optional protocol that it tests.
     """
 
     clause: Clause
@@ -36,7 +39,7 @@ class Case:
 
     @property
     def name(self) -> str:
-        """Returns the test's name: the clause's id, then what is seen."""
+        """Returns the test's name: the clause's id, then the name of the function."""
         return f"test_{self.clause.id.replace('-', '_')}_{self.body.__name__}"
 
     @property
@@ -57,7 +60,7 @@ def shows(
     apart: str = "",
     of: type | None = None,
 ) -> Callable[[Body], Body]:
-    """Makes a case of a function that takes a `Bench` and asks for what one clause promises."""
+    """Registers the decorated function as a test of the clause `name`. See `Case` for options."""
 
     def register(body: Body) -> Body:
         case = Case(clause(name), body, frozenset(needs), when, real, short, apart, of)

@@ -34,9 +34,10 @@ EVENTUALLY = timedelta(seconds=20)
 
 
 class Bench:
-    """One case's datastore, opened. `window` is a short lease duration.
+    """What a case works with: its datastore, opened, and helpers.
 
-    `waits` has how each call of the table waits, as far as the cases of the run have found out.
+    `window` is a short lease duration. `waits` caches where each example call suspends, for all
+    cases of the run.
     """
 
     def __init__(
@@ -67,23 +68,23 @@ class Bench:
 
     @property
     def durable(self) -> Durable[object]:
-        """The first instance. A case asks for it to make its next call, which is progress."""
+        """The case's first store object. Reading this counts as progress, as a call follows."""
         note_progress()
         return self._durable
 
     @property
     def checkpointer(self) -> Checkpointer[object]:
-        """The first instance's checkpointer."""
+        """The checkpointer of the first store object."""
         return self.durable.checkpointer
 
     @property
     def scheduler(self) -> Scheduler:
-        """The first instance's scheduler."""
+        """The scheduler of the first store object."""
         return self.durable.scheduler
 
     @property
     def catalog(self) -> Catalog:
-        """What shows the store to its operators; only where `describe()` says that it lists."""
+        """The part of the store that lists workflows. Use it only if `describe()` says `lists`."""
         for part in (self.durable, self.checkpointer, self.scheduler):
             if hasattr(part, "workflows") and hasattr(part, "sweep"):
                 return cast(Catalog, part)  # it has both methods, and the case calls them
@@ -94,7 +95,7 @@ class Bench:
 
     @property
     def streams(self) -> Streams:
-        """The first instance's streams; only where the harness offers them."""
+        """The checkpointer as `Streams`. Use it only if the harness offers "streams"."""
         if isinstance(self.checkpointer, Streams):
             return self.checkpointer
         raise Broken(
@@ -104,7 +105,7 @@ class Bench:
 
     @property
     def places(self) -> Places:
-        """The first instance's places; only where the harness offers them."""
+        """The checkpointer as `Places` (slots). Use it only if the harness offers "places"."""
         if isinstance(self.checkpointer, Places):
             return self.checkpointer
         raise Broken(
@@ -113,7 +114,7 @@ class Bench:
         )
 
     def as_a[T](self, protocol: type[T], store: object = None) -> T:
-        """Returns an instance, by default the first, as the optional protocol of the case."""
+        """Returns a store object, by default the first, typed as an optional protocol."""
         store = self.durable if store is None else store
         if isinstance(store, protocol):
             return store
@@ -121,14 +122,14 @@ class Bench:
 
     @property
     def effects(self) -> Effects[object]:
-        """The harness's effects, of this datastore."""
-        # they go to stores of the same harness only
+        """The harness's effects for `transact`, bound to this datastore."""
+        # The cast holds, because the effects are passed only to stores of the same harness.
         return cast("Effects[object]", self.harness.effects(self.at))
 
     # ------------------------------------------------------------------------------------ instances
 
     async def begin(self) -> None:
-        """Opens the first instance and reads what it says of itself."""
+        """Opens the first store object, and reads its description."""
         self._durable = await self.open()
         self.description = await self.durable.describe()
 
@@ -139,7 +140,7 @@ class Bench:
         lease: timedelta | None = None,
         codec: CheckpointCodec[str] | None = None,
     ) -> Durable[object]:
-        """Opens another instance on the same datastore; it is closed when the case ends."""
+        """Opens another store object on the same datastore, until the case ends."""
         return await self._exits.enter_async_context(
             self.opened(queue=queue, lease=lease, codec=codec)
         )
@@ -153,7 +154,7 @@ class Bench:
         codec: CheckpointCodec[str] | None = None,
         retention: timedelta | None = None,
     ) -> AsyncGenerator[Durable[object]]:
-        """Opens another instance on the same datastore for the length of a block."""
+        """Opens another store object on the same datastore for the length of a block."""
         at = replace(
             self.at,
             queue=queue or self.at.queue,
@@ -208,11 +209,11 @@ class Bench:
 
     @property
     def manual(self) -> bool:
-        """Whether the store's clock is moved by hand."""
+        """Whether the store runs on a `ManualClock`, which only `elapse` moves."""
         return self.at.clock is not None
 
     async def elapse(self, duration: timedelta) -> None:
-        """Lets time pass on the store's clock: at least so much."""
+        """Lets at least `duration` pass on the store's clock."""
         note_progress()
         if self.at.clock is not None:
             self.at.clock.advance(duration)
@@ -222,9 +223,9 @@ class Bench:
                 await sleep(duration.total_seconds() + 0.02)
 
     def windows(self) -> Iterator[timedelta]:
-        """Returns windows to try, each twice the last.
+        """Yields lease durations to try, each twice the last.
 
-        They are for what must happen within one window, on a machine that may be slow.
+        A case that must act within one lease takes the next if the machine was too slow.
 
         Raises: `NotShown` when the caller still asks after the last.
         """
@@ -235,7 +236,7 @@ class Bench:
         raise NotShown(f"the machine was too slow to do it within {window.total_seconds():g} s")
 
     def allow(self, seconds: float) -> Callable[[], bool]:
-        """Returns a function that says whether so much time is up. Only a quick run has limits."""
+        """Returns a function that says whether `seconds` have passed, in a quick run only."""
         deadline = time.monotonic() + seconds
         return lambda: self._is_quick and time.monotonic() > deadline
 
@@ -294,7 +295,7 @@ class Bench:
     async def nothing_due(
         self, promised: str, *, by: Scheduler | None = None, wait: timedelta = NOW
     ) -> None:
-        """Checks that nothing is given out."""
+        """Checks that `next_delivery` finds nothing."""
         delivery = await (by or self.scheduler).next_delivery(wait)
         holds(delivery is None, f"{promised}: next_delivery gives None", delivery)
 
@@ -317,6 +318,6 @@ class Bench:
         return turns[0]
 
     async def no_turn(self, promised: str, *, wait: timedelta = NOW) -> None:
-        """Checks that no turn is given."""
+        """Checks that `begin` returns no turn."""
         turns = await self.durable.begin(wait, LONG)
         holds(not turns, f"{promised}: begin returns no turn", turns)

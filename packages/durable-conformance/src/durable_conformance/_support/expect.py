@@ -10,7 +10,7 @@ from typing import cast
 from durable_conformance._support.progress import allowing, note_late, note_progress, ticking
 from durable_core.errors import Fenced, shortened
 
-_AT_A_GLANCE = 60  # characters, among which a reader finds the difference
+_AT_A_GLANCE = 60  # in a longer text, a failure also names the first difference
 
 
 good_time: ContextVar[timedelta] = ContextVar("good_time", default=timedelta(seconds=5))
@@ -18,9 +18,9 @@ good_time: ContextVar[timedelta] = ContextVar("good_time", default=timedelta(sec
 
 
 class Broken(AssertionError):
-    """A promise was seen broken: what was promised, and what was seen.
+    """A failed check: what the contract promises, and what was seen instead.
 
-    `method` is the path of the method, if the case goes through the table of calls.
+    `method` is the dotted name of the failed method, if the case tries many.
     """
 
     def __init__(self, promised: str, seen: str) -> None:
@@ -34,7 +34,7 @@ class Broken(AssertionError):
 
 @contextmanager
 def checking(method: str) -> Generator[None]:
-    """Has the report name a method of the table if a check in the block fails."""
+    """Names a store method in the report, if a check in the block fails."""
     try:
         yield
     except Broken as broken:
@@ -43,7 +43,7 @@ def checking(method: str) -> Generator[None]:
 
 
 def leaves(raised: BaseException) -> Iterator[BaseException]:
-    """Returns an exception, or those that a group of them holds."""
+    """Yields an exception itself or, of an exception group, all that it contains."""
     parts: Sequence[BaseException] = getattr(raised, "exceptions", ())
     if not parts:
         yield raised
@@ -52,23 +52,23 @@ def leaves(raised: BaseException) -> Iterator[BaseException]:
 
 
 def told(raised: BaseException) -> str:
-    """Says what was raised; of a group, each different exception once."""
+    """Describes an exception as text, or each distinct one of an exception group."""
     return "; ".join(dict.fromkeys(f"{type(one).__name__}: {one}" for one in leaves(raised)))
 
 
 class NotShown(Exception):
-    """The case could not show its clause here, and why: neither held nor broken."""
+    """The case could not test its clause here, so it is reported as "not covered"."""
 
 
 def holds(condition: bool, promised: str, seen: object) -> None:
-    """Asks for a condition."""
+    """Raises `Broken` unless the condition is true."""
     note_progress()
     if not condition:
         raise Broken(promised, seen if isinstance(seen, str) else shortened(seen, 600))
 
 
 def same(seen: object, promised: object, what: str) -> None:
-    """Asks for an equal value of the same types at every level: 1, 1.0 and True differ."""
+    """Raises `Broken` unless the values and their types are equal: 1, 1.0 and True differ."""
     note_progress()
     if not alike(seen, promised):
         shown = shortened(seen, 600)
@@ -99,13 +99,13 @@ def _parts(value: object) -> dict[str, object]:
 def mapping(value: object) -> Mapping[object, object]:
     """Returns a value that is known to be a mapping as one."""
     assert isinstance(value, Mapping)
-    return cast("Mapping[object, object]", value)  # of whatever it maps, it maps objects
+    return cast("Mapping[object, object]", value)  # any key or value is an `object`
 
 
 def sequence(value: object) -> Sequence[object]:
     """Returns a value that is known to be a list or a tuple as a sequence."""
     assert isinstance(value, (list, tuple))
-    return cast("Sequence[object]", value)  # of whatever it holds, it holds objects
+    return cast("Sequence[object]", value)  # any item is an `object`
 
 
 def alike(one: object, other: object) -> bool:
@@ -124,7 +124,7 @@ def alike(one: object, other: object) -> bool:
 
 
 class NotApplicable(Exception):
-    """The store has no such thing, and why. `left_out` is for the list of what was not tested.
+    """The case does not apply to this store. `left_out` goes into the list of what was not tested.
 
     `is_moot` says that the case has seen that the store cannot break what it tests.
     """
@@ -136,7 +136,7 @@ class NotApplicable(Exception):
 
 
 async def raises[X: BaseException](call: Awaitable[object], kind: type[X], what: str) -> X:
-    """Asks for an exception, and gives it."""
+    """Awaits a call that must raise `kind`, and returns the exception."""
     try:
         answer = await call
     except kind as raised:
@@ -151,14 +151,14 @@ async def raises[X: BaseException](call: Awaitable[object], kind: type[X], what:
 
 
 async def fenced(call: Awaitable[object], what: str) -> Fenced:
-    """Asks for `Fenced`."""
+    """Awaits a call that must raise `Fenced`, and returns the exception."""
     return await raises(call, Fenced, what)
 
 
 async def answers[T](call: Awaitable[T], what: str, *, times: int = 1) -> T:
-    """Asks for any answer in good time. An exception or a timeout is reported instead.
+    """Awaits a call, and returns its result. An exception or a timeout becomes `Broken`.
 
-    `times` is for a call that may take so many times as long as one.
+    The time limit is `good_time`, multiplied by `times`.
     """
     within = good_time.get() * times
     limit = asyncio.timeout(None)

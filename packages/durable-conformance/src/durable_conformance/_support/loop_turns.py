@@ -1,4 +1,4 @@
-"""Calls a function between the turns of the running event loop, which is where a timeout fires.
+"""Calls a function between the iterations ("turns") of the event loop, where a timeout fires.
 
 A callback that always schedules itself again would spin while a server works, and the number of
 turns would depend on the server's speed. So this one rests after a turn that has scheduled nothing,
@@ -17,10 +17,10 @@ _lasting_tasks: WeakSet[asyncio.Task[object]] = WeakSet()
 
 
 async def let_brief_tasks_end() -> None:
-    """Waits for what earlier calls have left running, such as a notification.
+    """Waits for tasks that earlier calls have left running, such as a notification.
 
-    Its turns would be counted too, and a series could then skip a point of its call. A task that
-    outlasts one wait, such as a listener, is not waited for again.
+    Their loop iterations would be counted too, so that a series of cancellations could skip a point
+    of its call. A task that outlasts one wait, such as a listener, is not waited for again.
     """
     if tasks := asyncio.all_tasks() - {asyncio.current_task(), *_lasting_tasks}:
         _, lasting = await asyncio.wait(tasks, timeout=_BRIEF)
@@ -37,7 +37,7 @@ class _Ticker:
     def call_soon(
         self, callback: Callable[..., object], *args: object, context: Context | None = None
     ) -> asyncio.Handle:
-        """Stands in for the loop's method."""
+        """Replaces the loop's `call_soon`, and resumes the ticks when work is scheduled."""
         self._has_work = True
         if self._next is None:
             self._next = self._call_soon(self._tick)
@@ -49,7 +49,7 @@ class _Ticker:
         self._has_work = False
 
     def stop(self) -> None:
-        """Ends the ticks, also if somebody has kept `call_soon`."""
+        """Stops calling `act`, even if somebody has kept a reference to the patched `call_soon`."""
         self._act = lambda: None
 
 

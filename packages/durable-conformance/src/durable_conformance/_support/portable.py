@@ -15,7 +15,7 @@ def portable(answer: object) -> object:
         try:
             return replace(answer, records=dict(answer.records))
         except NotParsed:
-            return replace(answer, records=None)  # the pass loads them
+            return replace(answer, records=None)  # without them, a pass calls `load` itself
     if is_dataclass(answer) and not isinstance(answer, type):
         names = [field.name for field in fields(answer) if field.init]
         return replace(answer, **{name: portable(getattr(answer, name)) for name in names})
@@ -23,6 +23,6 @@ def portable(answer: object) -> object:
     if issubclass(kind, Mapping):
         return {key: portable(value) for key, value in mapping(answer).items()}
     if issubclass(kind, Sequence) and not issubclass(kind, (str, bytes)):
-        items = map(portable, cast("Sequence[object]", answer))  # whatever it holds are objects
+        items = map(portable, cast("Sequence[object]", answer))  # any item is an `object`
         return tuple(items) if issubclass(kind, tuple) else list(items)
     return answer

@@ -15,7 +15,7 @@ _LONGEST = 20
 
 
 class Progress:
-    """How one run of a case is getting on."""
+    """Tracks whether one run of a case still makes progress."""
 
     def __init__(self, patience: timedelta) -> None:
         self.patience = patience
@@ -32,12 +32,12 @@ class Progress:
 
     @property
     def allowance(self) -> timedelta:
-        """How long the case may go without a sign now. A wait's own limit must come first."""
+        """How long the case may now go without progress, so that a wait's own limit ends first."""
         return self.patience + max(self.long_waits, default=timedelta(0))
 
     @property
     def is_endless(self) -> bool:
-        """Whether it has gone on for so long without a milestone that its calls lead nowhere."""
+        """Whether the case has run so long without a milestone that it seems to poll forever."""
         return time.monotonic() > self._milestone + _LONGEST * self.patience.total_seconds()
 
     def note(self) -> None:
@@ -46,7 +46,7 @@ class Progress:
             self.signs += 1
 
     def note_milestone(self) -> None:
-        """Counts a sign that cannot come forever."""
+        """Counts progress of a kind that an endless polling loop cannot make."""
         self._milestone = time.monotonic()
         self.signs += 1
 
@@ -55,7 +55,7 @@ current: ContextVar[Progress | None] = ContextVar("progress", default=None)
 
 
 def note_progress() -> None:
-    """Says that the running case, if there is one, has got further."""
+    """Tells the running case's timeout that the case is not stuck."""
     if (progress := current.get()) is not None:
         progress.note()
 
@@ -90,10 +90,10 @@ def note_late() -> None:
 async def ticking(
     limit: asyncio.Timeout, duration: timedelta, progress: Progress | None = None
 ) -> AsyncGenerator[None]:
-    """Enters a timeout, and lets it expire after a duration, or after a case's allowance.
+    """Enters `limit`, and lets it expire after `duration`. Progress restarts it with the allowance.
 
-    The allowance begins again with any progress. Ticks of the event loop are counted, not seconds:
-    a time in which the process does not run, or a store works without yielding, is one tick.
+    Ticks of the event loop are counted, not seconds: a time in which the process does not run, or a
+    store works without yielding, is one tick.
     """
     loop = asyncio.get_running_loop()
     tick = min(duration, TICK).total_seconds()

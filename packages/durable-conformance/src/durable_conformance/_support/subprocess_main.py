@@ -61,7 +61,7 @@ class EffectOf:
 
 
 def moment_of(text: str) -> datetime:
-    """Returns the moment that a process with a wrong clock sent."""
+    """Unpickles a `datetime` from a process whose `datetime` class is patched to be wrong."""
     return datetime.fromisoformat(text)
 
 
@@ -120,12 +120,13 @@ class Forker:
     def fork(self) -> int:
         """Returns the new process's id."""
         with warnings.catch_warnings():
-            # of a fork beside threads: that is what the case is about
+            # Python warns of a fork in a process with threads, which is what is tested.
             warnings.simplefilter("ignore", DeprecationWarning)
             pid = os.fork()
         if pid == 0:
             try:
-                for descriptor in self.inherited:  # or the end of its parent would go unnoticed
+                # Close the parent's connection, or the suite would not notice the parent's death.
+                for descriptor in self.inherited:
                     os.close(descriptor)
                 _serve(self.harness, self.connection, is_fork=True)
             finally:
@@ -176,7 +177,7 @@ class Child:
         self._send(reply)
 
     def _effect(self, wanted: EffectOf) -> object:
-        # for stores of the same harness
+        # The cast holds, because the effects go only to a store of the same harness.
         effects = cast("Effects[object]", self._harness.effects(self._at))
         if not wanted.kills:
             return effects.add(wanted.counter, wanted.gives)
@@ -209,11 +210,12 @@ def main(harness: str) -> None:
     That way the store is imported only once.
     """
     found(harness)
-    gc.freeze()  # or a child's first full collection would outlast the call that a kill aims at
-    os.dup2(2, 1)  # what a store prints is not the parent's output
-    # nobody waits for them: a child is gone when its connection is
+    # Or a child's first full garbage collection would outlast the call that a kill aims at.
+    gc.freeze()
+    os.dup2(2, 1)  # what a store prints goes to stderr, not to the parent's stdout
+    # Children are reaped automatically: the suite notices a child's end by its closed connection.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # on Ctrl+C the parent ends them
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # on Ctrl+C the suite ends the children
     with socket.socket(fileno=0) as parent:
         while connections := socket.recv_fds(parent, 1, 2)[1]:
             if os.fork() == 0:
@@ -236,7 +238,7 @@ def _serve(
     try:
         asyncio.run(_run(Child(found(harness), at, output, forker), source))
     except BaseException as raised:
-        if is_fork:  # a store may refuse to open there
+        if is_fork:  # a store may refuse to open in a fork, so report the error
             output.write(packed(Reply(0, None, RuntimeError(repr(raised)))))
             output.flush()
         else:

@@ -1,4 +1,4 @@
-"""Acts at one of the waits of a call, and so between any two of its requests."""
+"""Acts where a call suspends (at one of its "waits"), and so between any two of its requests."""
 
 import asyncio
 import time
@@ -10,10 +10,12 @@ from typing import cast
 
 type _Factory = Callable[..., asyncio.Future[object]]
 
-MOST_WAITS = 48  # of one call: a call that polls has any number
-_HOLD = 0.02  # seconds after which a held call resumes, since the other may need its lock
-_LONGEST_HOLD = 0.5  # seconds, however slow the store is: its wait for a lock may time out
-_MOST_HOLDS = 5  # in one call of the other that makes progress, which may be a poll for that lock
+MOST_WAITS = 48  # the most waits tried of one call, since a call that polls has no limit
+_HOLD = 0.02  # seconds after which a held call resumes, in case the other call needs its lock
+_LONGEST_HOLD = 0.5  # the limit for a hold, in seconds: a store's wait for a lock may time out
+# How often a hold is renewed while one call of the intruder keeps making requests. Those may just
+# be polls for the held call's lock.
+_MOST_HOLDS = 5
 
 _follower: ContextVar[Waits | None] = ContextVar("follower", default=None)
 _intruder: ContextVar[Intruder | None] = ContextVar("intruder", default=None)
@@ -24,7 +26,7 @@ def _new_task(loop: object, work: object, **options: object) -> asyncio.Future[o
 
 
 class _Stepper[T]:
-    """Awaits a call, and acts when that suspends for a certain time, counted from zero."""
+    """Awaits a call, and acts at its suspension number `wait`, counted from zero."""
 
     def __init__(self, call: Awaitable[T], wait: int) -> None:
         self._call = call
@@ -62,11 +64,11 @@ class _Stepper[T]:
 
 
 class Waits:
-    """Follows one call from wait to wait.
+    """Counts how often one call suspends, which is called a "wait" here.
 
     Attributes:
         count: How many of its waits are over.
-        has_only_yielded: Whether the last of them was for nothing, as in `asyncio.sleep(0)`.
+        has_only_yielded: Whether the last of them was a bare yield, as in `asyncio.sleep(0)`.
         longest: The seconds that the longest of them took.
     """
 
@@ -79,7 +81,7 @@ class Waits:
     def follow[T](
         self, call: Awaitable[T], after_each: Callable[[], Awaitable[object]] | None = None
     ) -> Generator[object, None, T]:
-        """Awaits a call, and a function after each wait. What that raises is raised in the call."""
+        """Awaits a call, and `after_each` after each wait. Its errors are thrown into the call."""
         steps = call.__await__()
         thrown: BaseException | None = None
         while True:
@@ -117,10 +119,12 @@ class Waits:
             if _follower.get() is not self:
                 return make(loop, work, **options)
             task = make(loop, followed(work), **options)
-            task.add_done_callback(lambda _: work.close())  # if it is cancelled before it begins
+            # Avoids a "never awaited" warning if the task is cancelled before it begins.
+            task.add_done_callback(lambda _: work.close())
             return task
 
-        set_factory = cast("Callable[[object], None]", loop.set_task_factory)  # typed by version
+        # The declared type of `set_task_factory` differs between Python versions.
+        set_factory = cast("Callable[[object], None]", loop.set_task_factory)
         set_factory(start)
         token = _follower.set(self)
         try:
@@ -131,17 +135,17 @@ class Waits:
 
 
 class Intruder:
-    """Work in a task of its own, for which a call is held at one of its waits.
+    """Work that runs in a task of its own, while another call is held at one of its waits.
 
     Attributes:
-        was_alone: Whether the work has ended before the call went on.
+        was_alone: Whether the work has ended before the held call resumed.
         has_interrupted: Whether it has also begun while the call was held.
-        is_resting: Whether the work sleeps by its own choice.
+        is_resting: Whether the work is in `rest`, and so not waiting for a lock.
         steps: How often it has shown that it does not wait for a lock of the call.
     """
 
     def __init__(self, work: Callable[[], Awaitable[object]], *, slowness: float = 0) -> None:
-        """Takes the seconds for which one request of the work may last without any lock."""
+        """`slowness` is for how many seconds a request may take without waiting for a lock."""
         self.was_alone = True
         self.has_interrupted = False
         self.is_resting = False
@@ -149,12 +153,13 @@ class Intruder:
         self._work = work
         self._hold = min(max(_HOLD, slowness), _LONGEST_HOLD)
         self._waits = Waits()
-        self._context = copy_context()  # and not that of the call, which belongs to the store
+        # Copied now, so that the work does not inherit the store's context from the held call.
+        self._context = copy_context()
         self._task: asyncio.Task[None] | None = None
 
     @property
     def has_begun(self) -> bool:
-        """Whether the work was let in."""
+        """Whether the work has been started."""
         return self._task is not None
 
     async def let_in(self) -> None:
@@ -173,7 +178,7 @@ class Intruder:
         self.was_alone = self.has_interrupted = task.done()
 
     async def finish(self) -> None:
-        """Awaits the end of the work, and begins it if the call has not."""
+        """Waits for the end of the work, and starts it first if `let_in` has not."""
         await self._begin()
 
     async def stop(self) -> None:
@@ -182,7 +187,8 @@ class Intruder:
             self._task.cancel()
             await asyncio.wait([self._task])
             if not self._task.cancelled():
-                self._task.exception()  # the caller has it, or has an error of its own
+                # Marks the error as retrieved: the caller has it, or has an error of its own.
+                self._task.exception()
 
     def _begin(self) -> asyncio.Task[None]:
         async def run() -> None:
@@ -195,7 +201,7 @@ class Intruder:
 
 
 def note_step() -> None:
-    """Says that a call of an intruder has returned, so that its next call gets a whole hold."""
+    """Notes that one of an intruder's calls has returned, so that the other call stays held."""
     if (intruder := _intruder.get()) is not None:
         intruder.steps += 1
 

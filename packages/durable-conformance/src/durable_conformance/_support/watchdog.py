@@ -71,7 +71,7 @@ class Watchdog:
 
     def _watch(self, over: threading.Event) -> None:
         signs = missed = 0
-        # looks are counted, not seconds: a busy machine delays both threads
+        # Checks are counted and not seconds, because a busy machine delays both threads.
         while not over.wait(TICK.total_seconds()):
             before = signs
             signs = self._turns + self._progress.signs
@@ -93,7 +93,7 @@ class Watchdog:
         )
 
     def _absorb_interrupt(self) -> None:
-        """Lets an interrupt come that may still be on its way."""
+        """Consumes an asynchronous `Stuck` that may still be pending, so that it hits nobody."""
         try:
             self._send()
             while True:

@@ -67,10 +67,10 @@ class MemoryCheckpointer:
     ) -> None:
         # No case: the harness opens the halves through `MemoryDurable`.
         self.memory: Memory = Memory() if memory is None else memory
-        # No case: as above.
+        # No case: the harness opens the halves through `MemoryDurable`.
         self._home = Home("this memory store", moves=True) if home is None else home
-        # Only what this codec encoded is ever handed to it, as long as all instances on one memory
-        # are given the same one.
+        # The cast holds if all stores on one memory share a codec, since the codec then only
+        # decodes what it has encoded.
         self._coding = Coding(cast("CheckpointCodec[object] | None", codec), object)
 
     def __repr__(self) -> str:
@@ -248,7 +248,7 @@ class MemoryCheckpointer:
         )
 
     async def release(self, holder: Pass, /) -> None:
-        """Returns the claim back. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
+        """Releases the claim. [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL]"""
         check_workflow(holder.workflow)
         await entered(self._home)
         self.memory.change(
@@ -366,7 +366,7 @@ class MemoryCheckpointer:
         """Describes this store. [DUR-DESCRIBE]"""
         return description()
 
-    # What MemoryDurable shares with this half.
+    # The helpers below are also used by `MemoryDurable`.
 
     def encoded(self, workflow: str, key: str, value: object) -> object:
         """Encodes a value, and refuses one that would not come back.
@@ -376,7 +376,7 @@ class MemoryCheckpointer:
         return self._coding.encode(workflow, key, value)[0]
 
     def next_life(self, holder: Pass, value: object) -> dict[str, object]:
-        """Encodes what the next iteration of a workflow begins with.
+        """Encodes the records that a workflow begins with after a restart.
 
         Raises: `NotEncodable`. [DUR-RESTART]
         """
@@ -386,7 +386,7 @@ class MemoryCheckpointer:
         }
 
     def decoded(self, workflow: str, key: str, encoded: object) -> object:
-        """Decodes what is held. Raises: `NotParsed`."""
+        """Decodes a stored value. Raises: `NotParsed`."""
         return encoded if isinstance(encoded, Torn) else self._coding.decode(workflow, key, encoded)
 
     def recorded(
@@ -398,7 +398,7 @@ class MemoryCheckpointer:
         *,
         written: object = None,
     ) -> Recorded:
-        """Turns an answer of the reference into this store's.
+        """Turns the reference's result of a write into a `Recorded`, or raises its refusal.
 
         `written` is the encoding of this write. [CKP-RECORD-FIRST]
 
@@ -411,7 +411,7 @@ class MemoryCheckpointer:
         if isinstance(answer, reference.Refusal):
             # No case: only the write of a pass is refused.
             raise Fenced(workflow, 0 if holder is None else holder.token, key)
-        # No case: only a mutant of the reference denies an equal encoding, which must then show.
+        # No case: only a deliberately wrong reference denies `first` to an equal encoding.
         if answer.first or written is None or written == answer.value:
             return Recorded(self.decoded(workflow, key, answer.value), answer.first)
         return self._coding.recorded(

@@ -12,14 +12,14 @@ from durable_core.contract import Pass, Turn, Wait
 
 type Histories = Mapping[str, Mapping[str, object]]
 type Filed = tuple[list[State], bool | Refusal]
-"""The states afterwards, in the order in which they were given, and the answer."""
+"""The new states, in the order in which they were given, and the call's result."""
 
-_NO_TOKEN = 0  # no pass has it
+_NO_TOKEN = 0  # a fencing token that no pass has
 
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """How a turn ends. `first` has the encodings that the next iteration begins with."""
+    """The arguments of a restart. `first` has the encoded records that the next run begins with."""
 
     first: Mapping[str, object]
     after: str
@@ -75,7 +75,7 @@ def file_and_restart(
 
 
 def _finished(state: State, now: datetime, writer: Claim, history: Mapping[str, object]) -> State:
-    """Gives a workflow its whole history, and the trace of a pass. [FIL-FINISHED]"""
+    """Gives a workflow its whole history, and a released claim as if it had run. [FIL-FINISHED]"""
     state = _with_records(state, now, writer, history)
     if state.ledger.claim is not None:
         return state

@@ -23,11 +23,11 @@ class Sleeper:
         try:
             self._loop.call_soon_threadsafe(self._event.set)
         except RuntimeError:
-            # No case: its loop is closed, and nobody sleeps there.
+            # No case: the sleeper's event loop is closed, so there is nobody to wake.
             pass
 
     def rest(self) -> None:
-        """Forgets earlier wakings; what is looked at afterwards is newer than they were."""
+        """Clears earlier wakeups. Call it before checking for work, so that none is missed."""
         self._event.clear()
 
     async def sleep(self, seconds: float | None) -> None:
@@ -40,7 +40,10 @@ class Sleeper:
 
 
 class Hint(NamedTuple):
-    """When to look at a workflow. `order` is `due`, or earlier for an urgent one that is due."""
+    """A heap entry that says when to check a workflow's wakeup.
+
+    `order` is `due`, or earlier for an urgent one that is due. `drawn` breaks ties by arrival.
+    """
 
     order: datetime
     drawn: int
@@ -98,7 +101,7 @@ class Queue:
             self._hint(wakeup.due, workflow, now)
 
     def pop(self, now: datetime) -> str | None:
-        """Returns the workflow that is due longest; it is put or parked next."""
+        """Returns the workflow that has been due longest. The caller must `put` or `park` it."""
         if self.paused:
             return None
         while self._urgent_hints and self._urgent_hints[0].due <= now:
@@ -125,18 +128,18 @@ class Queue:
         return workflow in self._kept
 
     def park(self, workflow: str, until: datetime, now: datetime) -> None:
-        """Looks at a workflow again when its claim ends, at that instant at the latest."""
+        """Sets a due but claimed workflow aside until `unpark`, or `until` at the latest."""
         self._hint(until, workflow, now)
         self._parked.add(workflow)
 
     def unpark(self, workflow: str, now: datetime) -> None:
-        """Looks at a workflow now, if it is parked."""
+        """Makes a parked workflow available again, because its claim has ended."""
         if workflow in self._parked:
             self._parked.discard(workflow)
             self._hint(self.wakeups[workflow].due, workflow, now)
 
     def next_due(self) -> datetime | None:
-        """Returns when to look again at the latest, unless woken."""
+        """Returns when the next workflow may become due, or `None` if there is none."""
         if self.paused:
             return None
         return min(
@@ -160,7 +163,7 @@ class Queue:
             self.wake_sleepers()
 
     def _push(self, due: datetime, workflow: str) -> list[Hint]:
-        """Adds a hint to its heap, and returns that."""
+        """Adds a hint to the ordinary or the urgent heap, and returns that heap."""
         self._drawn += 1
         overtakes = workflow in self._ahead or workflow in self._kept
         heap = self._urgent_hints if overtakes else self._hints
@@ -168,11 +171,11 @@ class Queue:
         return heap
 
     def _forget_stale_hints(self) -> None:
-        """What was parked is simply looked at again."""
+        """Rebuilds the heaps from the wakeups. Parked workflows are simply checked again."""
         self._parked.clear()
         self._hints.clear()
         self._urgent_hints.clear()
         for workflow, wakeup in self.wakeups.items():
-            # No case: it only saves a hint that `pop` would drop.
+            # No case: this check only saves a hint that `pop` would drop anyway.
             if wakeup.reason is None:
                 self._push(wakeup.due, workflow)

@@ -20,7 +20,7 @@ class Slots:
     def __init__(self) -> None:
         self._held: Sequence[Place] = ()
         self._timed: dict[_Owner, Place] = {}
-        self._ends: list[tuple[datetime, _Owner]] = []  # a heap
+        self._ends: list[tuple[datetime, _Owner]] = []  # a heap of the timed slots, by their end
 
     def __len__(self) -> int:
         return len(self._held) + len(self._timed)
@@ -29,7 +29,7 @@ class Slots:
         return iter((*self._held, *self._timed.values()))
 
     def deciding(self, now: datetime, asker: Place | None = None) -> Sequence[Place]:
-        """Returns the slots that the rules must see. The others only count as taken.
+        """Returns the few slots that the reference's rules must see. The rest only count as taken.
 
         They are those that end with a pass, the first that ends by time, and the asker's own.
         """
@@ -40,7 +40,7 @@ class Slots:
         return (*self._held, *(self._timed[owner] for owner in owners if owner in self._timed))
 
     def replace(self, before: Sequence[Place], after: Sequence[Place]) -> None:
-        """Keeps what the rules have made of the deciding slots."""
+        """Replaces the slots from `deciding` with what the reference's rules made of them."""
         self._held = [place for place in after if place.until is None]
         for place in set(before).difference(after):
             self._timed.pop(_owner_of(place), None)

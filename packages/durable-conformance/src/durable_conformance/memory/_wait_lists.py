@@ -86,7 +86,7 @@ class WaitQueue:
         gone = list[str]()
         for waiter in self.waiters.values():
             if waiter.asks is not None and waiter.asks < now - patience:
-                # No case: LIM-OVERDUE only allows this.
+                # No case: LIM-OVERDUE allows a store to forget a waiter, but does not require it.
                 if waiter.asks < now - patience * FORGOTTEN_AFTER:
                     gone.append(waiter.workflow)
                 continue

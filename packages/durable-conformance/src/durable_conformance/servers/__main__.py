@@ -44,7 +44,7 @@ def _show(kind: Kind) -> NoServer | None:
 
 
 def _show_given() -> list[DidNotStart]:
-    """The servers that the environment names; the failures of those that do not answer."""
+    """Prints the servers that the environment names, and returns the errors of silent ones."""
     failures: list[DidNotStart] = []
     for kind in SHAREABLE:
         try:

@@ -13,7 +13,7 @@ _SETTINGS = {
     "shared_preload_libraries": "citus",
     "citus.local_hostname": "127.0.0.1",
     "citus.node_conninfo": "sslmode=disable",
-    "citus.enable_statistics_collection": "off",  # it would report to its makers
+    "citus.enable_statistics_collection": "off",  # no telemetry
     "citus.shard_count": "4",
 }
 _QUERY_SECONDS = 120.0  # distributed DDL and shard moves are slow
@@ -60,7 +60,8 @@ class CitusCluster:
         ports = [str(worker.port) for worker in self.workers]
         target = ports[(ports.index(str(port)) + 1) % len(ports)]
         mode = "block_writes" if blocking else "force_logical"
-        self.coordinator.query("CALL citus_cleanup_orphaned_resources()")  # of an earlier move
+        # First remove what an earlier move has left behind.
+        self.coordinator.query("CALL citus_cleanup_orphaned_resources()")
         self.coordinator.query(
             f"SELECT citus_move_shard_placement({shard}, '127.0.0.1', {port}, "
             f"'127.0.0.1', {target}, shard_transfer_mode => '{mode}')"

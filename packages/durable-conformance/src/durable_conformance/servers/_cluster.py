@@ -37,7 +37,7 @@ class Cluster:
 
     @property
     def nodes(self) -> tuple[RedisServer, ...]:
-        """All of them."""
+        """All nodes, the masters first."""
         return (*self.masters, *self.replicas)
 
     @property
@@ -47,7 +47,7 @@ class Cluster:
 
     @property
     def address(self) -> Address:
-        """Where it is, as a plain value."""
+        """The cluster's kind, URL and version, as a plain value."""
         first = self.masters[0]
         return Address(self.kind, self.url, first.version, first.origin)
 
@@ -63,7 +63,7 @@ class Cluster:
             LookupError: no running node knows one of ours as the slot's owner.
         """
         for node in self.nodes:
-            with suppress(OSError):  # this one does not answer; the next may
+            with suppress(OSError):  # this node is down, so ask the next
                 slot, ranges = node.call("CLUSTER", "KEYSLOT", key), _ranges(node.url)
                 ports = {
                     port
@@ -144,12 +144,12 @@ def start_cluster(
 
 
 def _join(nodes: Sequence[RedisServer], masters: int) -> None:
-    """Deals the slots out, makes the nodes meet, and the last of them follow the first."""
+    """Distributes the slots, joins the nodes, and has the replicas follow the masters."""
     for number, node in enumerate(nodes):
         node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
         if number < masters:
             first, end = SLOTS * number // masters, SLOTS * (number + 1) // masters
-            # not ADDSLOTSRANGE: Redis 6.2 has only this
+            # Redis 6.2 has no ADDSLOTSRANGE.
             node.call("CLUSTER", "ADDSLOTS", *range(first, end))
         if number:
             node.call("CLUSTER", "MEET", "127.0.0.1", nodes[0].port)

@@ -32,7 +32,7 @@ class Disk:
         return f"<Disk at {self.folder}>"
 
     def fill(self) -> None:
-        """Takes all the room there is."""
+        """Fills the disk, so that writes fail for lack of space."""
         with self._filler.open("ab", buffering=0) as filler:
             for size in (1 << 20, 1 << 12):
                 try:
@@ -51,8 +51,8 @@ class Disk:
     def cut_power(self) -> None:
         """Loses what was written and not flushed. Until `repair`, every write fails.
 
-        Stop the processes that write here before, with SIGSTOP: what they are told afterwards is
-        not what a dead machine says.
+        Pause the writing processes with SIGSTOP first: otherwise they would see I/O errors, which a
+        real power cut does not give them.
         """
         import fcntl  # not on every platform that may import this package
 
@@ -71,7 +71,7 @@ class Disk:
         self.mount()
 
     def mount(self) -> None:
-        """Mounts it."""
+        """Mounts the disk."""
         _run("mount", "-o", "loop", str(self._image), str(self.folder))
 
 

@@ -15,9 +15,9 @@ _PING_SECONDS = 1.0
 
 
 def engine_answers(environ: Mapping[str, str]) -> bool:
-    """Whether a Docker engine answers.
+    """Returns whether a Docker engine answers a ping.
 
-    The client's program being there says nothing, and a hung engine is none.
+    An installed client does not prove that, and an engine that hangs does not count.
     """
     address = urlsplit(environ.get("DOCKER_HOST") or "unix:///var/run/docker.sock")
     try:
@@ -120,7 +120,7 @@ class Container:
         )
 
     def end(self, grace: float) -> None:
-        """Stops it in order, or kills it when the grace is over."""
+        """Stops the container gracefully, or kills it after `grace` seconds."""
         if self._made is not None and self.exited() is None:
             self.resume()
             self._made.get_wrapped_container().stop(timeout=round(grace))
@@ -128,7 +128,7 @@ class Container:
     def kill(self) -> None:
         """Kills it, and returns when it is gone."""
         if self._made is not None and self.exited() is None:
-            self.resume()  # the engine does not kill a paused one
+            self.resume()  # Docker does not kill a paused container
             container = self._made.get_wrapped_container()
             container.kill()
             container.wait(timeout=10)
@@ -140,7 +140,7 @@ class Container:
             self._paused = True
 
     def resume(self) -> None:
-        """Lets them run again."""
+        """Resumes the container after `pause`."""
         if self._made is not None and self._paused:
             self._made.get_wrapped_container().unpause()
             self._paused = False
@@ -153,11 +153,11 @@ class Container:
             self._made = None
 
     def pids(self) -> tuple[int, ...]:
-        """Nothing: its processes may be on another machine."""
+        """Returns no ids, since a container's processes may be on another machine."""
         return ()
 
     def log(self) -> str:
-        """The end of what it wrote."""
+        """Returns the last lines of the container's log."""
         return (
             ""
             if self._made is None

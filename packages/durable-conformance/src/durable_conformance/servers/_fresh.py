@@ -26,7 +26,7 @@ def fresh_database(server: Address | PostgresServer) -> Generator[str]:
     try:
         yield urlsplit(server.url)._replace(path=f"/{name}").geturl()
     finally:
-        with suppress(OSError):  # the test may have killed it
+        with suppress(OSError):  # the test may have killed the server
             query(server.url, f'DROP DATABASE IF EXISTS "{name}" WITH (FORCE)')
 
 
@@ -37,7 +37,7 @@ def fresh_namespace(server: Address | RedisServer | Cluster) -> Generator[str]:
     try:
         yield prefix
     finally:
-        with suppress(OSError):  # the test may have killed it
+        with suppress(OSError):  # the test may have killed the server
             for url in (
                 master_urls(server.url) if server.kind.endswith("-cluster") else [server.url]
             ):

@@ -25,8 +25,8 @@ import time
 from collections.abc import Callable, Iterable
 
 _LINUX = sys.platform == "linux"
-_LOOK_SECONDS = 0.2  # how often it looks whether it is still needed
-_GRACE_SECONDS = 3.0  # how long a server may take to leave when nobody needs it any more
+_LOOK_SECONDS = 0.2  # how often the keeper checks whether it is still needed
+_GRACE_SECONDS = 3.0  # how long a server may take to shut down at the end
 _VANISH_SECONDS = 10.0  # how long a killed process may take to vanish
 _SET_DEATH_SIGNAL, _SET_SUBREAPER = 1, 36  # prctl(2)
 
@@ -51,7 +51,7 @@ def _parents() -> dict[int, int]:
 
 
 def _family(root: int) -> list[int]:
-    """A process and all that descend from it, elders first."""
+    """Returns a process and all its descendants, parents before their children."""
     parents = _parents()
     found = [root]
     for elder in found:
@@ -76,15 +76,15 @@ def _exists(pid: int) -> bool:
 
 
 class Keeper:
-    """The servers and the folders in its care."""
+    """Starts and stops servers on request, and removes their folders at the end."""
 
     def __init__(self, needed: Callable[[], bool], *, outlives_input: bool) -> None:
         self._needed, self._outlives_input = needed, outlives_input
         self._libc = ctypes.CDLL(None, use_errno=True) if _LINUX else None
         if self._libc is not None:
-            # what outlives its server comes to us to be ended
+            # Adopt the orphans of a dead server, so that they can be ended too.
             self._libc.prctl(_SET_SUBREAPER, 1, 0, 0, 0)
-        # and the signal that tells each to leave at once
+        # By process id: each server, and the signal that shuts it down immediately.
         self._children: dict[int, tuple[subprocess.Popen[bytes], int]] = {}
         self._codes: dict[int, int] = {}
         self._folders: list[str] = []
@@ -115,7 +115,7 @@ class Keeper:
         self._end_all()
 
     def _answer(self, line: bytes) -> None:
-        order: list[str] = json.loads(line)  # our own other end wrote it
+        order: list[str] = json.loads(line)  # `Keeper.ask` in `_units.py` has written it
         try:
             reply = f"ok {self._obey(*order)}"
         except (OSError, ValueError, subprocess.SubprocessError) as error:
@@ -123,7 +123,7 @@ class Keeper:
         try:
             os.write(1, reply.replace("\n", " ").encode() + b"\n")
         except BrokenPipeError:
-            return  # nobody to tell; `serve` sees that too
+            return  # the client is gone, which `serve` notices too
 
     def _obey(self, what: str, *arguments: str) -> str:
         if what == "spawn":
@@ -166,7 +166,7 @@ class Keeper:
                 extra_groups=[] if user else None,
             )
         self._children[child.pid] = (child, int(leave))
-        self._codes.pop(child.pid, None)  # of a server that had this number before
+        self._codes.pop(child.pid, None)  # an earlier server may have had the same id
         return child.pid
 
     def _die_with_me(self) -> None:
@@ -189,7 +189,7 @@ class Keeper:
                 self._codes[pid] = os.waitstatus_to_exitcode(status)
 
     def _vanished(self, pids: Iterable[int], seconds: float) -> bool:
-        """Waits until none of them exists; answers whether that came about."""
+        """Waits up to `seconds` for processes to exit, and returns whether all have."""
         deadline = time.monotonic() + seconds
         left = list(pids)
         while True:
@@ -231,7 +231,7 @@ def _serve_parent(pid: int) -> None:
 
 
 def _serve_users(path: str) -> None:
-    """The users hold read locks on the file; the write lock is to be had when none is left."""
+    """Serves while any process holds a read lock on the file, which blocks our write lock."""
     users = os.open(path, os.O_RDWR)
 
     def needed() -> bool:
@@ -239,7 +239,7 @@ def _serve_users(path: str) -> None:
             fcntl.lockf(users, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
             return True
-        # under the lock: whoever comes now starts a server of their own
+        # Removed under the lock, so that a process that comes now starts a new server.
         for file in (f"{path}.state", path):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(file)

@@ -6,13 +6,13 @@ from asyncio.tasks import sleep
 from dataclasses import dataclass, field
 from typing import Literal
 
-LONGEST = 4_096  # bytes of a pattern
+LONGEST = 4_096  # the longest pattern, in bytes
 _CHUNK = 65_536
 
 
 @dataclass(slots=True, eq=False)
 class Injection:
-    """What shall go wrong, and whether it has."""
+    """A fault to inject: lose the `left`-th matching request or its reply. `struck` is then set."""
 
     loses: Literal["request", "reply"]
     pattern: bytes
@@ -23,7 +23,7 @@ class Injection:
 
 @dataclass(slots=True)
 class ProxyState:
-    """What the links of one proxy look at. Only its loop writes to it."""
+    """The settings and counters that a proxy's links share. Only its event loop writes them."""
 
     flowing: asyncio.Event
     injections: list[Injection]
@@ -43,8 +43,8 @@ class Link:
     def __init__(self, state: ProxyState, client: Streams, server: Streams) -> None:
         self._state = state
         self._client, self._server = client, server
-        self._asked = False  # whether the client spoke since the server last did
-        self._tail = b""  # the end of what it said then
+        self._asked = False  # whether the client has sent data since the server's last reply
+        self._tail = b""  # the end of the current request, for patterns that span two chunks
         self._counted: list[Injection] = []  # the injections that have counted this request
         self._deaf = False
         self.is_silent = False
@@ -76,7 +76,7 @@ class Link:
     async def _let_pass(self, delay: float) -> None:
         await self._state.let_pass(delay)
         if self.is_silent:
-            await asyncio.Event().wait()  # until `abort`
+            await asyncio.Event().wait()  # hangs until `abort` cancels this task
 
     async def _carry_requests(self) -> None:
         while chunk := await _read(self._client):
@@ -109,7 +109,7 @@ class Link:
         await self._let_pass(self._state.reply_delay)
 
     def _struck_by(self, chunk: bytes) -> Injection | None:
-        """Takes in a piece of a request, and removes and returns the order that it triggers."""
+        """Scans a chunk of a request, and removes and returns the injection that it triggers."""
         window = self._tail + chunk
         self._asked, self._tail = True, window[-LONGEST:]
         for injection in self._state.injections:
@@ -141,7 +141,7 @@ async def _write(side: Streams, chunk: bytes) -> None:
     try:
         await side.writer.drain()
     except OSError:
-        return  # the next read says so too
+        return  # the next read notices the closed connection
 
 
 async def _close(side: Streams) -> None:

@@ -31,7 +31,7 @@ _INITDB_SECONDS = 120
 _SETTINGS = {
     "listen_addresses": "127.0.0.1",
     "unix_socket_directories": "",
-    # in the data folder: nothing stays in /dev/shm when it is killed
+    # Keeps shared memory in the data folder, so that a kill leaves nothing in /dev/shm.
     "dynamic_shared_memory_type": "mmap",
 }
 _ENV = {"PATH": "/usr/bin:/bin", "LC_ALL": "C", "HOME": "/nonexistent"}
@@ -96,7 +96,7 @@ def _says_ready(data: Path) -> bool:
 
 def _release_segment(data: Path) -> None:
     """Frees the System V shared memory of a killed postmaster, unless it was started again."""
-    lines = _lock_file(data)  # only there if it was killed
+    lines = _lock_file(data)  # the file remains only if the server was killed
     if len(lines) > 6 and len(ids := lines[6].split()) == 2:
         ctypes.CDLL(None).shmctl(int(ids[1]), 0, None)  # 0 is IPC_RMID
 
@@ -210,7 +210,8 @@ def make_postgres(
             "postgres",
             (f"{program.origin}: its data would not be in the folder that was asked for",),
         )
-    name = f"durable-{secrets.token_hex(8)}"  # by which it is told from a stranger on its port
+    # A unique name tells this server from another one that may have got its port.
+    name = f"durable-{secrets.token_hex(8)}"
     options = {**_SETTINGS, "port": str(port), **settings, "cluster_name": name}
     flags = [flag for name, value in options.items() for flag in ("-c", f"{name}={value}")]
     url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
@@ -224,7 +225,7 @@ def make_postgres(
     _copy(_template(program), data)
     path = _readable(program, keeper, account)
     if folder is not None:
-        # A power cut shall take what the server had not flushed, not what it was given.
+        # Flush the copied data, so that a power cut loses only the server's own unflushed writes.
         _run_initdb(path, account, "--sync-only", "-D", str(data))
     command = [str(path), "-D", str(data), *flags]
     unit = Process(
@@ -243,7 +244,7 @@ def _readable(program: Binary, keeper: Keeper, account: Account | None) -> Path:
     )
     if package not in keeper.copies:
         copy = keeper.make_folder("programs")
-        # the libraries are found relative to the program
+        # Copy the libraries too, since the program finds them relative to itself.
         for part in (package, package.with_name(f"{package.name}.libs")):
             if part.exists():
                 shutil.copytree(part, copy / part.name, symlinks=True)

@@ -31,7 +31,7 @@ _ANSWER_SECONDS = 60.0
 
 
 class Fault:
-    """One thing that shall go wrong, and the way to learn that it has."""
+    """A fault that was requested from a `Proxy`, and whether it has happened yet."""
 
     def __init__(self, order: Injection) -> None:
         self._injection = order
@@ -80,7 +80,7 @@ class Proxy:
         self._listener: socket.socket | None = None
         self._links: set[Link] = set()
         self._handlers: set[asyncio.Task[None]] = set()
-        self._joining: set[asyncio.Task[None]] = set()  # those that have no link yet
+        self._joining: set[asyncio.Task[None]] = set()  # the handlers that have no link yet
         self._port = 0
         self._started: Future[None] = Future()
         self._thread = threading.Thread(
@@ -317,7 +317,7 @@ class Proxy:
         try:
             server = Streams(*await asyncio.open_connection(self._target, self._target_port))
         except OSError:
-            return  # the client is cut off
+            return  # the server is down, so the caller drops the client
         link = Link(self._state, client, server)
         self._links.add(link)
         self._joining -= {asyncio.current_task()}

@@ -45,7 +45,8 @@ def query(url: str, sql: str, seconds: float = _SECONDS) -> list[list[str | None
         connection = psycopg.connect(
             url, autocommit=True, connect_timeout=math.ceil(seconds), client_encoding="UTF8"
         )
-        with closing(connection):  # its own `with` would roll back, and wait for that
+        # A plain `with connection` would roll back, and wait for a server that may be paused.
+        with closing(connection):
             results = list(_results(connection.pgconn, sql, seconds))
     except psycopg.errors.ConnectionTimeout as error:
         raise TimeoutError(str(error)) from error

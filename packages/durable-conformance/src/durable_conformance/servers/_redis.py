@@ -43,27 +43,27 @@ class RedisServer(Server):
 
     def _answers(self) -> bool:
         try:
-            self.call("PING")  # which is refused while it loads its data; INFO is not
+            self.call("PING")  # refused while the server loads its data, unlike INFO
             pid = self.info("server").get("process_id")
         except OSError, ReplyError:
             return False
         if pids := self.pids:
             return str(pids[0]) == pid
-        # A container: its processes are not ours to see. One that did not get the port does not say
-        # this.
+        # A container's process ids are not visible, so read its log. A server that did not get
+        # the port never logs these lines.
         return self.running and bool(
             re.search("Ready to accept connections|Sentinel ID is", self._unit.log())
         )
 
 
 def version_of(url: str) -> str:
-    """The version that a server says it is; a Valkey also says which Redis it stands in for."""
+    """Returns a server's version: for Valkey its own, and not that of the Redis it imitates."""
     reply = info(url, "server")
     return reply.get("valkey_version") or reply["redis_version"]
 
 
 def find_redis(flavour: Flavour | None, at_least: str = "0", *, killable: bool = True) -> Program:
-    """What to start one from: of this flavour, or a Redis before a Valkey.
+    """Finds a program of this flavour or, with `None`, Redis or else Valkey.
 
     Raises:
         NoServer: there is none.
@@ -188,7 +188,7 @@ def _executable(kind: Kind) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Replicated:
-    """A primary and its replica, linked by a proxy: cut or freeze the link to part them."""
+    """A primary and its replica, linked by a proxy. Cut or freeze `link` to partition them."""
 
     primary: RedisServer
     replica: RedisServer
@@ -212,7 +212,7 @@ class Replicated:
         wait_until(caught_up, f"{self.replica!r} in sync")
 
     def promote(self) -> None:
-        """Makes the replica a primary, whatever it has or has not heard."""
+        """Makes the replica a primary, even if it lacks the latest writes."""
         self.replica.call("REPLICAOF", "NO", "ONE")
 
 
@@ -332,7 +332,7 @@ def _knows_all(sentinel: RedisServer) -> bool:
     reply = sentinel.call("SENTINEL", "MASTER", _WATCHED)
     if not isinstance(reply, list):
         return False
-    facts = dict(zip(reply[::2], reply[1::2], strict=True))  # pairs
+    facts = dict(zip(reply[::2], reply[1::2], strict=True))  # names and values alternate
     return facts.get(b"num-slaves") == b"1" and facts.get(b"num-other-sentinels") == b"%d" % (
         _SENTINELS - 1
     )

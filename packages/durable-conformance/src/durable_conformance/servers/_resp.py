@@ -8,7 +8,7 @@ from urllib.parse import unquote, urlsplit
 Reply = bytes | int | list["Reply"] | None
 
 _SECONDS = 5.0
-_CALL_SECONDS = 30.0  # of a single call, which includes connecting, on a busy machine
+_CALL_SECONDS = 30.0  # the limit for one call, including connecting, on a busy machine
 
 
 class ReplyError(Exception):
@@ -44,7 +44,7 @@ class Resp:
             raise
 
     def __enter__(self) -> Resp:
-        """Gives itself."""
+        """Returns the connection itself."""
         return self
 
     def __exit__(

@@ -21,14 +21,14 @@ _PORT_TRIES = 10
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """Where a server is, which may be anybody's.
+    """Where a server is, whether the tests started it or not.
 
     Args:
         kind: what it is: `postgres`, `redis`, `valkey`, `pgbouncer`, `redis-cluster` or
             `valkey-cluster`.
         url: how to reach it.
-        version: what it says of itself.
-        origin: where it came from, for the reader.
+        version: the version that it reports.
+        origin: where it came from, for messages.
     """
 
     kind: str
@@ -76,17 +76,17 @@ class Server(ABC):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        """Ends it, with its data."""
+        """Stops the server, and removes its data."""
         self.remove()
 
     @property
     def version(self) -> str:
-        """What it says of itself."""
+        """The version that the server reports."""
         return self._version()
 
     @property
     def address(self) -> Address:
-        """Where it is, as a plain value."""
+        """The server's kind, URL and version, as a plain value."""
         return Address(self.kind, self.url, self.version, self.origin)
 
     @property
@@ -96,7 +96,7 @@ class Server(ABC):
 
     @property
     def running(self) -> bool:
-        """Whether it runs, be it paused."""
+        """Whether the server is running, which includes being paused."""
         return self._unit.exited() is None
 
     @property
@@ -117,18 +117,18 @@ class Server(ABC):
         self._wait_until_ready()
 
     def stop(self) -> None:
-        """Ends it in order: what it has not written yet it writes. Returns when it is gone."""
+        """Shuts the server down gracefully, so that it flushes its data, and waits for its end."""
         self._unit.end(_STOP_SECONDS)
 
     def kill(self) -> None:
-        """Kills it and all its children with SIGKILL, at whatever they are.
+        """Kills the server and all its children with SIGKILL.
 
         Returns when they are gone.
         """
         self._unit.kill()
 
     def restart(self) -> None:
-        """Ends it in order, if it runs, and starts it again."""
+        """Shuts the server down gracefully, if it runs, and starts it again."""
         self.stop()
         self.start()
 
@@ -161,7 +161,7 @@ class Server(ABC):
 
     @abstractmethod
     def _answers(self) -> bool:
-        """Whether it is ready, and it is this one and not a stranger on the port."""
+        """Returns whether this server, and not another one on its port, is ready."""
 
     def _wait_until_ready(self) -> None:
         deadline = time.monotonic() + _READY_SECONDS
@@ -196,10 +196,10 @@ def start_on_free_port[AnyServer: Server](make: Callable[[int], AnyServer]) -> A
 
 
 def wait_until(seen: Callable[[], bool], what: str, seconds: float = _READY_SECONDS) -> None:
-    """Returns once it is so.
+    """Polls `seen` until it returns true.
 
     Raises:
-        TimeoutError: it was not, in so many seconds.
+        TimeoutError: it did not within `seconds`.
     """
     deadline = time.monotonic() + seconds
     while not seen():

@@ -52,8 +52,7 @@ class Freedoms:
         self._end_of_week = model.now + 7 * DAY - LATE
         self._forgetful = set[str]()
 
-    # ------------------------------------------------------------------ calls with an unspecified
-    # effect
+    # ---------------------------------------------------------------------------- unspecified calls
 
     def is_open(self, call: Call) -> bool:
         """Returns whether the contract leaves the effect of a call unspecified in this state."""
@@ -185,8 +184,7 @@ class Freedoms:
         _, latest = self.expiries.get(call.workflow, (None, claim.seen + claim.alive))
         return latest - self.model.now < claim.alive / 2  # see CKP-RECORD-LIVE
 
-    # ------------------------------------------------------------------------------- unspecified
-    # states
+    # --------------------------------------------------------------------------- unspecified states
 
     def is_vague(self, workflow: str) -> bool:
         """Returns whether a workflow's listed state is unspecified.

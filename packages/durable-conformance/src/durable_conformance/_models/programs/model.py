@@ -39,8 +39,7 @@ _HOOKS = {
     "places": ("enter", "leave", "kept", "drop"),
     "queues": ("pause_queue", "resume_queue", "queues", "counts_by_name", "workflows_by_name"),
 }
-# The methods of optional protocols. A store without the protocol may use the names for other
-# things.
+# The methods of optional protocols. A store without the protocol may use the names differently.
 _PROTOCOLS: dict[type, tuple[str, ...]] = {
     KeptSlots: ("kept", "drop"),
     Queues: ("queues", "pause_queue", "resume_queue"),
