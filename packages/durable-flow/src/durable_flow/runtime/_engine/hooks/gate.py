@@ -1,4 +1,4 @@
-"""Answers the questions of a `Guard` from the state of a pass."""
+"""`GatesOfPass`: gives a `Guard`, such as that of `run.hold`, access to a pass's state."""
 
 from collections.abc import Collection
 from functools import partial
@@ -15,7 +15,7 @@ from durable_flow.runtime.hooks.gate import GatedCall, Guard
 
 
 class GatesOfPass:
-    """Implements `Gates`."""
+    """Implements the `Gates` hook, through which a library delays steps, as for a limit."""
 
     def __init__(self, replay: Replay[Never]) -> None:
         self._replay = replay
@@ -62,7 +62,7 @@ class GatesOfPass:
         return not failures.unrecorded.raised[step].task.done() or step in failures.in_background()
 
     def _has_background_retry(self, step: str) -> bool:
-        """Returns whether the worker has set a time to run a step again. [RUN-CAUGHT-BACKGROUND]"""
+        """Returns whether a failed step has a retry scheduled for later. [RUN-CAUGHT-BACKGROUND]"""
         retries = background_retries(self._records, step)
         if not retries or self._records.result_of(step) is not None:
             return False
@@ -81,7 +81,7 @@ class GatesOfPass:
         return self._calls.state.has_returned or (main_task is not None and not main_task.done())
 
     def expose(self, call: GatedCall, /) -> Wait | None:
-        """Makes a step a wait, which no cleanup protects.
+        """Lets a cancellation interrupt a step that waits for a slot, even in cleanup code.
 
             finally:
                 async with run.hold("lock", LOCK): ...  # another branch has the slot
@@ -93,5 +93,5 @@ class GatesOfPass:
 
 
 def _own(call: GatedCall) -> Call:
-    assert isinstance(call, Call)  # a guard has its calls from the pass
+    assert isinstance(call, Call)  # a guard only receives calls that this engine has created
     return call

@@ -1,4 +1,8 @@
-"""Implements `Relay`: adds to `ReadAhead` the frames that the cache cannot see in a task."""
+"""Implements `Relay`, through which the thread of a `def` workflow makes calls.
+
+It extends `ReadAhead`, and lets the worker's cache inspect the thread's frames, which no task
+shows.
+"""
 
 import asyncio
 from collections.abc import Collection
@@ -16,7 +20,7 @@ from durable_flow.runtime.hooks._relay import FindObstacle, Obstacle
 
 
 class ThreadRelay(ReadAhead[Never]):
-    """The relay of one thread."""
+    """Connects the thread of one `def` workflow to its pass."""
 
     def __init__(self, active: ActivePass[Never], find_obstacle: FindObstacle, module: str) -> None:
         super().__init__(active)
@@ -32,7 +36,8 @@ class ThreadRelay(ReadAhead[Never]):
         self._caller = frame_above(2)
 
     def new_wakeup(self) -> asyncio.Future[None]:
-        # Not a queue or an event of asyncio: the engine takes a task that waits at one for idle.
+        # Use a bare future. A task that waits at an asyncio queue or event would count as idle, and
+        # the pass could suspend while the thread is still working.
         wakeup: asyncio.Future[None] = self.loop.create_future()
         share_with_thread(wakeup)
         return wakeup

@@ -1,4 +1,4 @@
-"""Implements the turn hook."""
+"""Implements the turn hook, which shows a library the state of the worker's current turn."""
 
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
@@ -42,7 +42,8 @@ class TurnsOfPass:
     def listener[Listener: TurnListener](self, create: Callable[[Notes], Listener], /) -> Listener:
         records = self._active.records
         listener = records.hooks.listener(create, partial(create, records))
-        return cast("Listener", listener)  # which `create` has made
+        # The listener that is stored under `create` was made by `create`.
+        return cast("Listener", listener)
 
     def never_cache(self) -> None:
         self._active.calls.never_keep()
@@ -74,7 +75,7 @@ class TurnsOfPass:
 
     def relay(self, find_obstacle: FindObstacle, module: str, /) -> Relay:
         from durable_flow.runtime._engine.hooks.relay import (
-            ThreadRelay,  # few workflows have a thread
+            ThreadRelay,  # imported late: few workflows have a thread
         )
 
         return ThreadRelay(self._active, find_obstacle, module)

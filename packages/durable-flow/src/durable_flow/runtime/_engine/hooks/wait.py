@@ -1,4 +1,8 @@
-"""Makes the waiting call of a library: reserves its name, pauses, and records what it finds."""
+"""Implements the wait hook, with which a library defines its own kind of waiting call.
+
+The library supplies a `look` function, which returns a result (`Found`) or what to wait for
+(`Pause`). This module reserves the call's name, calls `look` until it has a result, and records it.
+"""
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
@@ -64,7 +68,7 @@ class WaitsOfPass:
             return await self._records.record(call.key, seen.value)
 
     async def _look(self, look: _Look) -> Found | Pause:
-        """Fails the pass at an exception, which has no record and may not come again.
+        """Calls `look`, and fails the pass if it raises: a replay might not raise the same.
 
             try:
                 await hooks_of(run).waits.call("file", look)  # raises once
@@ -75,7 +79,7 @@ class WaitsOfPass:
         """
         try:
             return await look()
-        except Misconfigured, NotParsed:  # these come again
+        except Misconfigured, NotParsed:  # a replay raises these too
             raise
         except Exception as error:
             self._replay.order.abort(error)
@@ -85,12 +89,14 @@ class WaitsOfPass:
     async def _pause(self, call: Call, pause: Pause, other: str) -> None:
         replay = self._replay
         call._pause = pause.wait  # pyright: ignore[reportPrivateUsage]
-        if pause.wait.kind == "value":  # the next pass finds the answer as the record of the call
+        # A wait for a value needs no second look: the next pass finds the value as the call's
+        # record.
+        if pause.wait.kind == "value":
             return await replay.calls.wait_for(call, pause.wait)
         await self._listening.wait(call, pause.wait, pause.record, other)
         if not call.is_woken_early:
             replay.calls.state.raise_if_over()
-            # one load for all the calls that wait
+            # Check for new records, with one load that all waiting calls share.
             await replay.cancellation.poll_once()
         if (gate := replay.cancellation.gate_for(call)) is not None:
             await replay.calls.wait_for(call, gate)

@@ -34,18 +34,19 @@ _CREATED_AT = "_durable_created_at"
 
 
 class Completions:
-    """The uses of `as_completed` in one pass."""
+    """Orders the `asyncio.as_completed` calls of one pass, or refuses those it cannot order."""
 
     def __init__(self) -> None:
         self._when_unordered: Callable[[str], None] | None = None
-        # What the futures with these ranks report to. A strong reference would make the queue of
-        # that `as_completed` look shared.
+        # The done callback of the `as_completed` that `_ranks` belongs to. A strong reference would
+        # make its queue look as if code outside the pass used it.
         self._reported: WeakMethod[Function] | None = None
         self._ranks: list[tuple[int, int]] = []
-        self._positions: dict[int, int] = {}  # in the given list, by id
+        # Each future's index in the list given to `as_completed`, by the future's id.
+        self._positions: dict[int, int] = {}
 
     def call_when_unordered(self, refuse: Callable[[str], None]) -> None:
-        """Has the line of each use reported that cannot have one order."""
+        """Sets the callback that gets the source line of an `as_completed` with no stable order."""
         self._when_unordered = refuse
 
     def close(self) -> None:
@@ -53,17 +54,21 @@ class Completions:
         self._when_unordered = self._reported = None
 
     def check_start(self, coroutine: object) -> None:
-        """Refuses a coroutine that is about to become a task, if `as_completed` does that."""
+        """Refuses a coroutine that `as_completed` is about to start, unless it is a run call."""
         is_call = isinstance(coroutine, Unawaited)
         if not is_call and (completion := calling_completion()) is not None:
             self._refuse(completion)
 
     def stamp_task(self, task: Task, created_at: int) -> None:
-        """Marks a task with the moment at which a branch has created it."""
+        """Stores on a task when it was created, so that `as_completed` can sort by creation."""
         setattr(task, _CREATED_AT, created_at)
 
     def add_report(self, callback: Callback, ready: deque[Callback]) -> bool:
-        """Schedules the report of a future that had ended before, and returns whether it is one."""
+        """Queues the callback by which `as_completed` learns of a future that is already done.
+
+        The callbacks go into `ready` in a stable order. Returns False, and queues nothing, if the
+        caller is not `as_completed`.
+        """
         if (completion := calling_completion()) is None:
             return False
         if self._reported is None or callback.function != self._reported():
@@ -71,7 +76,8 @@ class Completions:
             self._positions = {id(one): index for index, one in enumerate(completion.given)}
         rank = self._rank(callback.args[0], completion)
         index = bisect(self._ranks, rank)
-        # asyncio adds all its callbacks in one go, so its other reports are the last in `ready`
+        # `as_completed` adds all its callbacks at once, so the earlier ones are the last in
+        # `ready`.
         ready.insert(len(ready) - len(self._ranks) + index, callback)
         self._ranks.insert(index, rank)
         return True

@@ -1,4 +1,4 @@
-"""Has a `TaskGroup` stop its tasks in the same order on every pass.
+"""Makes a `TaskGroup` cancel its tasks in the same order on every pass.
 
     async def ask(carrier):
         try:
@@ -24,7 +24,7 @@ from durable_flow.runtime._introspection.groups import sets_of_calling_group
 
 
 class _OrderedSet(dict[object, None]):
-    """Has the methods of a set that a task group uses."""
+    """A set that keeps insertion order, with only the methods that a task group uses."""
 
     def add(self, member: object) -> None:
         self[member] = None
@@ -37,7 +37,7 @@ class _OrderedSet(dict[object, None]):
 
 
 def order_calling_group() -> None:
-    """Replaces the sets of the group that is creating a task, if one is. They have no order yet."""
+    """If a task group is creating a task, replaces the group's sets with ordered ones."""
     for owner, name in sets_of_calling_group():
-        members = cast("Iterable[object]", getattr(owner, name))  # it is a set
+        members = cast("Iterable[object]", getattr(owner, name))  # the attribute holds a set
         setattr(owner, name, _OrderedSet.fromkeys(members))

@@ -1,6 +1,6 @@
-"""Warns of habits of asyncio that go wrong in a workflow. No warning changes a run.
+"""Warns of common asyncio idioms that go wrong in a workflow. No warning changes a run.
 
-`cancellation.skipped` has the workflow.
+`cancellation.skipped` shows an example.
 
 [RUN-HABIT-TESTED] Each crash test gives these warnings too, whatever the process has logged. They
     fail no test, even where warnings are errors.
@@ -12,17 +12,17 @@ from durable_core.engines.failures import is_first, log
 
 
 class Habits:
-    """The warnings of one pass. A test tool gets each through `call_when_found`."""
+    """Logs one pass's warnings about asyncio idioms. Test tools use `call_when_found`."""
 
     def __init__(self) -> None:
         self._when_found: Callable[[str], None] | None = None
 
     def call_when_found(self, report: Callable[[str], None]) -> None:
-        """Has each message reported, also if this process has logged it before."""
+        """Sets a callback that gets every warning, even one that this process has logged."""
         self._when_found = report
 
     def warn(self, place: str, message: str) -> None:
-        """Logs a message, unless this process has warned of that place."""
+        """Logs a warning, once per process for each `place` in the source code."""
         if self._when_found is not None:
             self._when_found(message)
         if is_first("habit", place):

@@ -19,11 +19,11 @@ from durable_flow.runtime._introspection.callers import is_called_by_shield
 type Function = Callable[..., object]
 type Arguments = tuple[object, ...]
 
-_HOST = "_durable_host"  # the attribute under which a wrapped loop has its `LoopHost`
+_HOST = "_durable_host"  # the attribute in which a wrapped event loop stores its `LoopHost`
 
 
 class LoopGuest(Protocol):
-    """The part of `Lane` that a host needs. `Lane` has the details."""
+    """The part of `Lane`, a pass's own callback queue, that `LoopHost` calls."""
 
     host: LoopHost | None
     when_shielding: Callable[[], None] | None
@@ -41,14 +41,17 @@ class LoopGuest(Protocol):
 
 
 guest: ContextVar[LoopGuest | None] = ContextVar("durable_lane", default=None)
-"""The lane that gets the work scheduled in this context."""
+"""The `Lane` of the pass that owns this context. Callbacks scheduled here are queued there."""
 
 around_executor: ContextVar[Function | None] = ContextVar("durable_around_executor", default=None)
-"""What a worker calls in place of `run_in_executor`: with that method, and then its arguments."""
+"""A worker's wrapper around `loop.run_in_executor`, called with that method and its arguments."""
 
 
 class LoopHost:
-    """The wrappers of one event loop. Each `enter` needs a `leave`."""
+    """Wraps an event loop's methods, to route each pass's callbacks to that pass's `Lane`.
+
+    Each `enter` needs a `leave`.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -63,15 +66,16 @@ class LoopHost:
             "run_in_executor": self._run_in_executor,
             "time": self._time,
         }
-        # what other tools have put on the loop before
+        # Save the methods that other tools have already patched onto this loop instance.
         attributes = vars(loop)
         self._covered = {name: attributes[name] for name in self._added if name in attributes}
-        # Has the methods without these wrappers. They are looked up for each call, because a tool
-        # may patch the loop's class at any time.
+        # `_own` provides the loop's unwrapped methods. They are looked up for each call, because a
+        # tool may patch the loop's class at any time.
         self._own = type(loop)
         if self._covered:
             covered_class = _CoveredClass(type(loop), self._covered)
-            self._own = cast("type[asyncio.AbstractEventLoop]", covered_class)  # as it says
+            # `_CoveredClass` forwards every attribute to the loop's class.
+            self._own = cast("type[asyncio.AbstractEventLoop]", covered_class)
         attributes.update(self._added)
 
     @classmethod
@@ -110,7 +114,7 @@ class LoopHost:
                 attributes[name] = self._covered[name]
             else:
                 del attributes[name]
-        self._added.clear()  # each refers to this object
+        self._added.clear()  # the wrappers are bound methods, which would form a reference cycle
 
     def _lane_of_branch(self) -> LoopGuest | None:
         """Returns the lane if the caller is a branch of a workflow function."""
@@ -132,7 +136,8 @@ class LoopHost:
         return now + lane.ahead
 
     def _run_in_executor(self, executor: object, func: Function, *args: object) -> object:
-        own = cast("Function", partial(self._own.run_in_executor, self._loop))  # for any executor
+        # The cast lets any object pass as the executor.
+        own = cast("Function", partial(self._own.run_in_executor, self._loop))
         around = around_executor.get()
         return own(executor, func, *args) if around is None else around(own, executor, func, *args)
 
@@ -154,10 +159,11 @@ class LoopHost:
             return lane.call_at(when, callback, args, copy_context())
         if context.get(guest) is lane:
             return lane.call_at(when, callback, args, context)
-        # A branch calls `loop.call_later(1, ping, context=Context())`. The loop keeps that timer,
-        # and would fire it late by as much as a replay has put the branch's clock ahead.
+        # A branch calls `loop.call_later(1, ping, context=Context())`. That timer belongs to the
+        # loop, not to the lane. A replay may have moved the branch's clock ahead, so subtract that
+        # offset, or the timer would fire late.
         # Test: `test_only_branches_see_the_clock_that_a_replay_has_put_ahead`.
-        # The context is empty because the loop calls its other methods.
+        # Run in an empty context, because the loop's method calls other methods that are wrapped.
         return Context().run(own, self._loop, when - lane.ahead, callback, *args, context=context)
 
     def _call_later(
@@ -174,14 +180,15 @@ class LoopHost:
         return self._own.create_future(self._loop)
 
     def _create_task(self, coro: Coroutine[object, object, object], **options: object) -> object:
-        create = cast("Function", self._own.create_task)  # its options depend on the version
+        # Its keyword arguments depend on the Python version.
+        create = cast("Function", self._own.create_task)
         if guest.get() is None or (lane := self._lane_of_branch()) is None:
             return create(self._loop, coro, **options)
         return lane.create_branch(coro, partial(create, self._loop, coro, **options))
 
 
 class _CoveredClass:
-    """Stands for the class of a loop on which other tools have put methods of their own."""
+    """A proxy for a loop's class, which prefers the methods that tools set on the instance."""
 
     def __init__(self, kind: type, covered: Mapping[str, Function]) -> None:
         self._kind = kind

@@ -1,4 +1,4 @@
-"""`Lane`: runs the callbacks of one pass, and knows its tasks."""
+"""`Lane`: a pass's own queue of event loop callbacks, and the list of its tasks."""
 
 import asyncio
 import sys
@@ -32,14 +32,15 @@ from durable_flow.runtime._introspection.futures import error_in, is_of_as_compl
 from durable_flow.runtime._introspection.owners import register_callers_as_wrappers
 from durable_flow.runtime._introspection.tasks import Task, outermost_coroutine
 
-_MOST_ROUNDS = 200  # after so many, a task counts as spinning: see `Lane._has_round`
-_SLICE = 0.002  # seconds after which the rest of the application runs
-_FEW_TASKS = 64  # up to so many, those that have ended are not worth a search
-_ROUNDING = 1e-6  # seconds: see `Lane.fire`
+# A task that runs so many rounds of callbacks in a row is busy-looping: see `Lane._has_round`.
+_MOST_ROUNDS = 200
+_SLICE = 0.002  # seconds that a lane may run before it yields to the event loop
+_FEW_TASKS = 64  # finished tasks are only pruned once a lane has more tasks than this
+_ROUNDING = 1e-6  # seconds added against rounding errors: see `Lane.fire`
 
 
 def context_for_step() -> Context:
-    """Returns a copy of the current context, whose tasks and timers are outside any lane."""
+    """Returns a copy of the current context whose callbacks go to the loop, not to a lane."""
     context = copy_context()
     context.run(guest.set, None)
     return context
@@ -57,16 +58,16 @@ def _living_among(tasks: dict[ref[Task], Context]) -> list[tuple[Task, Context]]
 
 
 class Lane:
-    """Runs the callbacks of one pass, and lets in one cause at a time.
+    """Runs the event loop callbacks of one pass, handling one cause at a time.
 
-    A *cause* is a call that returns, a timer, or a wakeup from outside. The lane is *quiet* when
-    all that follows from the last one is done.
+    A *cause* is a call that returns, a timer, or a wakeup from outside. The lane is *quiet* when it
+    has run every callback that the last cause led to.
 
     Attributes:
         mark: The value of `scope` in the branches of the pass.
         host: The wrappers of the loop, from `start` until `close`.
         ahead: The seconds that branches add to the loop's clock: a replay fires timers early.
-        causes: How many causes the lane has let in.
+        causes: How many causes the lane has handled.
         is_timing_out: Whether the current cause is a timeout that a branch has set.
         has_met_bug: Whether a branch has had a `Branch.bug_at`. Most passes have none.
         when_quiet: Is called whenever the lane is quiet, and returns whether the callback has made
@@ -99,47 +100,50 @@ class Lane:
         self.around_creation: Callable[[Callable[[], Task]], Task] | None = None
         self.resting: Resting | None = None
         self._ready: deque[Callback] = deque()
-        self._arrived: deque[Callback] = deque()  # from outside, while the lane did not run
+        # Callbacks that were scheduled from outside, while the lane was not running.
+        self._arrived: deque[Callback] = deque()
         self._paused: list[Callback] = []
         self._pause_limit: asyncio.Handle | None = None
-        self._sole: Task | None = None  # the only task that may run next
+        self._sole: Task | None = None  # the only task that may run next: see `reserve_for`
         self._behind_sole: list[Callback] = []
         self._tasks: dict[ref[Task], Context] = {}
         self._prune_at = _FEW_TASKS
         self._unarmed: list[Timer] = []
-        self._starting = 0  # eager tasks that run inside the task that creates them
-        self._rounds = 0  # since the last cause
+        # How many eager tasks are running inside the `create_task` call that made them.
+        self._starting = 0
+        self._rounds = 0  # rounds of callbacks run since the last cause
         self._is_running = False
         self._is_scheduled = False
-        self._is_wrapped = False  # its first task, by a task factory or a monitoring tool
-        self._is_eager = False  # the task factory has started that task eagerly
+        # Whether a task factory or a monitoring tool has wrapped the first task's coroutine.
+        self._is_wrapped = False
+        self._is_eager = False  # whether the task factory started the first task eagerly
 
     def hand_over_timers(
         self, *, when_due: Callable[[], None], when_set: Callable[[], None]
     ) -> None:
-        """Leaves it to the order to fire the timers."""
+        """Stops timers from firing by themselves, so that `Order` decides when they fire."""
         self.when_due = when_due
         self.when_set = when_set
 
     def call_when_quiet(self, act: Callable[[], bool]) -> None:
-        """Sets `when_quiet`, and makes the lane run."""
+        """Sets the callback to run whenever the lane's queue is empty, and wakes the lane."""
         self.when_quiet = act
         self.wake()
 
     def stop_calling_when_quiet(self) -> None:
-        """Takes back `call_when_quiet`."""
+        """Removes the callback that `call_when_quiet` has set."""
         self.when_quiet = None
 
     def call_when_shielding(self, look: Callable[[], None]) -> None:
-        """Has each call of `asyncio.shield` reported."""
+        """Sets a callback to run whenever the pass calls `asyncio.shield`."""
         self.when_shielding = look
 
     def call_when_adopting(self, look: Callable[[Task, Context], None]) -> None:
-        """Has each new branch reported, with its context."""
+        """Sets a callback that gets each new task of the workflow, and the task's context."""
         self.when_adopting = look
 
     def create_tasks_through(self, create: Callable[[Callable[[], Task]], Task]) -> None:
-        """Puts a function around the creation of each task of a branch."""
+        """Sets a wrapper through which the workflow's tasks are created."""
         self.around_creation = create
 
     def start[T](self, coroutine: Coroutine[object, object, T]) -> asyncio.Task[T]:
@@ -175,8 +179,9 @@ class Lane:
             register_callers_as_wrappers(Lane._run_round)
 
     def close(self) -> None:
-        """Leaves all that comes later to the event loop."""
-        self.when_due = self.when_set = None  # `when_quiet` may yet have calls to release
+        """Shuts the lane down: from now on, new callbacks go straight to the event loop."""
+        # `when_quiet` stays set, because parked calls may still need releasing.
+        self.when_due = self.when_set = None
         self.around_creation = self.when_shielding = self.when_adopting = None
         self.timers.disconnect()
         self.completions.close()
@@ -196,7 +201,9 @@ class Lane:
 
     @property
     def is_busy(self) -> bool:
-        """Whether the lane has more to run than a callback that spins, as anyio's does to cancel.
+        """Whether callbacks are waiting, other than one that reschedules itself forever.
+
+        anyio uses such a callback to cancel a scope.
 
             def spin():
                 loop.call_soon(spin)
@@ -211,7 +218,7 @@ class Lane:
         return has_ready or bool(self._arrived or self._behind_sole)
 
     def runs_branch(self) -> bool:
-        """Returns whether the caller is a branch, and not inside a call."""
+        """Returns whether the caller is workflow code, and not code inside a call of the run."""
         return self._is_running and scope.get() is self.mark
 
     def later(self, seconds: float, function: Function, *args: object) -> asyncio.Handle:
@@ -223,7 +230,7 @@ class Lane:
     # Callbacks
 
     async def until_quiet(self) -> None:
-        """Waits until all that is under way in the lane has run."""
+        """Waits until the callbacks that are now queued in the lane have run."""
         quiet = asyncio.Event()
         self.later(0, quiet.set)
         await quiet.wait()
@@ -239,15 +246,16 @@ class Lane:
         Test: `test_a_timeout_that_fired_as_the_step_began_fires_again`.
         """
         if args and isinstance(args[0], asyncio.Task):
-            self._check_for_bug(cast("Task", args[0]))  # of any result
+            self._check_for_bug(cast("Task", args[0]))  # the cast only fills in the result type
         if self.resting is not None:
             self.resting.wake_owner_of(function)
         owner = None if args else getattr(function, "__self__", None)
         if context is None:
             context = copy_context()
-            if isinstance(owner, asyncio.Timeout) and self.runs_branch():  # its time is over
+            # An `asyncio.timeout` that has already expired becomes a timer.
+            if isinstance(owner, asyncio.Timeout) and self.runs_branch():
                 return self.call_at(self._loop.time(), function, args, context)
-        elif isinstance(owner, asyncio.Task):  # its first step
+        elif isinstance(owner, asyncio.Task):  # a new task is scheduled for the first time
             self.adopt(owner, context)  # pyright: ignore[reportUnknownArgumentType] - any result
         elif len(args) == 1 and is_onlooker(function):
             function = Onlooker(function)
@@ -263,13 +271,14 @@ class Lane:
         else:
             (self._ready if self._is_running else self._arrived).append(callback)
         if not self._is_scheduled:
-            # Even while it runs: `nest_asyncio` may run the loop inside the lane.
+            # Schedule the lane even while it is running, because `nest_asyncio` may run the event
+            # loop inside one of its callbacks.
             # Test: `test_a_body_may_run_the_loop_inside_itself`.
             self.wake()
         return callback
 
     def handled_exception(self) -> BaseException | None:
-        """Returns the exception that the running branch handles, and not one around the loop.
+        """Returns the exception that the branch is handling, ignoring one around the whole loop.
 
             try:
                 import uvloop
@@ -282,7 +291,7 @@ class Lane:
         return None if handled is self._around_loop else handled
 
     def _check_for_bug(self, task: Task) -> None:
-        """Checks whether the workflow learns that a branch has ended with an exception of its own.
+        """Notes on a task's creator that the task has raised an exception that may be a bug.
 
             outcomes = await asyncio.gather(ship(run), return_exceptions=True)
             if isinstance(outcomes[0], Exception):
@@ -298,24 +307,25 @@ class Lane:
             self.has_met_bug = True
 
     def wake(self) -> None:
-        """Makes the lane run, and call `when_quiet`."""
+        """Schedules the lane on the event loop, to run its callbacks and `when_quiet`."""
         if not self._is_scheduled:
             self._is_scheduled = True
-            self._loop.call_soon(self._run, context=Context())  # outside the lane
+            # An empty context, so that this goes to the loop and not to the lane.
+            self._loop.call_soon(self._run, context=Context())
 
     @property
     def is_paused(self) -> bool:
-        """Whether callbacks wait for `resume`."""
+        """Whether `pause` is holding callbacks back."""
         return self._pause_limit is not None
 
     def pause(self, seconds: float) -> None:
-        """Delays the callback about to run, until `resume` or for so many seconds."""
+        """Holds back the queued callbacks until `resume`, or for `seconds` at most."""
         self._paused += self._ready
         self._ready.clear()
         self._pause_limit = self.later(seconds, self.resume)
 
     def resume(self) -> None:
-        """Runs next the callback that `pause` has delayed."""
+        """Puts the callbacks that `pause` held back at the front of the queue."""
         if self._pause_limit is not None:
             self._pause_limit.cancel()
             self._pause_limit = None
@@ -324,9 +334,9 @@ class Lane:
             self.wake()
 
     def reserve_for(self, task: Task) -> None:
-        """Runs nothing else until the calling task runs again, as if it had not waited.
+        """Runs no other callback until `task` runs again, as if the task had not waited.
 
-        A `def` workflow needs this while its thread runs: `passes.read_ahead` has the workflow.
+        A `def` workflow needs this while its thread runs: `passes.read_ahead` shows an example.
         Test: `test_the_task_does_not_run_while_the_thread_does`.
         """
         self._sole = task
@@ -358,14 +368,14 @@ class Lane:
                 self.wake()
 
     def _has_round(self) -> bool:
-        """Returns whether there is more to run, and lets in the next cause when that is due.
+        """Returns whether there are callbacks to run, after queueing the next cause if due.
 
             quote = asyncio.create_task(run.step("quote", quote))
             while not quote.done():
                 await asyncio.sleep(0)
 
         This branch *spins*: the lane is never quiet, so the step would never return. After
-        `_MOST_ROUNDS` the lane therefore lets in the next cause anyway.
+        `_MOST_ROUNDS` the lane therefore queues the next cause anyway.
         Test: `test_a_branch_that_spins_does_not_keep_a_step_from_returning`.
         """
         if self._sole is not None:
@@ -393,14 +403,16 @@ class Lane:
                 message = f"Exception in callback {callback.function!r}"
                 self._loop.call_exception_handler({"message": message, "exception": error})
             finally:
-                del callback  # avoids a reference cycle: its task, an exception, this frame
+                # Avoids a reference cycle of the callback's task, its exception and this frame.
+                del callback
 
     def _let_in(self) -> bool:
-        """Lets in the next cause, and returns whether there is one."""
+        """Queues the next wakeup, call result or timer, and returns whether there was one."""
         self.is_timing_out = False
         arrived = self._arrived
         waiting = len(arrived)
-        # calls that have ended report to the order first; a branch waits until that has settled
+        # Callbacks inside calls go first, so that finished calls report to `Order`. A branch that
+        # was woken from outside only runs once `Order` has nothing left to release.
         while arrived and arrived[0].context.get(scope) is not self.mark:
             self._ready.append(arrived.popleft())
         if len(arrived) < waiting:
@@ -432,7 +444,7 @@ class Lane:
         token = branch.set(place)
         self._starting += 1
         try:
-            creates = cast("Callable[[], Task]", create)  # as `loop.create_task` says
+            creates = cast("Callable[[], Task]", create)  # `create` calls `loop.create_task`
             if is_wait(layers[-1]):
                 creates = partial(create_wait_task, self._loop, creates, self._is_eager)
             task = creates() if self.around_creation is None else self.around_creation(creates)
@@ -449,7 +461,7 @@ class Lane:
         return task
 
     def adopt(self, task: Task, context: Context) -> None:
-        """Notes a task of the pass."""
+        """Registers a task as belonging to this pass."""
         self._tasks[ref(task)] = context
         if self.resting is not None:
             self.resting.add_awake(task, context)
@@ -465,17 +477,17 @@ class Lane:
         return self._tasks.pop(ref(task), None)
 
     def rest(self, branches: Iterable[Task]) -> None:
-        """Leaves branches out of `awake_branches` until they run again."""
+        """Marks branches as waiting, so that `awake_branches` skips them until they next run."""
         if self.resting is None:
             self.resting = Resting(self._tasks.copy())
         self.resting.add(branches)
 
     def end_rest(self) -> None:
-        """Takes back `rest`, so that each branch counts as awake."""
+        """Undoes `rest`, so that `awake_branches` returns every branch again."""
         self.resting = None
 
     def awake_branches(self) -> list[Task]:
-        """Returns the `branches` that are not resting."""
+        """Returns the `branches`, except those that `rest` has marked as waiting."""
         if self.resting is None:
             return self.branches()
         awake = _living_among(self.resting.others)
@@ -486,7 +498,7 @@ class Lane:
         return [task for task, context in self._living() if context.get(scope) is self.mark]
 
     def paths(self) -> dict[Task, str]:
-        """Returns the path of each task, also of one that is inside a call."""
+        """Returns each task's path in the task tree, such as `/watch#2`, even inside a call."""
         return {task: context[branch].path for task, context in self._living() if branch in context}
 
     def _living(self) -> list[tuple[Task, Context]]:
@@ -498,13 +510,15 @@ class Lane:
         """Implements `loop.call_at` for a branch."""
         timer = Timer(function, args, context, self.timers, when, when - self.ahead)
         self.timers.add(timer)
-        self._unarmed.append(timer)  # in a replay most are cancelled before the lane stops
+        # The loop's timer is only set when the lane stops running. In a replay, most timers are
+        # cancelled before that.
+        self._unarmed.append(timer)
         if self.when_set is not None:
             self.when_set()
         return timer
 
     def reset(self, timer: Timer, seconds: float) -> None:
-        """Makes a pending timer due in so many seconds."""
+        """Reschedules a pending timer to be due in `seconds`."""
         if timer.alarm is not None:
             timer.alarm.cancel()
         timer.time = self.true_time() + seconds
@@ -527,7 +541,7 @@ class Lane:
             self.when_due()
 
     def fire(self, timer: Timer) -> None:
-        """Runs the callback of a timer next, due or not.
+        """Fires a timer now, whether or not it is due.
 
             await asyncio.wait([slow], timeout=3600)  # a replay fires this timer without the wait
             loop.time()
@@ -552,5 +566,5 @@ class Lane:
             self.fire(timer)
 
     def true_time(self) -> float:
-        """Returns the time of the loop's own clock, whoever asks."""
+        """Returns the loop's real time, without the offset that branches see in a replay."""
         return self._loop.time() if self.host is None else self.host.true_time()

@@ -23,18 +23,22 @@ from durable_flow.runtime._introspection.tasks import Task
 
 @dataclass(frozen=True, slots=True)
 class Onlooker:
-    """Runs such a callback. Like the lane's own callbacks, it is not among `callback_names`."""
+    """Wraps a tool's done callback, so that it does not mark the exception as retrieved.
+
+    Like the lane's own callbacks, it is left out of `callback_names`.
+    """
 
     callback: Callable[[asyncio.Future[object]], object]
 
     def __call__(self, future: asyncio.Future[object]) -> None:
-        if not is_shield_log(self.callback):  # the worker logs a step's exception, or hides it
+        # Skip `shield`'s logging callback: the worker decides whether a step's exception is logged.
+        if not is_shield_log(self.callback):
             with peeking(future):
                 self.callback(future)
 
 
 def mark_onlookers(task: Task) -> None:
-    """Marks the callbacks of a task that has just been created, which only a factory has seen."""
+    """Wraps a new task's done callbacks in `Onlooker`: only a task factory can have added them."""
     for callback, context in callbacks_of(task):
         task.remove_done_callback(callback)
         task.add_done_callback(Onlooker(callback), context=context)

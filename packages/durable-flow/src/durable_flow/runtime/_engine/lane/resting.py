@@ -5,7 +5,8 @@
 
     await asyncio.gather(*map(book, names))  # thousands
 
-The end of each child would cost a look at all the other branches, and at all that `gather` awaits.
+These branches are skipped in the check for idleness. Otherwise the end of each child would make the
+engine inspect all the other branches, and every task that `gather` awaits.
 Test: `test_a_wakeup_costs_the_same_among_more_calls`.
 """
 
@@ -30,22 +31,22 @@ class Resting:
         self.others = others
 
     def add(self, tasks: Iterable[Task]) -> None:
-        """Lets tasks rest, except those whose wakeup `wake_owner_of` would miss."""
+        """Marks tasks as resting, except foreign task types, whose wakeup would go unnoticed."""
         for task in tasks:
             is_of_asyncio = isinstance(task, asyncio.Task)  # pyright: ignore[reportUnnecessaryIsInstance] - a task factory may differ
             if is_of_asyncio and (context := self.others.pop(ref(task), None)) is not None:
                 self.tasks[task] = context
 
     def add_awake(self, task: Task, context: Context) -> None:
-        """Adds a task that does not rest."""
+        """Registers a task that may be running."""
         self.others[ref(task)] = context
 
     def drop_awake(self, task: Task) -> None:
-        """Takes back `add_awake`."""
+        """Removes a task that `add_awake` has registered."""
         self.others.pop(ref(task), None)
 
     def wake_owner_of(self, function: object) -> None:
-        """Ends the rest of the task that a scheduled callback wakes, if any."""
+        """If a scheduled callback belongs to a resting task, moves that task back to `others`."""
         owner: object = getattr(function, "__self__", None)
         if isinstance(owner, asyncio.Task):
             task: Task = owner  # pyright: ignore[reportUnknownVariableType] - any result

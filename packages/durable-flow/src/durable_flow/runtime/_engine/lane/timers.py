@@ -1,4 +1,4 @@
-"""The timers that the branches of a pass have set, and the names by which the order knows each.
+"""The timers that the branches of a pass have set, and their names in the recorded order.
 
 A name has to be the same on every pass, also after a deploy. A timer has up to two:
 
@@ -24,10 +24,14 @@ from durable_flow.runtime._introspection.callers import Setters, setters_of_time
 from durable_flow.runtime._introspection.tasks import Task, awaited_futures
 
 type Kind = Literal["timeout", "scope", "wait", "sleep", "timer"]
-"""Of `asyncio.timeout` or `wait_for`; of anyio; of `asyncio.wait`; of a sleep; or any other."""
+"""What set a timer.
+
+In order: `asyncio.timeout` or `wait_for`, an anyio scope, `asyncio.wait`, a sleep, anything else.
+"""
 
 _KINDS: dict[str, Kind] = {"wait_for": "timeout", "_wait": "wait", "sleep": "sleep"}
-_AS_COMPLETED = "_AsCompletedIterator._handle_timeout"  # the callback of its timeout
+# The callback that `as_completed` schedules for its timeout.
+_AS_COMPLETED = "_AsCompletedIterator._handle_timeout"
 
 # the timers that a branch has set since its last call; tasks that it creates inherit them
 _recent: ContextVar[tuple[Timer, ...]] = ContextVar("durable_recent_timers", default=())
@@ -62,14 +66,14 @@ class Timer(Callback):
         time: The deadline by the loop's own clock. `when` has the deadline by the clock of
             branches.
         branch: The path of the branch that set the timer.
-        origins: The origin, and the one that is named after a monitoring tool's wrapper.
+        origins: Its origin, and the same named after a monitoring tool's wrapper.
         call: The first call that its branch made after it was set, or a task that it waits for.
         is_whole_task: The timer is a sleep, and the task has no other code.
         number: How many timers the lane had before.
         task: The task that set the timer, while pending.
         alarm: The loop's timer that makes this timer due.
         deadline: By the store's clock, if a pass has suspended while the timer was pending.
-        recorded_as: The timer's name then.
+        recorded_as: The timer's name when that deadline was recorded.
         streak: See `Timers.streak_of`.
     """
 
@@ -129,12 +133,12 @@ class Timer(Callback):
 
     @property
     def wakes_its_task(self) -> bool:
-        """Whether the task does nothing but wait for the timer, or for other tasks."""
+        """Whether firing resumes the task (a sleep or `asyncio.wait`), instead of cancelling."""
         return self.kind in ("sleep", "wait")
 
     @property
     def is_of_as_completed(self) -> bool:
-        """Whether this is the timeout of an `as_completed`, whose kind in histories is "timer"."""
+        """Whether this is the timeout of an `as_completed`. Its recorded kind is just "timer"."""
         return getattr(self.function, "__qualname__", "") == _AS_COMPLETED
 
     @property
@@ -144,17 +148,21 @@ class Timer(Callback):
 
 
 def kind_in(name: str) -> str:
-    """Returns the kind of the timer that has a recorded name."""
+    """Returns the kind in a timer's name: "timeout" for `timeout before quote#1`."""
     return name.partition(" ")[0]
 
 
 def setter_in(origin: str) -> str:
-    """Returns the kind and the function of an origin, without the branch and the number."""
+    """Returns a timer's origin without its branch and number, such as `sleep in poll`."""
     return origin.partition("/")[0].partition("#")[0]
 
 
 def _next_origins(kind: Kind, setters: Setters) -> tuple[str, str]:
-    """Returns the origin of the calling branch's next timer, and the one named after a wrapper."""
+    """Returns two names for the branch's next timer, by the function that sets it.
+
+    The first ignores a monitoring tool's wrapper. The second is named after that wrapper, as it may
+    be in a stored order.
+    """
     place = branch.get()
     if setters.former_outer != setters.outer:
         place.keep_former()
@@ -172,13 +180,13 @@ def _kind_of(callback: Function, setter: str) -> Kind:
 
 
 class Timers:
-    """The timers of one lane.
+    """The asyncio timers of one pass.
 
     Attributes:
         pending: The timers that have neither fired nor been cancelled, by name.
-        due: The pending timers whose time is over, in that order.
+        due: The pending timers that have expired, in order of expiry.
         count: How many were ever set.
-        is_expected: Returns whether the order has yet to fire a timer of some name.
+        is_expected: Returns whether the recorded order has yet to fire a timer of a given name.
         when_ended: Is called when one fires or is cancelled.
     """
 
@@ -189,25 +197,26 @@ class Timers:
         self.is_expected: Callable[[str], bool] | None = None
         self.when_ended: Callable[[Timer], None] | None = None
         self._by_task: dict[Task | None, list[Timer]] = {}
-        self._waits: dict[str | None, Timer] = {}  # those of `asyncio.wait`, by branch
+        self._waits: dict[str | None, Timer] = {}  # the timeouts of `asyncio.wait`, by branch path
         self._counts: dict[str, int] = {}
-        self._streaks: dict[str, int] = {}  # by setter; see `streak_of`
+        # Timers fired in a row, by the function that set them: see `streak_of`.
+        self._streaks: dict[str, int] = {}
         self._streaks_since = 0  # how many timers had been set when a call last ended
 
     def ask_order(self, is_expected: Callable[[str], bool]) -> None:
-        """Sets the function that knows which timers the order has yet to fire."""
+        """Sets the function that tells whether the recorded order has yet to fire a timer."""
         self.is_expected = is_expected
 
     def call_when_ended(self, report: Callable[[Timer], None]) -> None:
-        """Has each timer reported that fires or is cancelled."""
+        """Sets a callback that gets each timer when it fires or is cancelled."""
         self.when_ended = report
 
     def disconnect(self) -> None:
-        """Lets go of both functions, which refer to the pass."""
+        """Drops both callbacks, which would keep the pass alive."""
         self.is_expected = self.when_ended = None
 
     def choose_origin(self, origin: str, former: str) -> str:
-        """Returns a new timer's origin: `former` if the order has it. [RUN-LOOP-WRAPPED]
+        """Returns `former` if the recorded order expects it, else `origin`. [RUN-LOOP-WRAPPED]
 
             first = asyncio.create_task(asyncio.sleep(a))  # a monitoring tool wraps both tasks
             second = asyncio.create_task(asyncio.sleep(b))
@@ -224,7 +233,7 @@ class Timers:
         return former if self.is_expected(former) else origin
 
     def add(self, timer: Timer) -> None:
-        """Notes a timer that the calling branch has set."""
+        """Registers a timer that the calling branch has set."""
         self.count += 1
         if self._streaks:
             timer.streak = self._streaks.get(setter_in(timer.origin), 0)
@@ -235,11 +244,11 @@ class Timers:
         _recent.set((*filter(_lacks_call, _recent.get()), timer))
 
     def mark_due(self, timer: Timer) -> None:
-        """Marks a timer whose time is over."""
+        """Marks a timer as expired and ready to fire."""
         self.due[timer] = None
 
     def unmark_due(self, timer: Timer) -> None:
-        """Takes back `mark_due`, if the timer is due."""
+        """Marks a timer as not expired."""
         self.due.pop(timer, None)
 
     def remove(self, timer: Timer) -> None:
@@ -260,7 +269,9 @@ class Timers:
             self.when_ended(timer)
 
     def streak_of(self, timer: Timer) -> int:
-        """Returns how many timers of its function fired before it in a row, since a call ended.
+        """Returns how many timers of the same function have fired in a row before this one.
+
+        A long streak shows a polling loop. The count restarts whenever a call ends.
 
         Timers that were pending together count once.
         Test: `test_many_branches_with_a_few_timeouts_each_do_not_poll`.
@@ -272,12 +283,12 @@ class Timers:
         return timer.streak if is_in_streak else 0
 
     def extend_streak(self, timer: Timer) -> None:
-        """Notes that a timer fires."""
+        """Counts a firing timer towards the streak of the function that set it."""
         setter = setter_in(timer.origin)
         self._streaks[setter] = max(self._streaks.get(setter, 0), self.streak_of(timer) + 1)
 
     def end_streaks(self) -> None:
-        """Notes that a call has ended."""
+        """Resets the counts of timers fired in a row, because a call has ended."""
         self._streaks.clear()
         self._streaks_since = self.count
 
@@ -298,7 +309,7 @@ class Timers:
         return [timer for timer in timers if timer.kind == "timeout"]
 
     def name_after(self, call: str) -> None:
-        """Names the timers that the calling branch has set since its last call after this one.
+        """Renames the timers that the branch has set since its last call after the new `call`.
 
             for key in "new", "quote":  # a deploy has added "new"
                 with suppress(TimeoutError):
@@ -308,7 +319,8 @@ class Timers:
         replay would fire the recorded timeout at "new".
         Test: `test_an_added_step_with_a_timeout_does_not_get_the_timers_of_others`.
         """
-        # a branch sets the timer of an `asyncio.wait` after it has created the tasks
+        # Include the timeout of an `asyncio.wait` in the parent branch. The parent sets it after
+        # creating this task, so this task has not inherited it in `_recent`.
         place = branch.get(None)
         around = None if place is None else self._waits.get(place.parent)
         for timer in _recent.get() if around is None else (around, *_recent.get()):
@@ -322,12 +334,12 @@ class Timers:
 
 
 def has_slept_since(count: int) -> bool:
-    """Returns whether the calling branch's last timer is a sleep, and not among the first ones."""
+    """Returns whether the branch's latest timer is a sleep, set after the first `count` timers."""
     return any(timer.kind == "sleep" and timer.number >= count for timer in _recent.get()[-1:])
 
 
 def awaiters_among(branches: Collection[Task]) -> dict[object, Task]:
-    """Returns the branches by what they await."""
+    """Maps each future that a branch awaits to that branch."""
     return {awaited: branch for branch in branches for awaited in awaited_futures(branch)}
 
 

@@ -1,9 +1,9 @@
-"""`WaitTask`: the task of a single wait, which shows whether the workflow has looked at its end.
+"""`WaitTask`: a task for one `run.awaiting` or `run.receive`, which tracks who reads it.
 
     stop = asyncio.create_task(run.awaiting("stop", bool))
 
-A plain task does not show a look, so `Again` could not tell whether the task's signal is still
-unread. Test: `test_a_stop_during_the_last_step_reaches_the_next_iteration`.
+A plain task does not show whether its result was read, so `Again` could not tell whether the task's
+signal is still unread. Test: `test_a_stop_during_the_last_step_reaches_the_next_iteration`.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ _WAITS = ("Run.awaiting", "Run.receive")
 
 @dataclass(slots=True)
 class Looks:
-    """What has been done with a task.
+    """How the workflow has used a `WaitTask`.
 
     Attributes:
         line: Where the task was created.
@@ -41,42 +41,45 @@ class Looks:
 
 
 class WaitTask(asyncio.Task[object]):
-    """A task that notes in `looks` who asks for its end. The engine does not count."""
+    """A task that notes in `looks` when code outside the engine asks for its outcome."""
 
     looks: Looks
 
     def done(self) -> bool:
-        """As in `asyncio.Task`."""
+        """As in `asyncio.Task`, but counts as reading a finished task."""
         self._mark_touched(owner_of_caller(), is_reading=True)
         return super().done()
 
     def result(self) -> object:
-        """As in `asyncio.Task`."""
+        """As in `asyncio.Task`, but counts as reading a finished task."""
         self._mark_touched(owner_of_caller(), is_reading=True)
-        self.looks.is_touched |= super().done()  # whoever asks
+        self.looks.is_touched |= super().done()  # even if the caller is the engine
         return super().result()
 
     def exception(self) -> BaseException | None:
-        """As in `asyncio.Task`."""
+        """As in `asyncio.Task`, but notes that the caller may have seen the task end."""
         self._mark_touched(owner_of_caller(), is_reading=False)
         return super().exception()
 
     def cancelled(self) -> bool:
-        """As in `asyncio.Task`."""
+        """As in `asyncio.Task`, but notes that the caller may have seen the task end."""
         self._mark_touched(owner_of_caller(), is_reading=False)
         return super().cancelled()
 
     def cancel(self, msg: object = None) -> bool:
-        """As in `asyncio.Task`."""
+        """As in `asyncio.Task`, but notes the cancellation in `looks`."""
         self.looks.is_cancelled = True
         return super().cancel(msg)
 
     def add_done_callback(
         self, fn: Callable[[Self], object], /, *, context: Context | None = None
     ) -> None:
-        """As in `asyncio.Task`. The callbacks of asyncio ask for the end when run."""
+        """As in `asyncio.Task`, but notes that the application may see the task end.
+
+        A callback of asyncio or anyio only counts later, when it asks for the outcome.
+        """
         self.looks.is_touched |= owner_of_caller() not in (*_LIBRARIES, Owner.ENGINE)
-        if context is None:  # asyncio's C code does not take it for the default
+        if context is None:  # asyncio's C code does not treat `context=None` as the default
             super().add_done_callback(fn)
         else:
             super().add_done_callback(fn, context=context)
@@ -104,7 +107,10 @@ def is_wait(coroutine: object) -> bool:
 def create_wait_task(
     loop: asyncio.AbstractEventLoop, create: Callable[[], Task], is_eager: bool
 ) -> Task:
-    """Has `create` make a `WaitTask`. `is_eager` is how the loop's own factory would start it."""
+    """Calls `create` under a temporary task factory, so that it makes a `WaitTask`.
+
+    `is_eager` is whether the loop's own factory starts tasks eagerly.
+    """
     own_factory = loop.get_task_factory()
     looks = Looks(first_line_of(running_frames(asyncio.current_task())))
 
@@ -116,11 +122,13 @@ def create_wait_task(
             options.setdefault("eager_start", True)
         task = WaitTask.__new__(WaitTask)
         task.looks = looks
-        initialize = cast("Function", WaitTask.__init__)  # it gets the options of any caller
+        # The cast lets any keyword arguments through.
+        initialize = cast("Function", WaitTask.__init__)
         initialize(task, coroutine, loop=loop, **options)
         return task
 
-    install = cast("Function", loop.set_task_factory)  # it wants a generic one
+    # The stub wants a factory that is generic in the result type.
+    install = cast("Function", loop.set_task_factory)
     install(factory)
     try:
         return create()

@@ -24,14 +24,14 @@ type AnyCoroutine = Coroutine[object, object, object]
 
 
 def layers_of(coroutine: AnyCoroutine) -> list[AnyCoroutine]:
-    """Returns a coroutine that has not begun and, if it is a tool's, those that it wraps.
+    """Returns an unstarted coroutine and, if it is a tool's wrapper, those that it wraps.
 
     The application's is the last.
     """
     layers = [coroutine]
     while is_of_tool(layers[-1]):
         referents = containers_in(layers[-1])
-        # the check says nothing of the type arguments
+        # `isinstance` cannot check the type arguments, hence the cast.
         inner = [cast("AnyCoroutine", one) for one in referents if isinstance(one, Coroutine)]
         if len(inner) != 1:
             break
@@ -40,12 +40,15 @@ def layers_of(coroutine: AnyCoroutine) -> list[AnyCoroutine]:
 
 
 def place_of(layers: list[AnyCoroutine], handled: BaseException | None) -> Branch:
-    """Returns the place of the task that the calling branch creates next, maybe in a handler."""
+    """Returns the `Branch` for the task that the calling branch is about to create.
+
+    `handled` is the exception that the creator is handling, if any.
+    """
     creator = branch.get()
     if len(layers) > 1:
         creator.keep_former()
     place = creator.child(getattr(layers[-1], "__name__", ""))
-    creator.living_creator()  # which lets go of the ended ones
+    creator.living_creator()  # called for its side effect: it drops the ancestors that have ended
     place.creator = creator
     place.follows_bug = creator.follows_bug or may_be_bug(handled)
     place.site = site_that_called_engine() or creator.site

@@ -8,8 +8,8 @@ on without the call. So an *added* call runs as soon as the next recorded event 
 call, and is inserted into the order where the call ends. `stall` skips the calls that a deploy has
 removed. Test: `test_an_added_step_does_not_change_the_order`.
 
-An added step keeps the winner of a race. An added sleep, wait or child does not, and no further
-case is to be added here: a change to a race goes behind `run.patched`.
+An added step keeps the winner of a race. An added sleep, wait or child does not. Add no further
+special case here: users put a change to a race behind `run.patched`.
 """
 
 from durable_core import keys
@@ -67,9 +67,11 @@ class AddedCalls:
         """
         key = ticket.key
         marker = self._log.added.get(key)
-        if key in self._log.known:  # so its end needs a position
+        # If the order names the call, its end has to be recorded there too.
+        if key in self._log.known:
             ticket.overlaps = True
-            if marker is None:  # its beginning has just got one
+            # If only its beginning was just inserted, the next record must list it as open.
+            if marker is None:
                 self._log.name_in_next_record(key)
         if marker is not None and not self._log.is_past(marker):
             ticket.is_early = True
@@ -88,7 +90,7 @@ class AddedCalls:
         self.open.remove(ticket)
 
     def forget_ended(self) -> None:
-        """Resets `has_ended_one`, because a call is released at its recorded position."""
+        """Resets `has_ended_one`, because the replay has reached the next recorded call."""
         self.has_ended_one = False
 
     def forget_deferred(self) -> None:
@@ -97,7 +99,7 @@ class AddedCalls:
         self.early.clear()
 
     def admit_early(self, markers: list[int]) -> bool:
-        """Lets the early calls of some records be inserted, and returns whether there are any."""
+        """Stops holding back the `early` calls under `markers`. Returns whether there were any."""
         deferred = self._parking.deferred
         tickets = [one for marker in markers for one in self.early.pop(marker) if one in deferred]
         for ticket in tickets:
@@ -108,7 +110,7 @@ class AddedCalls:
         return bool(tickets)
 
     def precedes(self, parked: Parked) -> bool:
-        """Returns whether a call without a position was recorded before this call.
+        """Returns whether a call that the order lacks was stored before `parked`, so goes first.
 
             async def fetch(key):
                 async with slots:  # other workflows had all slots but one, until "a" had returned
@@ -125,9 +127,9 @@ class AddedCalls:
         return first_added.rank < parked.rank
 
     def advance(self, head: Event) -> bool:
-        """Lets an added call begin or end, because the next event may follow it.
+        """Lets an added call begin or end, because the next recorded event may depend on it.
 
-        Returns whether the order has moved.
+        Returns whether the replay has made progress.
         """
         deferred, self.deferred = self.deferred, []
         if self._parking.begin(deferred) or self._parking.release_first(self._parking.added):
@@ -141,7 +143,9 @@ class AddedCalls:
         return event.kind == "cancelled" and event.key not in self._parking.by_key
 
     def _replace_unreached(self, head: Event) -> bool:
-        """Ends a loser's added step in place of its next call. Returns whether the order moved.
+        """Lets a cancelled added step take the position of the call that it displaced.
+
+        Returns whether the replay has made progress.
 
             async def slow():
                 await run.step("log", log)  # added
@@ -164,11 +168,12 @@ class AddedCalls:
         return self.has_ended_one
 
     def _is_replaced(self, head: Event) -> bool:
-        """Returns whether each added step that is left has an unreached call behind this one.
+        """Returns whether each open added step can take the position of a later cancellation.
 
-        Two branches like the branch above have lost, and another call has returned between the
-        branches' ends. The second added step has to wait for its own position. With more unreached
-        calls than added steps, nothing tells whether a branch had ended with the first or the last.
+        If so, `head` is skipped. This happens when two branches like the one in
+        `_replace_unreached` have lost a race, and another call has returned between their ends: the
+        second added step has to wait for its own position. With more unreached calls than added
+        steps, nothing tells whether a branch had ended with the first or the last.
         Test: `test_two_losers_end_each_in_its_own_place`.
         """
         if not self.has_ended_one or not all(one.is_interrupted for one in self.open):

@@ -23,7 +23,7 @@ from durable_flow.runtime._engine.order.tickets import Source, first_parked
 from durable_flow.runtime._engine.suspension import Calls
 from durable_flow.runtime.history._order import Event
 
-_TIMER = "an asyncio timer"  # what operators see that the workflow waits for
+_TIMER = "an asyncio timer"  # shown to operators as what the workflow waits for
 _MOST_POLLS = 20
 
 
@@ -53,7 +53,8 @@ class Deadlines:
         self.waits: tuple[Wait, ...] = ()
         self._protected = protected
         self._around_shields: Container[Timer] = ()
-        self.is_in_use: bool = bool(order.deadlines)  # whether the pass began with any
+        # Whether the history had recorded deadlines when the pass began.
+        self.is_in_use: bool = bool(order.deadlines)
         if self.is_in_use:
             calls.lane.timers.call_when_ended(self._drop_deadline)
 
@@ -76,10 +77,13 @@ class Deadlines:
         is_awaited = timer.call in self._protected or timer in self._around_shields
         return cancellation is not None and not cancellation.is_delivered and not is_awaited
 
-    # In a later pass
+    # Restoring recorded deadlines in a later pass
 
     def restore(self) -> None:
-        """Gives the timers that are set again their deadlines. A quiet pass has named them all."""
+        """Gives each pending timer the deadline that an earlier pass recorded under its name.
+
+        Call this when the pass is quiet: only then do all timers have their final names.
+        """
         recorded, pending = self._log.deadlines, self._lane.timers.pending
         if not recorded:
             return
@@ -90,7 +94,7 @@ class Deadlines:
                 self._lane.reset(timer, (timer.deadline - self._claim.now()).total_seconds())
 
     def _drop_deadline(self, timer: Timer) -> None:
-        """Drops the deadline of a timer, before anything follows from its end.
+        """Removes the recorded deadline of a timer that has fired or been cancelled.
 
             async with asyncio.timeout(3600):
                 await run.awaiting("paid", bool)  # was in time, last week
@@ -139,16 +143,20 @@ class Deadlines:
         return any(one.deadline and one.deadline.timestamp() < first.rank.place for one in timers)
 
     def was_due_at_load(self, timer: Timer) -> bool:
-        """Returns whether the pass began with all that the store had at a timer's deadline."""
+        """Returns whether a timer's recorded deadline had passed before this pass began.
+
+        If so, the pass has loaded every record that arrived in time.
+        """
         return timer.deadline is not None and timer.deadline <= self._claim.holder.at
 
     def has_earlier_call(self) -> bool:
-        """Returns whether a call may yet return what was stored when the pass began.
+        """Returns whether an open call may yet return a result stored before the pass began.
 
         Test: `test_what_came_in_time_wins_also_after_an_outage`.
         """
         parking = self._parking
-        # a wait whose own timeout has expired stops looking once it is parked
+        # A wait whose own timeout has expired leaves `looking` once it is parked, so its loaded
+        # result has to count too.
         may_return = (
             one
             for one in parking.open
@@ -166,20 +174,22 @@ class Deadlines:
     # When the pass suspends
 
     def record(self, *, is_complete: bool) -> None:
-        """Notes the deadlines of the pending timers.
+        """Queues the deadlines of the pending timers to be recorded, as the pass suspends.
 
-        `is_complete` says that no branch is held up outside the run, before its timers.
+        `is_complete` says that no branch is held up outside the run, so every timer has been set.
         """
         pending = self._lane.timers.pending
         now = self._claim.now()
         renumbered = self._renumbered() if is_complete and self._log.deadlines else {}
         for name, deadline in self._log.deadlines.items():
-            # A pending one has yielded to a cancellation. If it is over, it would interrupt the
-            # cleanup at once. Test: `test_a_timeout_in_a_cleanup_fires`.
+            # A pending timer is only still listed if a cancellation kept it from getting its
+            # deadline. If that has passed, drop it, or it would interrupt the cleanup immediately.
+            # Test: `test_a_timeout_in_a_cleanup_fires`.
             is_obsolete = deadline <= now if name in pending else is_complete
             if is_obsolete:
                 self._log.set_deadline(name, None)
-        if not self._parking.open:  # the workflow has no input yet
+        # With no ordered call open, the workflow is still waiting for its input.
+        if not self._parking.open:
             return
         timers = [one for one in pending.values() if not self._yields_to_cancellation(one)]
         for timer in timers:
@@ -193,7 +203,9 @@ class Deadlines:
             self.waits = (Wait("time", _TIMER, min(deadlines)),)
 
     def _renumbered(self) -> dict[Timer, datetime]:
-        """Returns the deadlines that the pending timers had under a higher number, or `inlined`.
+        """Returns the deadlines that pending timers have in the history under another name.
+
+        The stored name has a higher number, or is one of those that `inlined` describes.
 
             while True:
                 with suppress(TimeoutError):
@@ -211,7 +223,8 @@ class Deadlines:
                 unused.setdefault(stem, {})[int(number)] = recorded[name]
         found = inlined_deadlines(recorded, self._lane)
         for stem, deadlines in unused.items():
-            # Up to the first gap: after a timer that has ended in this pass, the others are new.
+            # Only match timers up to the first gap in the numbers. A gap is a timer that has ended
+            # in this pass, so the later ones are new.
             named = (pending.get(f"{stem}#{number}") for number in count(1))
             timers = [one for one in takewhile(bool, named) if one and one.call]
             timers = [one for one in timers if one.deadline is None]
@@ -245,7 +258,7 @@ class Deadlines:
             self._log.set_deadline(timer.name, timer.deadline)
 
     def is_over_after_end(self, timer: Timer) -> bool:
-        """Returns whether a timeout is over, for whose shield an ended function would still wait.
+        """Returns whether a timeout around a shielded call has expired, after the function ended.
 
             async with asyncio.timeout(5):  # `Cancelled` from "paid" leaves this block
                 await asyncio.gather(asyncio.shield(shipping), run.awaiting("paid", bool))

@@ -25,7 +25,7 @@ _COMPREHENSIONS = ("<listcomp>", "<setcomp>", "<dictcomp>")
 
 
 def is_inlined(name: str, lane: Lane) -> bool:
-    """Returns whether a stored name has a comprehension, or a task that `wait_for` once made."""
+    """Returns whether a stored timer name has a comprehension, or a task of `wait_for`."""
     if setter_in(name).endswith(_COMPREHENSIONS):
         return True
     path = name[len(setter_in(name)) :]
@@ -34,12 +34,13 @@ def is_inlined(name: str, lane: Lane) -> bool:
         for function in functions_in_wait_for(task):
             if path.startswith(stem := f"{own}/{function}#"):
                 number = path.removeprefix(stem).partition("/")[0].partition("#")[0]
-                return stem + number not in paths.values()  # or the application has made it
+                # If a task has that path, the application created it, and not `wait_for`.
+                return stem + number not in paths.values()
     return False
 
 
 def inlined_deadlines(recorded: Mapping[str, datetime], lane: Lane) -> dict[Timer, datetime]:
-    """Returns the deadlines that pending timers have under such names."""
+    """Returns the deadlines that pending timers have under names that Python 3.11 stored."""
     deadlines: defaultdict[str, list[datetime]] = defaultdict(list)
     for name in recorded.keys() - lane.timers.pending.keys():
         if is_inlined(name, lane):

@@ -25,7 +25,7 @@ class Interleaving:
         self.is_noticed: bool = False
 
     def notice_handover(self, caller: Task) -> None:
-        """Notes whether the branch that made the last call now waits for this one at a lock."""
+        """Sets `is_noticed` if the previous call's branch now waits at a lock, event or queue."""
         last = None if self.last_caller is None else self.last_caller()
         self.last_caller = ref(caller)
         if last is None or last is caller:
@@ -34,7 +34,7 @@ class Interleaving:
             self.is_noticed = True
 
     def notice_runnable(self, caller: Task) -> None:
-        """Notes whether another branch runs while this call works.
+        """Sets `is_noticed` if another branch is ready to run while this call does its work.
 
             task = asyncio.create_task(prepare())  # makes no call
             await run.step("a", work)  # an inline return would come before `prepare` has run

@@ -6,10 +6,11 @@
 
     await asyncio.gather(branch("a"), branch("b"))  # replayed inline: a 1, a 2, b 1, b 2
 
-Some histories have no order. On replay their calls returned *inline*: at once, without waiting for
-the other branches. Such a history has to take the same path today, so the recorded calls still
-return inline, and the order notes the inline returns. So do answers that had come before a
-workflow's first race began. Test: `test_a_history_without_an_order_replays_as_it_did_and_stays_so`.
+Some stored histories have no order. They were written by passes in which recorded calls returned
+*inline*: immediately, without waiting for the other branches. A replay has to take the same path,
+so these calls return inline, and the order notes that they did. Signals that arrived before a
+workflow's first race began return inline too.
+Test: `test_a_history_without_an_order_replays_as_it_did_and_stays_so`.
 """
 
 import asyncio
@@ -26,14 +27,15 @@ from durable_flow.runtime._engine.suspension import Calls
 from durable_flow.runtime._introspection.tasks import Task
 from durable_flow.runtime.history._order import Entry, Event
 
-_MOST_INLINE_ROUNDS = 8  # a cancelled step that takes longer to end is waiting for something
+# Rounds of the event loop. A cancelled step that takes longer to end is waiting for something.
+_MOST_INLINE_ROUNDS = 8
 
 
 class OldHistory:
-    """Lets the calls of a history without an order return inline.
+    """Lets recorded calls return *inline*, without being parked, if the history has no order.
 
     Attributes:
-        caller: The branch that still reacts to a replayed inline return.
+        caller: The branch that has just had a replayed inline return, until the pass is quiet.
         running_alone: The added step for which the other branches pause.
     """
 
@@ -75,13 +77,13 @@ class OldHistory:
         return True
 
     def forget_caller(self) -> None:
-        """Resets `caller`, because that branch has finished reacting."""
+        """Clears `caller`, because its branch has run as far as it can after the inline return."""
         self.caller = None
 
-    # A cancellation took some rounds of the event loop, and a replay has to take as many
+    # Cancelled calls: a replay has to end each after as many event loop rounds as the first time
 
     def count_rounds_of(self, ticket: Ticket) -> None:
-        """Begins to count the rounds that a cancelled call takes to end.
+        """Starts counting the event loop rounds that a cancelled call takes to end.
 
             loser = asyncio.create_task(run.step("upload", upload))  # has a long cleanup
             ...
@@ -101,9 +103,9 @@ class OldHistory:
             asyncio.get_running_loop().call_soon(self._count_rounds, ticket)
 
     async def repeat_cancellation(self, event: Event) -> bool:
-        """Ends a cancelled call inline if an earlier pass did, and returns whether it has.
+        """Ends a cancelled call without parking it, if an earlier pass did. Returns whether so.
 
-        In the workflow of `cancels_inline`, the second race may be in another branch. That branch
+        In the example of `cancels_inline`, the second race may be in another branch. That branch
         does not wait for the loser, so the loser has to end after as many rounds as before.
         Test: `test_a_loser_that_ended_inline_does_so_again_before_the_race_of_another_branch`.
         """
@@ -114,7 +116,7 @@ class OldHistory:
         return self._log.repeat_inline_cancellation(event)
 
     def cancels_inline(self, ticket: Ticket, event: Event) -> bool:
-        """Ends a cancelled call inline if an inline return caused that, and returns whether so.
+        """Ends a cancelled call without parking it, after an inline return. Returns whether so.
 
             await race(run.awaiting("loser", int), run.awaiting("a", int))  # cancels the loser
             await race(run.awaiting("b", int), run.awaiting("c", int))  # both are done, inline
@@ -131,7 +133,7 @@ class OldHistory:
     # A deploy has added a step between inline returns [RUN-ORDER-CHANGED]
 
     def pause_for_added(self, ticket: Ticket) -> None:
-        """Lets an added step run alone if an inline return is next, or its branch has just had one.
+        """Pauses the other branches while an added step runs between two inline returns.
 
             async def first():
                 await run.step("log", log)  # added
@@ -139,13 +141,16 @@ class OldHistory:
 
             done, _ = await asyncio.wait([first_task, b_task], return_when=FIRST_COMPLETED)
 
-        Both tasks were done, because inline returns are not separated by quiet. So the step must
-        seem to take no time. In another branch the step may be a loser, which must not begin.
+        Both tasks were done, because one inline return follows another without a wait. So the step
+        must seem to take no time. This applies if an inline return is next, or the step's own
+        branch has just had one. In another branch the step may have lost a race, and must not
+        begin.
         Test: `test_an_added_step_keeps_a_race_of_two_answers_that_came_early`.
         """
         lane = self._calls.lane
         if not ticket.overlaps and lane.is_quiet:
-            # Nothing can overtake it, and it gets no position. [RUN-ORDER-ALONE]
+            # No other branch can overtake the step, so it needs no pause and no position.
+            # [RUN-ORDER-ALONE]
             # Test: `test_a_call_that_ran_alone_before_such_a_race_gets_no_position`.
             return
         head = self._log.head
@@ -158,7 +163,7 @@ class OldHistory:
             lane.pause(self._records.claim.alive.total_seconds())
 
     def resume(self, ticket: Ticket) -> bool:
-        """Ends the pause for the step that runs alone, and returns whether it had lasted."""
+        """Resumes the branches paused for an added step. Returns False if the pause had run out."""
         self.running_alone = None
         if self._calls.lane.is_paused:
             self._calls.lane.resume()

@@ -1,4 +1,4 @@
-"""The path of every call through the order.
+"""`Order`: takes each call from its beginning to its return, in the recorded order.
 
 Take `gather(run.step("a", …), run.step("b", …))`, where `b` ends first:
 
@@ -67,11 +67,15 @@ class Order:
         self.ranking: Ranking = Ranking(records, self.log)
         self.parking: Parking = Parking(self.log, self.ranking)
         self._writing: list[Ticket] = []  # steps that are about to record their results
-        self._admitted: list[asyncio.Future[None]] = []  # see `admit`
-        self.is_moving: bool = False  # see `move`
+        # The futures of the steps that wait in `admit` or `settle`.
+        self._admitted: list[asyncio.Future[None]] = []
+        # Whether `_tick` will run when the lane is next quiet: see `move`.
+        self.is_moving: bool = False
         self.has_interrupted_call: bool = False
-        self.refuse_skip: Callable[[], Exception | None] | None = None  # once a call was held
-        # whether the history gets an order before parallel calls begin; not for some tools
+        # Set by `refuse_skips`, once the pass has held a call back from beginning.
+        self.refuse_skip: Callable[[], Exception | None] | None = None
+        # Whether the first order record is written before parallel calls begin. Some tools turn
+        # this off.
         self._is_recorded_first = is_recorded_first
         lane.hand_over_timers(when_due=self.move, when_set=self._notice_timer)
 
@@ -99,7 +103,7 @@ class Order:
         return key in self._calls.each_of  # only the whole `each` has a position in the order
 
     def open_alone(self, key: str) -> Ticket | None:
-        """A shorter `open`, for an unrecorded step for which `is_alone` has just returned true."""
+        """A faster `open`, for a step without a record for which `is_alone` has just been true."""
         calls = self._calls
         is_ordered = scope.get() is calls.mark and key not in calls.each_of
         if not is_ordered or calls.state.is_over:
@@ -117,9 +121,9 @@ class Order:
     def open(
         self, key: str, parts: Collection[str] = (), *, is_wait: bool = False
     ) -> Ticket | None:
-        """Returns the ticket of a call, or `None` if the call is not ordered.
+        """Registers a new call, and returns its `Ticket`, or `None` if the call is not ordered.
 
-        `parts` are the steps of an `each`. `is_wait` says that the call waits for an answer or a
+        `parts` are the steps of an `each`. `is_wait` says that the call waits for a signal or a
         message.
         """
         calls, parking = self._calls, self.parking
@@ -135,7 +139,9 @@ class Order:
         task = calls.current_task()
         ticket = Ticket(key, task, rank, is_known)
         self._check_overlap(ticket, task)
-        if rank is LIVE and self._recovery.unrecorded:  # it may follow a failure [RUN-ORDER-KEPT]
+        # After a failure without a record, a new call may be a reaction to it, and so needs a
+        # position. [RUN-ORDER-KEPT]
+        if rank is LIVE and self._recovery.unrecorded:
             parking.overlap(ticket)
             self.log.require_open_calls()
         parking.add(ticket)
@@ -144,21 +150,23 @@ class Order:
             self._open_added(ticket, is_wait=is_wait)
         if is_wait and rank is LIVE:
             parking.promise_rank(ticket, Rank(Source.FOUND))
-        # Its rival may have yet to open, and without an order its record would return inline.
-        # Test: `test_a_race_keeps_its_winner_after_a_crash_at_any_write`. [RUN-ORDER-FIRST]
+        # Write the first order record now. A rival call may have yet to open, and after a crash
+        # this call's result would otherwise return inline and win the race. [RUN-ORDER-FIRST]
+        # Test: `test_a_race_keeps_its_winner_after_a_crash_at_any_write`.
         if rank is LIVE and self._interleaving.is_noticed and self._is_recorded_first:
             self.log.require_existence()
         return ticket
 
     def _check_overlap(self, ticket: Ticket, task: Task) -> None:
-        """Finds out what else happens while a call opens, which decides if it needs a position."""
+        """Notes whether other calls or branches run beside a new call, which then gets ordered."""
         parking = self.parking
         has_work = ticket.rank is LIVE
         if parking.open:
             parking.overlap_all()
             parking.overlap(ticket)
-            # A pass that fails among parallel steps would leave results without an order, which
-            # the next one takes for an old history. [RUN-ORDER-OLD]
+            # Write the first order record now. If the pass failed among parallel steps, it would
+            # leave results without an order, and the next pass would take that for an old history.
+            # [RUN-ORDER-OLD]
             # Test: `test_parallel_steps_of_a_failed_pass_are_not_taken_for_an_old_history`.
             if has_work and self._is_recorded_first:
                 self.log.require_existence()
@@ -170,7 +178,7 @@ class Order:
             if has_work and not self.log.exists:
                 self._interleaving.notice_runnable(task)
 
-    # 2. It begins its work
+    # 2. The call begins its work
 
     def may_begin(self, ticket: Ticket) -> bool:
         """Returns whether a call may run now. If not, the call awaits `defer`. [RUN-ORDER-LOSER]
@@ -223,7 +231,7 @@ class Order:
         await self.log.save()
 
     async def release_parked(self) -> None:
-        """Is `admit` without the record."""
+        """Waits until the parked calls are released, like `admit`, but does not save the order."""
         has_parked = self.parking.expected or self.parking.unexpected
         if (self.is_moving and has_parked) or self.deadlines.may_stop_step:
             await self.settle()
@@ -235,10 +243,11 @@ class Order:
         await admitted
 
     def begin_wait(self, key: str) -> None:
-        """Stops holding other waits back for a call that has to wait for a time or an event."""
+        """Notes that a call has to wait, so that it no longer holds back other calls' returns."""
         parking = self.parking
         if self._old.running_alone is not None:
-            # Before the first inline return nothing can get ahead, and the step may be a loser.
+            # Keep the other branches paused only after an inline return. Before the first one no
+            # branch can get ahead, and the waiting step may be the loser of a race.
             # Test: `test_an_added_step_that_retries_in_a_loser_does_not_hold_up_the_race`.
             stays_paused = self._old.caller is not None and self.added.has_waiting_step()
             if not stays_paused:
@@ -249,17 +258,17 @@ class Order:
                 self.move()
 
     def rank_by_deadline(self, key: str, due: datetime) -> None:
-        """Ranks a call that its deadline ends behind all that waits have found."""
+        """Ranks a call that ends at its deadline behind waits that found a signal or message."""
         if (ticket := self.parking.by_key.get(key)) is not None:
             self.parking.promise_rank(ticket, Rank(Source.DUE, due.timestamp()))
 
     def rank_by_entry(self, key: str, entry: str) -> None:
-        """Ranks a wait by the entry of the inbox that it has found before it began to wait."""
+        """Ranks a wait that found a signal or message immediately, by its number in the inbox."""
         if (ticket := self.parking.by_key.get(key)) in self.parking.looking:
             self.parking.promise_rank(ticket, Rank(Source.FOUND, keys.inbox_number(entry)))
 
     def rank_by_arrival(self, key: str, record: str) -> None:
-        """Ranks a wait that a record from outside ends among the signals and messages.
+        """Ranks a wait among the signals and messages, by when the record that ends it arrived.
 
             await asyncio.wait([result_of(a), result_of(b)], ...)  # both ended between two passes
 
@@ -281,9 +290,10 @@ class Order:
             self._position_writing_steps()
 
     def _position_writing_steps(self) -> None:
-        """Gives steps their positions while they write, unless another call waits for one.
+        """Gives steps their positions while they write their results, so one commit has both.
 
-        Not after an unrecorded failure either: [RUN-ORDER-FAILED]
+        This is not done while another call waits for a position, or after a failure that has no
+        record: [RUN-ORDER-FAILED]
 
             approval = asyncio.create_task(run.awaiting("approval", bool))
             exporting = asyncio.create_task(run.step("export", export))
@@ -312,7 +322,7 @@ class Order:
                 self.log.save_soon()
         self._writing = [ticket for ticket in self._writing if not ticket.overlaps]
 
-    # 3. It returns, or is cancelled
+    # 3. The call returns, or is cancelled
 
     def position_failure(self, ticket: Ticket) -> None:
         """Gives a position to a failure without a record, if other branches may go on after it.
@@ -358,14 +368,15 @@ class Order:
         Test: `test_a_step_that_is_cancelled_just_after_its_release_stays_cancelled`.
         """
         event = Event("returned", ticket.key)
-        # The order may have a failed step next, which waits at the gate until this call has raised.
+        # A new `Cancelled` goes to the front of the order. The next recorded event may be a failed
+        # step, which cannot end until this call has raised.
         # Test: `test_the_chosen_call_raises_before_a_failed_step_that_has_a_position`.
         is_new_cancelled = isinstance(error, Cancelled) and not self.log.expects(event)
         if is_new_cancelled:
             self.log.put_first(event)
         elif isinstance(error, Exception) and self._records.result_of(ticket.key) is None:
             self._recovery.add_unrecorded(ticket.key)
-        del error  # its traceback holds the frame of the caller
+        del error  # avoids a reference cycle: its traceback holds the caller's frame
         parked = self._park(ticket, event, self.parking.take_rank(ticket))
         try:
             await self._calls.park(ticket.key, parked.released)
@@ -391,7 +402,8 @@ class Order:
         if self._calls.state.is_over:
             return
         self.parking.take_rank(ticket)
-        # A write to the store may end long after its cancellation, and that is no timer.
+        # A write to the store may end long after it was cancelled. Call `move` first, so that
+        # `_interrupt` does not take this late end for an outside event, such as a timer.
         # Test: `test_a_transaction_that_ends_late_was_not_cancelled_by_a_timer`.
         self.move()
         self._interrupt(ticket)
@@ -420,7 +432,8 @@ class Order:
         ticket.task = None
         if self._lane.timers.count:
             self.timers.mark_end_of_call()
-        if self.deadlines.is_in_use and self._lane.timers.due:  # it may have waited for this call
+        # A due timer may have been held back until this call had ended.
+        if self.deadlines.is_in_use and self._lane.timers.due:
             self.move()
         if self._interleaving.is_noticed:
             self.log.require_existence()
@@ -433,21 +446,22 @@ class Order:
         while (ticket := self.parking.by_key.get(key)) is not None:
             closed = self._loop.create_future()
             ticket.awaited_by += (closed,)
-            await self._calls.park(keys.AGAIN + key, closed)  # the name itself is not under way
+            # Park under another key, so that this wait does not count as an open call of that name.
+            await self._calls.park(keys.AGAIN + key, closed)
 
     # 4. Whenever the pass is quiet, one call is released
 
     def move(self) -> None:
-        """Releases calls as soon as the pass is quiet.
+        """Arranges for parked calls to be released as soon as the lane's queue is empty.
 
-        Until then the workflow is reacting to the last event.
+        Until then the workflow is still reacting to the last event.
         """
         if not self.is_moving:
             self.is_moving = True
             self._lane.call_when_quiet(self._tick)
 
     def _tick(self) -> bool:
-        """Lets one thing happen, and returns whether there was one."""
+        """Releases one call or fires one timer, and returns whether there was any."""
         if not self._lane.is_paused:
             self._old.forget_caller()
         if self._calls.state.is_over:
@@ -465,7 +479,7 @@ class Order:
         return False
 
     def _stop_moving(self) -> None:
-        """Lets the admitted steps begin, as nothing is left to release."""
+        """Lets the steps that wait in `admit` begin, as no call is left to release."""
         self._lane.stop_calling_when_quiet()
         self._writing.clear()
         self.is_moving = False
@@ -476,14 +490,14 @@ class Order:
         self._calls.check_after_order()
 
     def _is_undisturbed(self) -> bool:
-        """Returns whether only calls that have a position are under way, as in a plain `gather`."""
+        """Returns whether no special case applies, as in the replay of a plain `gather`."""
         outside = self.outside
         has_moved = outside.interrupted or outside.is_spontaneous or outside.is_unexplained
         has_added = self.parking.added or self.added.early or self._lane.is_paused
         return not (has_moved or has_added or self._writing)
 
     def _release_head(self) -> bool:
-        """Releases the call that the order has next, and returns whether that one was parked."""
+        """Releases the next call of the recorded order, if it is parked. Returns whether it was."""
         head = self.log.head
         if head is None or (parked := self.parking.take_expected(head.event)) is None:
             return False
@@ -502,23 +516,26 @@ class Order:
         parking, added = self.parking, self.added
         self._pass_settled_events()
         head = self.log.head
-        # `Stall` admits early calls too, but only once the workflow is idle.
+        # Let the added calls proceed whose preceding events have now been replayed. `Stall` does so
+        # too, but only once the workflow is idle.
         # Test: `test_an_early_step_begins_while_another_added_step_runs`.
         if added.early and added.admit_early(list(filter(self.log.is_past, added.early))):
             return True
 
-        # The next recorded event can happen.
+        # The call of the next recorded event is parked, and can be released.
         if head is not None and (parked := parking.expected.get(head.event)) is not None:
             if added.precedes(parked):
                 return parking.release_first(parking.added)
             return self._release_head()
-        # A call without a position was not open when the timer fired, so the call comes earlier.
+        # The next recorded event is a timer. Any open added call has to end first: it would have a
+        # position if it had been open when the timer fired.
         # Test: `test_a_timer_does_not_fire_early_because_a_step_was_added`.
         if (timer := self.outside.next_timer()) is not None and not added.open:
             self.timers.repeat(timer)
             return True
 
-        # It is the failure of a step that is to run again, or the replay has gone past one.
+        # The next recorded event is the failure of a step that will run again, or the replay has
+        # already gone past such a failure.
         if self.overtaking.pass_failures():
             return True
         if self.overtaking.overtaken:
@@ -531,11 +548,12 @@ class Order:
             is_call_next = head is None and not self.deadlines.is_before_parked()
             return is_call_next and parking.release_first(parking.unexpected, parking.added)
 
-        # The next recorded event needs work first.
+        # The next recorded event cannot happen until some call has done its work.
         assert head is not None
         ticket = parking.by_key.get(head.event.key)
         if head.event.kind == "returned" and ticket is not None:
-            # That call has no result, and its step function may need the other deferred calls.
+            # The next call has no result, so it has to run. Begin all deferred calls, because its
+            # step function may need the others.
             return ticket in parking.deferred and parking.begin(list(parking.deferred))
         return added.advance(head.event)
 
@@ -544,8 +562,8 @@ class Order:
     def keep_timers(self, *, is_complete: bool) -> bool:
         """Notes the deadlines of the pending timers, and returns whether the pass may suspend.
 
-        The pass may not if a deadline has passed: that timer fires. `is_complete` is as in
-        `Deadlines.record`.
+        If a deadline has already passed, that timer fires and the pass goes on. `is_complete` is as
+        in `Deadlines.record`.
         """
         if (timer := self.deadlines.overdue()) is not None:
             self.timers.fire_new(timer)
@@ -555,12 +573,12 @@ class Order:
         return True
 
     def require_open_calls(self) -> None:
-        """Has the order name the open waits, so the next pass takes results as they arrived."""
+        """Has the next order record list the open waits, so their results rank by arrival."""
         self.log.require_open_calls()
 
     @property
     def is_unsaved(self) -> bool:
-        """Whether something has happened that is not recorded yet."""
+        """Whether the order has changes that still have to be recorded."""
         return self.log.saved < self.log.required
 
     def release_cancelled(self) -> None:
@@ -582,7 +600,7 @@ class Order:
         self._release_all()
 
     def refuse_skips(self, refuse: Callable[[], Exception | None]) -> None:
-        """Has a function decide whether the pass fails, before a recorded return is skipped."""
+        """Sets a check to run before a recorded return is skipped. Its error fails the pass."""
         self.refuse_skip = refuse
 
     def _release_all(self) -> None:
@@ -592,7 +610,7 @@ class Order:
         self.outside.settle()
         self._lane.fire_due()
 
-    # For cancellation, failures and the cache
+    # Methods for the code that handles cancellations, failures and cached passes
 
     def expects_return(self, key: str) -> bool:
         """Returns whether a call has returned on an earlier pass, and has not on this pass."""
@@ -608,18 +626,19 @@ class Order:
         return [ticket.task for ticket in self.parking.open if ticket.task is not None]
 
     def keep_return(self, key: str) -> None:
-        """Notes that a replay raises the error of a call too, even if the workflow repeats it."""
+        """Keeps a failed call's position even if the call is repeated: a replay raises it too."""
         self._recovery.drop_unrecorded(key)
 
     def mark_replayed_failure(self) -> None:
-        """Marks that a step raises a recorded exception immediately, without a position."""
+        """Notes that a step raises its recorded exception without going through the order."""
         self.outside.mark_replayed_failure()
 
     def position_passed_over(self, key: str) -> None:
-        """Gives a position to a `Cancelled` that passes over a shielded call, as if that raised it.
+        """Records in the order when `Cancelled` is raised past a shielded call that stays open.
 
-        The call stays open, and gets a second position on returning. Without the first position, a
-        replay would take the calls of the cleanup for removed calls.
+        The entry looks like a return of that call, which gets a second position when it really
+        returns. Without the first position, a replay would take the calls of the cleanup for
+        removed calls.
         Test: `test_a_cleanup_beside_a_shield_keeps_its_order`.
         """
         self.move()
@@ -634,12 +653,12 @@ class Order:
         self.log.insert(Entry(event))
 
     def resume_with(self, news: Collection[str]) -> None:
-        """Ranks the new records of a kept pass. The calls that they wake end before any release."""
+        """Ranks the records that arrived while the pass was cached, before any call is released."""
         self.ranking.extend(news)
         self.move()
 
     def rank_woken(self, key: str, wait: Wait, *, is_overdue: bool) -> None:
-        """Gives a call that was waiting, and is woken now, the rank that a replay would."""
+        """Ranks a call that a cached pass wakes, in the same way as a replay would."""
         if (ticket := self.parking.by_key.get(key)) is None:
             return
         ticket.rank = self.ranking.of(key)
@@ -648,10 +667,10 @@ class Order:
             if is_overdue and wait.due is not None:
                 self.rank_by_deadline(key, wait.due)
 
-    # Where the special cases join the path
+    # Helpers that connect the special cases to the methods above
 
     def _explain_opening(self, key: str) -> None:
-        """Notes why a call opens, if that is not the release of another.
+        """Notes in the order why a call begins, if the cause is not another call's return.
 
             approval = asyncio.create_task(run.awaiting("approval", bool))
             for _ in range(2):
@@ -678,13 +697,14 @@ class Order:
 
     def _open_added(self, ticket: Ticket, *, is_wait: bool) -> None:
         is_insertable = self.added.add(ticket)
-        # with a result too: a crash may have come between that and its position
+        # A step with a loaded result counts too: a crash may have come after the result was
+        # recorded, but before its position was.
         is_work = not is_wait and ticket.rank.source in (Source.LIVE, Source.LOADED)
         if is_insertable and is_work:
             self._old.pause_for_added(ticket)
 
     def _resume_after(self, ticket: Ticket | None) -> bool:
-        """Lets the other branches continue if they pause for a call, and says whether they did."""
+        """Resumes the other branches if they are paused for this call, and returns whether so."""
         if ticket is None or ticket is not self._old.running_alone:
             return False
         was_paused = self._old.resume(ticket)
@@ -703,7 +723,7 @@ class Order:
                 break
 
     def _has_happened(self, event: Event) -> bool:
-        """Returns whether the workflow has done again what it once did by itself.
+        """Returns whether a recorded outside event, which began or cancelled a call, has recurred.
 
             quote = asyncio.create_task(run.step("quote", quote))
             await asyncio.to_thread(prepare)  # no call of the run
@@ -720,7 +740,8 @@ class Order:
         return False
 
     def _notice_timer(self) -> None:
-        if self.log.is_replaying or self.log.deadlines:  # the order may have it
+        # The order may have a position or a deadline for the new timer.
+        if self.log.is_replaying or self.log.deadlines:
             self.move()
 
     def _notice_movement(self) -> None:

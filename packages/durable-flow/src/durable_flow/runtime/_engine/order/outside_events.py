@@ -50,12 +50,15 @@ _WHAT_IT_DID = {
 
 
 class OutsideEvents:
-    """Adds the events `began` and `interrupted` to the order, and finds the timers of a replay.
+    """Records that something outside the run began or cancelled a call, and replays that.
+
+    It adds the events `began` and `interrupted` to the order, and finds the timers that a replay
+    has to fire.
 
     Attributes:
-        is_spontaneous: The workflow is moving, though no call was released.
-        is_unexplained: The order does not say so yet.
-        has_replayed_failure: In that movement, a step has raised an exception without a position.
+        is_spontaneous: The workflow is running although no call was released, as after a timer.
+        is_unexplained: The order has no event for that wakeup yet.
+        has_replayed_failure: Since that wakeup, a step has raised an exception without a position.
         interrupted: The calls that the workflow has cancelled since the pass was last quiet.
     """
 
@@ -73,18 +76,18 @@ class OutsideEvents:
         self.has_replayed_failure: bool = False
         self.interrupted: list[Ticket] = []
 
-    # On the pass in which it happens
+    # Recording an outside event when it first happens
 
     def notice(self) -> None:
-        """Notes that the workflow moves, though no call was released."""
+        """Notes that something other than the return of a call has woken the workflow."""
         self.is_spontaneous = self.is_unexplained = True
 
     def mark_timer_fired(self) -> None:
-        """Marks that the workflow moves because of a new timer, which the order explains."""
+        """Notes that a new timer has woken the workflow, which needs no further event."""
         self.is_spontaneous = True
 
     def mark_replayed_failure(self) -> None:
-        """Marks that a step raises an exception without a position, if no call was released."""
+        """Notes that a step raises a recorded exception, if a timer or the like woke the pass."""
         self.has_replayed_failure = self.is_spontaneous
 
     def add_interrupted(self, ticket: Ticket) -> None:
@@ -92,7 +95,7 @@ class OutsideEvents:
         self.interrupted.append(ticket)
 
     def explain_beginning(self, key: str) -> None:
-        """Notes that the workflow has begun a call by itself, unless the order has it already."""
+        """Records that an outside event made the workflow begin a call, unless replaying that."""
         if key in self._log.known and self._log.is_replaying:
             self.is_unexplained = False
         else:
@@ -111,7 +114,8 @@ class OutsideEvents:
         cancel a call. That call returns in a later round.
         Test: `test_a_loop_around_a_group_may_sleep_between_its_rounds`.
         """
-        is_unexplained = self.is_unexplained  # for all of them
+        # Read the flag once for all the calls, because `_insert` clears it.
+        is_unexplained = self.is_unexplained
         for ticket in filter(self._is_unexpected, self.interrupted):
             returned = Event("returned", ticket.key)
             has_position = self._log.expects(returned)
@@ -128,7 +132,7 @@ class OutsideEvents:
         return None
 
     def settle(self) -> None:
-        """Notes that the pass is quiet again."""
+        """Resets the state of the last wakeup, because the pass is quiet again."""
         self.is_spontaneous = self.is_unexplained = self.has_replayed_failure = False
         self.interrupted.clear()
 
@@ -146,7 +150,7 @@ class OutsideEvents:
 
     @property
     def expected(self) -> Entry | None:
-        """The next event of the order, if the workflow has to cause it by itself."""
+        """The next recorded event, if it is a timer or an outside event, not a call's end."""
         head = self._log.head
         return head if head is not None and head.event.kind in _WHAT_IT_DID else None
 
@@ -167,7 +171,7 @@ class OutsideEvents:
         return expected.timer is None and expected.event.key in self._tickets
 
     def next_timer(self) -> Timer | None:
-        """Returns the timer that the order has next, if it is set."""
+        """Returns the timer that fires next in the recorded order, if a branch has set it."""
         head = self._log.head
         if head is None or head.event.kind != "fired":
             return None
@@ -184,7 +188,7 @@ class OutsideEvents:
         return sorted(timers, key=lambda timer: timer.time)
 
     def overdue_timer(self, outside: Outside) -> Timer | None:
-        """Returns a timer without a position that is due, and that an idle replay may wait for.
+        """Returns a due timer that the order lacks, and that a stuck replay may need to go on.
 
             await asyncio.sleep(1)  # added, or from a history without timers
             await asyncio.gather(run.step("a", a), run.step("b", b))  # recorded
@@ -266,7 +270,7 @@ class OutsideEvents:
         return self._log.expects(Event("fired", timer.name))
 
     def timer_to_fire(self, branches: Collection[Task], *, waits_outside: bool) -> Timer | None:
-        """Returns the timer that the next event came from, if only one can be meant.
+        """Returns the pending timer that caused the next recorded event, if only one fits.
 
             async with asyncio.timeout(5):
                 await run.step("slow", slow)  # stored: interrupted by timer 0
@@ -312,9 +316,10 @@ class OutsideEvents:
             self._maybe_moved.add(_without_branch(timer.origin))
 
     def take_moved(self, skipped: Entry) -> bool:
-        """Returns whether a skipped entry is that of a timer which has fired under a new name.
+        """Returns whether a skipped entry is for a timer that has already fired under a new name.
 
-        The next timer of that function has then moved too, and fires at the old position.
+        If so, the deploy has renamed the next timer of that function too, and that one fires at its
+        recorded position.
         Test: `test_sleeps_that_move_together_with_a_race_keep_its_winner`.
         """
         name = _without_branch(skipped.event.key)
@@ -324,7 +329,7 @@ class OutsideEvents:
         return True
 
     def _renamed(self, fired: Entry, *, waits_outside: bool = False) -> list[Timer]:
-        """Returns the timers that an entry may mean, now that the code has changed.
+        """Returns the pending timers that a recorded firing may refer to, after a code change.
 
             await asyncio.create_task(quote_or_time_out(run))  # was `await quote_or_time_out(run)`
 
@@ -341,7 +346,7 @@ class OutsideEvents:
         if _without_branch(origin) in self._maybe_moved:
             return []
         timers = [timer for timer in timers if timer.kind == kind and timer.call is None]
-        # set by the same function, in a task that has moved
+        # Prefer timers that the same function has set, in a task whose path has changed.
         moved = [timer for timer in timers if setter_in(origin) in map(setter_in, timer.origins)]
         if len(moved) > 1:
             task = origin.rpartition("/")[2]
@@ -349,9 +354,9 @@ class OutsideEvents:
         return moved or ([] if waits_outside else timers)
 
     def check_inlined(self, meant: Timer | None = None) -> Nondeterministic | None:
-        """Returns an error if the next event is an `inlined` timer, which would be passed over.
+        """Returns an error if the replay would skip a timer that Python 3.11 named differently.
 
-        `meant` is about to fire in its place.
+        `inlined` describes those names. `meant` is the timer that is about to fire in its place.
         """
         head = self._log.head
         if head is None or head.event.kind != "fired" or self.next_timer() is not None:
@@ -359,7 +364,8 @@ class OutsideEvents:
         name = head.event.key
         if _without_branch(name) in self._maybe_moved or not is_inlined(name, self._lane):
             return None
-        # a timer of that function with a position may have got the name of a later timer
+        # The match is unsafe if another pending timer of that function is in the order: it may have
+        # got the name that a later timer had in the history.
         alike = (one for one in self._lane.timers.pending if setter_in(one) == setter_in(name))
         has_position = any(self._log.expects(Event("fired", one)) for one in alike)
         is_meant = not has_position and self._renamed(head) == [meant]
@@ -368,9 +374,10 @@ class OutsideEvents:
     def check_skipping(
         self, branches: Collection[Task], *, waits_outside: bool
     ) -> Nondeterministic | None:
-        """Returns an error if the next event is from outside, and its cause may still be there.
+        """Returns an error if the next recorded event is from outside, and is unsafe to skip.
 
-        If the code has lost the cause, the event can be skipped, and that is logged.
+        It is unsafe while its cause may still be in the code. If the cause is gone, this logs a
+        warning.
         """
         expected = self.expected
         if expected is None:
@@ -388,7 +395,7 @@ class OutsideEvents:
             what = _WHAT_IT_DID[expected.event.kind]
             reason = f"something outside the run {what}, and does not do so again"
             return Nondeterministic(self._workflow, key, reason)
-        if not self._has_logged_skip:  # a loop may have had thousands
+        if not self._has_logged_skip:  # warn only once: a loop may have had thousands of timers
             self._has_logged_skip = True
             message = "%s: the timer that the order has at %r is gone: the replay may diverge"
             log.warning(message, self._workflow, key)
@@ -396,6 +403,9 @@ class OutsideEvents:
 
 
 def _without_branch(origin: str) -> tuple[str, str]:
-    """Returns the setter of a timer, and its number in its branch; the first has none."""
+    """Returns a timer's origin without the task path: who set it, and its number in the task.
+
+    The number of a task's first timer is the empty string.
+    """
     _, slash, last = origin.rpartition("/")
     return setter_in(origin), "".join(last.split("#")[2 if slash else 1 :])

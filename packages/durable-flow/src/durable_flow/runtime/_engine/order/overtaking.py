@@ -36,7 +36,7 @@ from durable_flow.runtime.history._order import Event
 
 
 class PositionNeeded(DurableError):
-    """Ends a pass whose replay may need a step where it has failed. Another pass follows."""
+    """Ends a pass whose replay may need a retried step at its old position. A new pass follows."""
 
 
 class Overtaking:
@@ -56,12 +56,15 @@ class Overtaking:
         self.unreached: Collection[str] = ()
 
     def add_failed(self, key: str, find_unreached: Callable[[], Collection[str]]) -> None:
-        """Adds a step that has a position, but no record. The function finds recorded calls."""
+        """Adds a step that failed without a record, but has a position in the order.
+
+        `find_unreached` returns the recorded calls that the replay has not made yet.
+        """
         self._failed.add(key)
         self._find_unreached = find_unreached
 
     def pass_failures(self) -> bool:
-        """Goes past the failures that the order has next, and returns whether there are any."""
+        """Moves past the failed steps that are next in the order. Returns whether it did."""
         if not self._failed:
             return False
         tickets: list[Ticket] = []
@@ -82,7 +85,7 @@ class Overtaking:
         return True
 
     def _retry_at(self, event: Event) -> Ticket | None:
-        """Returns the step whose failure an event is, if it waits to run again."""
+        """Returns the step that failed at `event`, if that step now waits to run again."""
         ticket = self._parking.by_key.get(event.key)
         is_failure = event.kind == "returned" and event.key in self._failed
         return ticket if is_failure and ticket in self._parking.deferred else None
@@ -106,7 +109,8 @@ class Overtaking:
             if ticket is None or (head.event.kind != "returned" and not ticket.is_interrupted):
                 raise self._position_needed()
             return parking.begin([ticket])
-        if parking.release_first(parking.unexpected, parking.added):  # these ran alone at first
+        # These calls have no position, because they ran alone in an earlier pass.
+        if parking.release_first(parking.unexpected, parking.added):
             return True
         if any(ticket.is_interrupted for ticket in self.overtaken):
             raise self._position_needed()

@@ -1,4 +1,4 @@
-"""The calls of a pass that have not returned to the workflow, by what each call waits for."""
+"""`Parking`: the open calls of a pass, grouped by what each call waits for."""
 
 import asyncio
 import heapq
@@ -17,12 +17,14 @@ from durable_flow.runtime.history._order import Entry, Event
 
 
 class Parking:
-    """Defers calls before the work, and parks calls afterwards. `Order` picks the next call.
+    """Holds calls back before their work (*deferred*) and after it (*parked*).
+
+    `Order` picks the next call to continue.
 
     Attributes:
         open: All calls that have not returned. `by_key` finds a call by name.
         deferred: The calls that may not begin working yet.
-        looking: Waits that may yet find an answer, each with the prospective rank.
+        looking: Waits that may yet find a signal or message, each with the rank it would get.
         expected: Parked calls that have a position in the recorded order.
         unexpected: A heap of the parked calls that come after the recorded order.
         added: A heap of the parked calls that a deploy has added. These calls may come in between.
@@ -45,7 +47,7 @@ class Parking:
         self.is_in_use: bool = False
 
     def add(self, ticket: Ticket) -> None:
-        """Adds a call that opens."""
+        """Adds a call that the workflow has just made."""
         self.open.add(ticket)
         self.by_key[ticket.key] = ticket
 
@@ -66,11 +68,11 @@ class Parking:
         self.looking[ticket] = rank
 
     def take_rank(self, ticket: Ticket) -> Rank:
-        """Returns the rank of a call whose work is over, and drops what was promised to it."""
+        """Returns the rank of a finished call: the one from `promise_rank`, or else its own."""
         return self.looking.pop(ticket, ticket.rank)
 
     def begin_wait(self, ticket: Ticket) -> bool:
-        """Drops the promised rank of a call that has to wait, and returns whether it had one."""
+        """Removes a call that has to wait from `looking`, and returns whether it was there."""
         self.has_new_wait = True
         return self.looking.pop(ticket, None) is not None
 
@@ -81,16 +83,16 @@ class Parking:
             self._log.name_in_next_record(ticket.key)
 
     def overlap_all(self) -> None:
-        """Notes that something happens beside the open calls."""
+        """Marks all open calls as overlapping, so that the end of each needs a position."""
         if len(self.open) == 1 and not (only := next(iter(self.open))).overlaps:
-            self.overlap(only)  # several have overlapped with each other
+            self.overlap(only)  # two or more open calls are marked already
 
     def defer(self, ticket: Ticket, released: asyncio.Future[None]) -> None:
-        """Keeps a call from its work, until `begin` ends the future."""
+        """Holds a call back from its work, until `begin` resolves `released`."""
         self.deferred[ticket] = released
 
     def end_deferral(self, ticket: Ticket) -> None:
-        """Takes back `defer`, for a call that has begun or was cancelled."""
+        """Removes a call from `deferred`, because it has begun or was cancelled."""
         self.deferred.pop(ticket, None)
 
     def begin(self, tickets: list[Ticket]) -> bool:
@@ -159,11 +161,11 @@ class Parking:
         if not is_alone or parked.event.kind == "cancelled":
             self._log.insert(Entry(parked.event))
         self.release(parked)
-        first_parked(heap)  # drops it
+        first_parked(heap)  # pops the released call, if it is at the top of the heap
         return True
 
     def release(self, parked: Parked) -> None:
-        """Lets a parked call return to the workflow, and has the order name the new waits.
+        """Lets a parked call return, and has the next order record list any new open waits.
 
             veto = asyncio.create_task(run.awaiting("veto", bool))  # added
             await quote(run)  # has a recorded order, with a timer
@@ -182,13 +184,13 @@ class Parking:
             parked.released.set_result(None)
 
     def release_cancelled(self) -> None:
-        """Lets the cancelled calls end, in any position."""
+        """Lets the parked calls that were cancelled end, regardless of the order."""
         for parked in (*self.expected.values(), *self.unexpected):
             if parked.event.kind == "cancelled" and not parked.released.done():
                 parked.released.set_result(None)
 
     def release_all(self) -> None:
-        """Lets every call continue, in any position."""
+        """Lets every deferred or parked call continue, regardless of the order."""
         self.begin(list(self.deferred))
         for parked in (*self.expected.values(), *self.unexpected, *self.added):
             if not parked.released.done():

@@ -22,7 +22,8 @@ from durable_flow.runtime.history._order import (
 )
 from durable_flow.runtime.history._ticks import Ticks
 
-_PAST_TICK = Entry(Event("fired", ""))  # stands for any that has happened: there may be millions
+# Replaces the entry of each timer that has fired, to save memory: there may be millions.
+_PAST_TICK = Entry(Event("fired", ""))
 
 
 class OrderLog:
@@ -34,7 +35,7 @@ class OrderLog:
         added: The known calls that the order has only named as added, each with the number of that
             record.
         skipped: The calls that this pass gave up waiting for.
-        skipped_before: Is `StoredOrder.skipped`.
+        skipped_before: The calls that earlier passes gave up waiting for.
         deadlines: The recorded deadlines of the timers that this pass has yet to set, by name.
         repeats: As in `StoredOrder`.
     """
@@ -47,19 +48,23 @@ class OrderLog:
         self._pending: dict[Event, int] = {}  # how often each event is still to come
         for entry in stored.entries:
             self._pending[entry.event] = self._pending.get(entry.event, 0) + 1
-        # those loaded ones that pass before their call asks
+        # The loaded inline events. The replay may move past one before its call asks about it.
         self._inline = {entry.event for entry in stored.entries if entry.is_inline}
-        self._marker_count = stored.marker_count  # the last number that is taken
+        self._marker_count = stored.marker_count  # the highest number that an order record has used
         self._offset = stored.offset
         self._has_bar = stored.has_bar
         self._is_exclusion_due = False
         self._unsent: list[object] = []
-        self._changes = 0  # how many this pass has made
-        self.required: int = 0  # how many of them have to be recorded before the next step function
+        self._changes = 0  # how many changes this pass has made to the order
+        # How many changes must be recorded before the next step function runs.
+        self.required: int = 0
         self.saved: int = 0
-        self._wanted = 0  # how many the writer has to record; a loop that polls keeps adding more
+        # How many changes the writer task has to record. It must not chase `_changes`, which a
+        # polling loop keeps raising.
+        self._wanted = 0
         self._writer: asyncio.Task[None] | None = None
-        self._context = contextvars.copy_context()  # the writer is no branch of the workflow
+        # So that the writer task does not count as a branch of the workflow.
+        self._context = contextvars.copy_context()
         self.to_name: dict[str, None] = {}
         self.known: set[str] = stored.known
         self.added: dict[str, int] = stored.added
@@ -68,7 +73,7 @@ class OrderLog:
         self.deadlines: dict[str, datetime] = stored.deadlines
         self.repeats = stored.repeats
         self._unsent_deadlines: dict[str, str | None] = {}
-        self._ends_sleeps = ends_sleeps  # see `has_ended_sleep`; not for some tools
+        self._ends_sleeps = ends_sleeps  # whether `has_ended_sleep` applies; some tools turn it off
 
     @property
     def exists(self) -> bool:
@@ -77,7 +82,7 @@ class OrderLog:
 
     @property
     def head(self) -> Entry | None:
-        """The next event."""
+        """The next event that has yet to happen, or `None` at the end of the order."""
         while self._position < len(self._entries):
             if not (entry := self._entries[self._position]).has_happened:
                 return entry
@@ -94,7 +99,7 @@ class OrderLog:
         return (self._entries[index].event for index in range(self._position, len(self._entries)))
 
     def is_past(self, marker: int) -> bool:
-        """Returns whether all events have happened that a record and the later ones have added."""
+        """Returns whether all events from order record `marker` and later ones have happened."""
         return (head := self.head) is None or head.newest_marker < marker
 
     def expects(self, event: Event) -> bool:
@@ -123,8 +128,8 @@ class OrderLog:
 
         The sleep is over then, whatever the clock says.
 
-        `Waits._wait_for_deadline` has the workflow. An inline end counts too, although the event
-        has passed before the sleep asks.
+        `Waits._wait_for_deadline` shows an example. An inline end counts too, although the replay
+        has moved past it by the time that the sleep asks.
         Test: `test_a_sleep_that_returned_inline_does_so_again_when_the_clock_goes_back`.
         """
         event = Event("returned", key)
@@ -140,10 +145,10 @@ class OrderLog:
             index += 1
         return index
 
-    # Changes
+    # Changing the order
 
     def advance(self) -> None:
-        """Notes that the head has happened."""
+        """Moves past the next event, which has happened."""
         entry = self._entries[self._position]
         if entry.event.kind == "fired":
             self._entries[self._position] = _PAST_TICK
@@ -152,7 +157,9 @@ class OrderLog:
         self.required = max(self.required, entry.change)
 
     def repeat_inline_cancellation(self, event: Event) -> bool:
-        """Notes a cancellation if it is among the next inline ones, and returns whether it is.
+        """Marks a cancellation as replayed, if it is one of the inline ones next in the order.
+
+        Returns whether it is.
 
         The cancellations may have any order: stored histories have that of a `TaskGroup`'s set.
 
@@ -173,7 +180,7 @@ class OrderLog:
         return False
 
     def book(self, event: Event) -> None:
-        """Gives an event that is about to happen the last position."""
+        """Appends an event that is about to happen to the end of the order."""
         self._add(Entry(event), len(self._entries))
 
     def put_first(self, event: Event) -> None:
@@ -181,7 +188,7 @@ class OrderLog:
         self._add(Entry(event), self._position)
 
     def insert(self, entry: Entry) -> None:
-        """Notes that something happens now, ahead of all that is still to come."""
+        """Inserts an event that is happening now at the current position, and moves past it."""
         self._add(entry, self._position)
         self.advance()
 
@@ -203,7 +210,7 @@ class OrderLog:
         self._require_change()
 
     def end_repeats(self, repeats: Mapping[str, int]) -> None:
-        """Makes the next `save` record `repeats`. [RUN-AWAIT-REPEATED]"""
+        """Has the next `save` record the counts of repeated waits. [RUN-AWAIT-REPEATED]"""
         self.repeats = repeats
         self._unsent.append({"repeats": repeats})
         self._require_change()
@@ -220,7 +227,8 @@ class OrderLog:
 
     @property
     def _has_calls_to_note(self) -> bool:
-        # Not during the replay: they are added, and the next pass has to know that.
+        # Calls that open during a replay are new in the code. They must stay listed as "added", not
+        # as "waiting", so that the next pass knows that.
         return bool(self.to_name or self.added) and not self.is_replaying
 
     def _require_change(self) -> None:
@@ -246,7 +254,9 @@ class OrderLog:
             self.added.pop(entry.event.key, None)
 
     def _ticks_before(self, index: int) -> Ticks:
-        """Returns the change that a timer at an index of the order joins. [RUN-ORDER-TICKS]
+        """Returns the `Ticks` that packs a timer at `index` with those just before it.
+
+        Clauses: [RUN-ORDER-TICKS]
 
             while not export.done():  # a task that runs a step
                 await asyncio.sleep(0.01)
@@ -269,7 +279,7 @@ class OrderLog:
         if (left := self._pending.pop(event) - 1) > 0:
             self._pending[event] = left
 
-    # The store
+    # Writing to the store
 
     async def save(self) -> None:
         """Returns once all that has happened is recorded.
@@ -285,7 +295,10 @@ class OrderLog:
         _ = self._writing(self._changes)
 
     def exclude_old_workers(self) -> bool:
-        """Returns whether the history keeps 0.16 out, and else starts to record an exclusion."""
+        """Returns whether the history has the record that makes older workers refuse it.
+
+        If not, starts to write that record.
+        """
         if not self._offset:
             self._is_exclusion_due = True
             _ = self._writing(0)
@@ -328,12 +341,12 @@ class OrderLog:
 
     async def _write_exclusion(self) -> None:
         await self._records.note(order_key(self._marker_count + 1), EXCLUSION)
-        self._marker_count += 2  # with the gap
+        self._marker_count += 2  # one number for the record, and one that is left unused after it
         self._offset += 2
         self._is_exclusion_due = False
 
     def _take_open_calls(self) -> dict[str, list[str]]:
-        """Returns what the next record has to say about the calls that are open."""
+        """Returns the fields that list the open calls in the next order record."""
         named: dict[str, list[str]] = {}
         if self._has_calls_to_note:
             named["waiting"] = [*self.added, *self.to_name]

@@ -20,7 +20,7 @@ from durable_flow.runtime.history._order import Event
 
 
 class Recovery:
-    """The failures that this pass has met, and earlier passes' failures not repeated here.
+    """Tracks failures without a record, to skip the cancellations that such a failure caused.
 
     Attributes:
         unrecorded: The calls that have failed in this pass, and left no record of the failure.
@@ -47,12 +47,12 @@ class Recovery:
         self.is_skipping = False
 
     def skip_if_recovered(self, *, has_recovered: bool) -> None:
-        """Begins to skip if a call returns where an earlier pass failed, and otherwise stops."""
+        """Skips recorded cancellations from now on only if a once failed call has succeeded."""
         self.is_skipping = has_recovered
         self._has_recovered |= has_recovered
 
     def resume_skipping(self) -> None:
-        """Skips again at a timer that the order lacks: the workflow may poll for a later call.
+        """Skips recorded cancellations again when a new timer fires: the workflow may be polling.
 
             while not export.done():  # its return is behind a cancellation that does not come
                 await asyncio.sleep(1)

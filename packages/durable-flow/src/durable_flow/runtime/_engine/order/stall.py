@@ -2,8 +2,8 @@
 
     await asyncio.gather(run.step("a", a), run.step("c", c))  # the order says: b, c, a
 
-Here a deploy has removed the call that the order waits for, and the call is
-skipped [RUN-ORDER-CHANGED]. Otherwise a timer has to fire [RUN-ORDER-TIMER].
+Here a deploy has removed the call that the order waits for, and the call is skipped
+[RUN-ORDER-CHANGED]. In other cases a timer has to fire [RUN-ORDER-TIMER].
 Test: `test_a_removed_step_is_skipped_once`.
 """
 
@@ -20,7 +20,10 @@ from durable_flow.runtime.history._order import Event
 
 
 class Stall:
-    """Gets a replay moving again. `Calls` asks this object before suspending a pass."""
+    """Unblocks a replay that is stuck, by firing a timer or skipping a recorded event.
+
+    `IdleCheck` asks this object before it suspends a pass.
+    """
 
     def __init__(self, calls: Calls, records: Records, order: Order) -> None:
         self._calls = calls
@@ -37,7 +40,7 @@ class Stall:
         return self._outside.awaits_interruption
 
     def expects_outside_event(self) -> bool:
-        """Returns whether something outside the run has caused the next event."""
+        """Returns whether the next recorded event came from a timer or from outside the run."""
         return self._outside.expected is not None
 
     def awaits_added_step(self) -> bool:
@@ -65,13 +68,13 @@ class Stall:
         head = self._log.head
         if not pending or not self._log.is_replaying:
             return False
-        assert head is not None  # as the order is replaying
+        assert head is not None  # `is_replaying` implies a next event
         if head.event.key in self._parking.by_key or head.event.key in pending:
             return False
         return any(self._log.expects(Event("fired", name)) for name in pending)
 
     def sleepers(self) -> set[Task | None]:
-        """Returns the branches whose timer the pass does not wait for."""
+        """Returns the branches that wait for a timer which the pass need not stay alive for."""
         timers = (one for one in self._calls.lane.timers.pending.values() if one.wakes_its_task)
         is_long = self._order.deadlines.is_long_sleep
         return {timer.task for timer in timers if is_long(timer) or self._outside.is_decided(timer)}
@@ -79,12 +82,14 @@ class Stall:
     def fire_timer(self, branches: Collection[Task], outside: Outside, *, is_patient: bool) -> bool:
         """Fires a timer that the replay needs, and returns whether the workflow can continue.
 
-        `is_patient` says that the pass still waits for the branches that are outside.
+        `is_patient` says that the pass still waits for the branches that await something outside
+        the run.
         """
         waits_outside = bool(outside.tasks) and not self._calls.state.has_returned
         head = self._log.head
         if self._is_timer_preceded():
-            return self._end_cancelled()  # or a sleeping branch would delay it for a lease
+            # End that call now, or a sleeping branch would delay it for a lease duration.
+            return self._end_cancelled()
         if timer := self._outside.timer_to_fire(branches, waits_outside=waits_outside):
             if self._refuses_inlined(timer):
                 return True
@@ -127,7 +132,8 @@ class Stall:
         """Skips what will not happen, and returns whether a call can continue."""
         if self._end_cancelled():
             return True
-        # A second deploy may have moved an early call, so that the next event follows it.
+        # A later deploy may have moved an `early` call, so that the next recorded event now depends
+        # on it. Let such calls run before anything is skipped.
         # Test: `test_a_replay_that_needs_an_added_step_sooner_runs_it_and_skips_nothing`.
         if self._added.admit_early(list(self._added.early)):
             self._order.move()
@@ -153,7 +159,7 @@ class Stall:
             if self._order.advance():
                 break
             if was_moved and self._outside.timer_to_fire(branches, waits_outside=waits_outside):
-                break  # the next timer has moved with it
+                break  # the deploy has renamed the next timer too, and that one can fire now
         if has_skipped:
             self._order.move()
         return has_skipped
@@ -175,7 +181,7 @@ class Stall:
         return True
 
     def _log_added_waits(self, skipped: str) -> None:
-        """Logs that a skipped call may only be late: nothing tells a late call from a removed call.
+        """Warns that a skipped call may not have been removed, but may follow an added wait.
 
             await run.awaiting("approved", bool)  # added
             await run.sleep("expired", HOUR)  # has won a race

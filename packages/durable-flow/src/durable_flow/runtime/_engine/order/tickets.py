@@ -30,13 +30,13 @@ class Source(IntEnum):
 
     CANCELLATION = 0
     LOADED = 1  # a result that was in the store when the pass began
-    FOUND = 2  # a message or a signal that a wait found at its first look
+    FOUND = 2  # a message or a signal that a wait found without having to wait
     DUE = 3  # a deadline that has passed
-    LIVE = 4  # work of this pass
+    LIVE = 4  # a result of work done in this pass
 
 
 class Rank(NamedTuple):
-    """The position of a call among the calls that could be released.
+    """The sort key of a call among the calls that could be released. The lowest goes first.
 
     `place` is the call's position in the store or the inbox, or the deadline.
     """
@@ -51,21 +51,24 @@ CANCELLATION = Rank(Source.CANCELLATION)
 
 @dataclass(slots=True, eq=False)
 class Ticket:
-    """A call that has not returned to the workflow yet."""
+    """What `Order` knows about one call that has not returned to the workflow yet."""
 
     key: str
-    # until it is closed: the task keeps its exception, and that the frame which has this ticket
+    # Cleared when the call ends, to break a reference cycle: the task holds its exception, which
+    # holds the frame that has this ticket.
     task: Task | None
     rank: Rank
-    is_known: bool  # whether the order named it when it began
-    is_early: bool = False  # see `AddedCalls.add`
+    is_known: bool  # whether the recorded order named the call when it began
+    # Whether it is an added call that must wait for recorded events: see `AddedCalls.add`.
+    is_early: bool = False
     overlaps: bool = False
     has_begun: bool = False
     is_interrupted: bool = False
-    interrupted_in: int | None = None  # the `causes` of the lane by then
-    is_timed_out: bool = False  # a timeout of the workflow has interrupted it
-    rounds: int = 0  # of the event loop, since it was interrupted
-    awaited_by: tuple[asyncio.Future[None], ...] = ()  # see `Order.wait_until_closed`
+    interrupted_in: int | None = None  # the value of `Lane.causes` when the call was cancelled
+    is_timed_out: bool = False  # whether one of the workflow's own timeouts has cancelled the call
+    rounds: int = 0  # event loop rounds since the call was cancelled
+    # The futures that `Order.wait_until_closed` has added, to resolve when the call ends.
+    awaited_by: tuple[asyncio.Future[None], ...] = ()
 
 
 @dataclass(order=True, slots=True)
@@ -109,11 +112,11 @@ class Ranking:
         self._positions.update(zip(news, count(first)))
 
     def set_cursor(self, read: str, after: str | None) -> None:
-        """Sets the entry of the inbox after which a read begins."""
+        """Notes the inbox entry after which the call `read` looks for messages."""
         self._cursors[read] = after
 
     def of_last(self, parts: Collection[str]) -> Rank:
-        """Returns the highest rank of some steps. An `each` may have a million."""
+        """Returns the highest rank among the steps of an `each`, fast enough for a million."""
         failed: set[str] = set()
         if self._records.has_failures:
             failed = {keys.call_of(key) for key in self._records if key.startswith(_FAILURES)}
@@ -129,7 +132,7 @@ class Ranking:
         return last
 
     def of(self, key: str) -> Rank:
-        """Returns the rank of a call: `LIVE` itself for a call with work to do."""
+        """Returns the rank of a call. For one without a result, that is the constant `LIVE`."""
         records = self._records
         if (due := records.get(keys.SLEEP + key)) is not None:
             return self._of_sleep(key, due)
@@ -145,7 +148,7 @@ class Ranking:
         return Rank(Source.FOUND, max(entries, default=0) + len(earlier) / len(self._records))
 
     def by_inbox(self, parked: Parked) -> Rank:
-        """Returns the rank of a parked call, and for a recorded wait that of what it has read."""
+        """Returns a parked call's rank. A recorded wait ranks by the inbox entry that it read."""
         key = parked.ticket.key
         if parked.rank.source is not Source.LOADED or not parked.ticket.overlaps:
             return parked.rank
@@ -154,7 +157,10 @@ class Ranking:
         return self._of_reads[key] or parked.rank
 
     def _of_read(self, key: str) -> Rank | None:
-        """Returns where in the inbox a wait has ended, or `None` for an answer or another call."""
+        """Returns the rank in the inbox at which a recorded wait ended.
+
+        Returns `None` for a value that was supplied directly, or for a call that is no wait.
+        """
         records = self._records
         if key in self._cursors and records.get(keys.READ + key) is not None:
             entries = records.entries(self._cursors[key])
@@ -167,12 +173,13 @@ class Ranking:
         return self.of_arrival(records.result_of(key) or key) if is_overdue else None
 
     def _origin_of_copy(self, name: str) -> str | None:
-        """Returns the entry of the signal that a wait has recorded, if any."""
+        """Returns the inbox entry of the signal whose value a wait has recorded, if any."""
         records = self._records
         waits = ended_waits(records, signal_of(name)) if records.has_signals else []
         if name not in waits:
             return None
-        # as the wait has seen them: only the values of the earlier waits count
+        # Rebuild the records as the wait saw them. Only the values of earlier waits matter, so the
+        # others are not decoded.
         before = {key: records[key] if key in waits else None for key in records if key != name}
         later = records.after(name)
         signals = (one for one in records.signals.for_wait(before, name) if one.entry not in later)
@@ -184,7 +191,7 @@ class Ranking:
         try:
             deadline = datetime.fromisoformat(str(due))
             is_over = deadline <= self._records.claim.now()
-        except TypeError, ValueError:  # the sleep itself reports that
+        except TypeError, ValueError:  # a malformed deadline: the sleep itself reports it
             return LIVE
         if is_over or self._order.has_ended_sleep(key):
             return Rank(Source.DUE, deadline.timestamp())

@@ -44,11 +44,11 @@ class TimerOrder:
         self._added = added
         self._recovery = recovery
         self._deadlines = deadlines
-        self._count_at_return: int = 0  # how many had been set when the last call ended
+        self._count_at_return: int = 0  # how many timers had been set when the last call ended
         lane.timers.ask_order(lambda name: order.expects(Event("fired", name)))
 
     def mark_end_of_call(self) -> None:
-        """Marks the timers that have been set so far as older than the end of a call."""
+        """Notes that a call has ended, so timers that are already set have overlapped with it."""
         self._count_at_return = self._lane.timers.count
         self._lane.timers.end_streaks()
 
@@ -62,7 +62,8 @@ class TimerOrder:
     def fire_due(self, listener: Listener | None, abort: Callable[[Exception], None]) -> bool:
         """Fires a timer whose time is over, and returns whether there is one.
 
-        `abort` ends the pass. Stored on this object, it would make a reference cycle with `Order`.
+        `abort` ends the pass. It is an argument, because storing it would make a reference cycle
+        with `Order`.
         """
         if not self._lane.timers.due:
             return False
@@ -72,14 +73,15 @@ class TimerOrder:
         if refusal := self._outside.check_inlined(None if self._parking.open else timer):
             abort(refusal)
             return True
-        # With no call open the pass does not become idle, so `Stall` has not looked at it.
+        # With no call open the pass never counts as idle, so `Stall` has not checked whether the
+        # order has this timer under an older name.
         if not self._parking.open and self._needs_position(timer):
             self._outside.mark_maybe_moved(timer)
         self.fire_new(timer)
         return True
 
     def _has_to_wait(self, timer: Timer, listener: Listener | None) -> bool:
-        """Returns whether something that was stored before a timer was due has yet to return."""
+        """Returns whether a result that arrived before a timer was due has yet to return."""
         if self._deadlines.was_due_at_load(timer):
             return self._deadlines.has_earlier_call()
         return listener is not None and listener.delays(timer)
@@ -97,7 +99,7 @@ class TimerOrder:
         self._lane.fire(timer)
 
     def _may_fire(self) -> Callable[[Timer], bool]:
-        """Returns which of the timers that the order does not have may fire before it is idle.
+        """Returns a test for whether an unrecorded timer may fire before the pass is idle.
 
             async with asyncio.timeout(1):  # did not fire
                 await run.step("quote", quote)  # is parked behind a call of a slow branch
@@ -113,6 +115,6 @@ class TimerOrder:
         return lambda _: bool(working)
 
     def _needs_position(self, timer: Timer) -> bool:
-        """Returns whether a timer has met a call or another timer."""
+        """Returns whether a timer has overlapped with a call or with another timer."""
         has_met_call = bool(self._parking.open) or timer.number < self._count_at_return
         return has_met_call or len(self._lane.timers.pending) > 1

@@ -98,12 +98,14 @@ class ActivePass[E = Never]:
         self.waits: Waits = Waits(self.replay, self._listening)
         self._durable = durable
         self._dropped = DroppedChildren(self.replay, durable)
-        self._around_worker = carried_block.get()  # before the function can enter `carrying`
+        # Any `carrying` block around the worker itself, read before the workflow can enter one.
+        self._around_worker = carried_block.get()
         self.early: EarlyAnswers = self.waits.early
         self.rejections: Rejections = self.replay.rejections
         self._failures: Failures = self.replay.failures
         self._function = WorkflowFunction(self.replay)
-        # whether a cancellation is left to a version of the function that reads more records
+        # Whether a cancellation may be left to another version of the workflow function, if this
+        # one does not reach all recorded calls: see `may_be_outdated`.
         self.waits_for_other_code: bool = True
         self._idle = IdleCheck(self.calls, Stall(self.calls, records, self.replay.order))
         self.calls.connect(self.replay.order, self._listening, self._idle)
@@ -111,7 +113,8 @@ class ActivePass[E = Never]:
         if cache is not None:
             self._keeping = Keeping(self.replay, self.steps, self._idle, cache, self.early.read)
             self._idle.keep_with(self._keeping)
-        self._kept: asyncio.Task[object] | None = None  # the main task, between two turns
+        # The workflow's main task, while the pass is cached between two turns.
+        self._kept: asyncio.Task[object] | None = None
 
     @cached_property
     def children(self) -> Children:
@@ -183,9 +186,11 @@ class ActivePass[E = Never]:
         return self.waits_for_other_code and bool(self.replay.names.unasked)
 
     def argument_holders(self) -> list[object]:
-        """Returns the holders of the functions, arguments and exceptions of calls, for `sharing`.
+        """Returns the objects in which the engine stores the workflow's functions and values.
 
-        An object refers to its attributes directly, or through its dict.
+        `sharing` counts references from these as the pass's own, so a queue that was an argument of
+        a step does not look shared. Each comes with its `__dict__`, through which it may refer to
+        its attributes.
         """
         failures = (self._failures, self._failures.unrecorded)
         replay = self.replay
@@ -198,13 +203,13 @@ class ActivePass[E = Never]:
         failed = [
             self.records.hooks.on_raised,
             *self._failures.unrecorded.ended_tasks(),
-        ]  # also the worker's exceptions
+        ]  # the worker's `on_raised` hook holds exceptions too
         return [*holders, *map(vars, holders), *failed, *cancelled]
 
     async def execute[R, T](self, body: Callable[[R], Awaitable[T]], run: R) -> PassResult[T]:
         """Implements `execute_pass`."""
         if OUTCOME in self.records:
-            # only the plain form of a `T`: the reader of the result parses it
+            # The stored form is not really a `T`: whoever reads the result parses it.
             return self._result_of(Finished(cast(T, self.records[OUTCOME])))
         interceptor = self.replay.interceptor
         if self._cancellation.is_noticed and (interceptor is None or interceptor.records_as_worker):
@@ -219,7 +224,7 @@ class ActivePass[E = Never]:
             task.add_done_callback(self._keeping.stop)
         return task
 
-    # A kept pass, for the worker [RUN-CACHE]
+    # Methods for the worker, about a pass in its cache [RUN-CACHE]
 
     @property
     def is_kept(self) -> bool:
@@ -228,13 +233,13 @@ class ActivePass[E = Never]:
 
     @property
     def kept_size(self) -> int:
-        """An estimate of the bytes that a kept pass holds."""
+        """An estimate of the memory that a cached pass holds, in bytes."""
         return 0 if self._keeping is None else self._keeping.size
 
     async def news(
         self, holder: Pass, given: Mapping[str, object] | None
     ) -> Mapping[str, object] | None:
-        """Returns the new records with which a kept pass can resume, or else `None`."""
+        """Returns the new records for a cached pass to resume with, or `None` if it cannot."""
         if self._keeping is None or self._kept is None:
             return None
         news = await self._keeping.news(holder, given)
@@ -242,7 +247,7 @@ class ActivePass[E = Never]:
         return None if has_moved else news
 
     async def go_on(self, news: Mapping[str, object]) -> PassResult[object]:
-        """Runs another turn of a kept pass, whose claim is the new one already."""
+        """Runs another turn of a cached pass. The caller has already set the new claim."""
         assert self._keeping is not None
         self._keeping.wake(news)
         self._listening.begin()
@@ -250,7 +255,7 @@ class ActivePass[E = Never]:
         return await self._run_main_task(self._take_kept())
 
     async def evict(self) -> None:
-        """Ends a kept pass, and ignores the workflow's reaction to the suspension."""
+        """Ends a cached pass by raising `Suspended` in it, and ignores how the workflow reacts."""
         task = self._take_kept()
         self.calls.unwind()
         try:
@@ -269,7 +274,7 @@ class ActivePass[E = Never]:
         return task
 
     async def _try_to_keep(self, keeping: Keeping) -> bool:
-        """Waits until the workflow is kept or has ended, and returns `True` if kept."""
+        """Waits until the workflow is cached or has ended, and returns `True` if cached."""
         self._kept = self.calls.main_task
         try:
             await until_done(keeping.stopped, self.calls.cancel)
@@ -285,7 +290,8 @@ class ActivePass[E = Never]:
         except BaseException:
             await self.evict()
             raise
-        if not self._state.is_kept:  # it may also have lost its claim meanwhile
+        # The function may have ended, or the claim may have been lost during the writes above.
+        if not self._state.is_kept:
             self._kept = None
         return self.is_kept
 

@@ -1,4 +1,4 @@
-"""Decides whether the stored history still begins with what a kept pass has loaded.
+"""Decides whether the stored history still begins with what a cached pass has loaded.
 
 [RUN-CACHE-LOST] On a `Footed` store, a cached workflow is replayed if a record that it has read is
     lost, even if another record has that key now.
@@ -18,15 +18,16 @@ from durable_flow.runtime._operations.footings import footing_of
 
 
 class Continuity:
-    """Carries the proof of the loaded records from one turn of a kept pass to the next."""
+    """Checks at each turn of a cached pass that the store still has the records it loaded."""
 
     def __init__(self, records: Records) -> None:
         self._records = records
         self._footing = footing_of(records.checkpointer, records.claim.holder)
-        self._fingerprint: int | None = None  # of the records that came with the last turn
+        # A hash of the records that the store delivered with the last turn.
+        self._fingerprint: int | None = None
 
     def remember(self, history: Mapping[str, object] | None) -> None:
-        """Notes the whole history, if it came with the turn."""
+        """Saves a hash of the history that came with this turn, to compare at the next."""
         if self._footing is not None and history is not None:
             self._fingerprint = _fingerprint_of(history, len(history))
 
@@ -35,7 +36,7 @@ class Continuity:
 
             total += message.value  # a failover loses the message, and another gets its key
 
-        The kept pass would go on with the lost value.
+        The cached pass would go on with the lost value.
         Test: `test_a_cached_workflow_counts_the_message_that_replaced_a_lost_one`.
         """
         earlier, fingerprint = self._footing, self._fingerprint
@@ -62,7 +63,10 @@ class Continuity:
             report_loss(self._records._observer, holder)
 
     async def _has_same_id_on(self, footing: Footing, earlier: Footing) -> bool:
-        """Reads the id with the marks of the earlier turn. Raises: `Fenced` if one is gone."""
+        """Reads the history's id, in a write that also checks the last turn's records.
+
+        Raises: `Fenced` if the store has lost one of those records.
+        """
         footing.marks |= earlier._marks_of_records()
         footing._is_on_trial = True
         is_same = False
@@ -72,18 +76,20 @@ class Continuity:
         finally:
             footing._is_on_trial = False
             footing._proves_turn = is_same
-            if not is_same:  # the replay does not build on them
+            # If the check fails, the workflow is replayed, which needs none of the old marks.
+            if not is_same:
                 footing.marks.clear()
 
     async def _has_same_id(self, holder: Pass, given: Mapping[str, object] | None) -> bool:
         records = self._records
         if given is not None:
             return given.get(keys.CACHED) == records[keys.CACHED]
-        # the first writer wins, so this reads the id without a load of the whole history
+        # A write to an existing key returns the stored value, so this reads the history's id
+        # without loading the whole history.
         found = await records.checkpointer.record(holder, keys.CACHED, holder.token)
         return found.value == records[keys.CACHED]
 
 
 def _fingerprint_of(history: object, count: int) -> int | None:
-    """Returns a hash of the first records, if they have come with a turn and are still encoded."""
+    """Returns a hash of the first `count` records, or `None` unless they are still encoded."""
     return history._fingerprint(count) if type(history) is Decoded else None

@@ -55,7 +55,7 @@ class Ending[T]:
     """Takes one pass from its running main task to its outcome.
 
     Args:
-        may_be_outdated: Reads that property of `ActivePass`.
+        may_be_outdated: Returns `ActivePass.may_be_outdated`.
         before_suspension: Writes what the waits of a suspending pass need.
 
     Attributes:
@@ -98,7 +98,8 @@ class Ending[T]:
             if not needs_next_pass and self._state.lost is None and self._state.aborted is None:
                 await self._replay.required.check_end(self._function.error_of(self._task))
             await self._write_closing_records()
-            self._replay.held.raise_if_any()  # after the order, or a retry could go another way
+            # Raise only now that the order is saved, or a retry could take another path.
+            self._replay.held.raise_if_any()
             if needs_next_pass:
                 return self._state.suspended
             outcome = self._outcome()
@@ -110,10 +111,12 @@ class Ending[T]:
                 await self._calls.sagas.after_failure(error)
             raise
         finally:
-            retrieve_error(self._task)  # whoever has cancelled the pass gets the cancellation
+            # Mark the task's exception as retrieved: if the pass was cancelled, the caller gets
+            # `CancelledError` instead.
+            retrieve_error(self._task)
             del self._task  # avoids a reference cycle: task, exception, the frames of this object
 
-    # Stage 1
+    # Stage 1: wait for the function and its calls
 
     async def _join_branches(self) -> None:
         """Waits until the workflow function has ended, and no call is left.
@@ -126,10 +129,11 @@ class Ending[T]:
             if self._state.has_returned and not self._state.suspended:
                 await until_done(self._idle.until_idle(), calls.cancel)
         finally:
-            self._cancellation.close()  # first: it collects the waits that the next line cancels
+            # This comes first, because it collects the waits that `calls.close` cancels.
+            self._cancellation.close()
             await until_done(calls.close(), calls.cancel)
 
-    # Stage 2
+    # Stage 2: record the failures, and decide whether another pass is needed
 
     async def _settle_failures(self) -> bool:
         """Returns whether another pass is needed, however the function has ended.
@@ -148,13 +152,16 @@ class Ending[T]:
                     waits = await self._settle_collected(error)
             waits = waits or self._failed_calls()
         finally:
-            del error  # its traceback may come to hold this frame
+            del error  # avoids a reference cycle: its traceback may come to hold this frame
         if waits:
             self._state.replace_waits(waits)
         return bool(waits)
 
     async def _settle_collected(self, error: BaseException) -> tuple[Wait, ...]:
-        """Returns the waits of a cancelled workflow that has raised a collected failure.
+        """Handles a step failure that the workflow raised only after waiting for other branches.
+
+        If the workflow is cancelled, returns the calls at which a later pass has to raise
+        `Cancelled`.
 
         Clauses: [RUN-COLLECTED] [RUN-COLLECTED-CANCEL]
         """
@@ -180,7 +187,10 @@ class Ending[T]:
         return ()
 
     def _is_failure_waiting(self, error: BaseException) -> bool:
-        """Returns whether an error has to wait for the other branches. [RUN-COLLECTED]"""
+        """Returns whether a step's failure must wait until the other branches end.
+
+        Clauses: [RUN-COLLECTED]
+        """
         return self._collected.is_raised_early and all(
             not _interrupts_suspension(leaf)
             if isinstance(leaf, StepFailed)
@@ -191,7 +201,8 @@ class Ending[T]:
     def _failed_calls(self) -> tuple[Wait, ...]:
         """Returns the calls at which a cancelled workflow has failed. [RUN-CANCEL-FAILED]
 
-        If it has not, they are the cleanup steps that it has left behind. [RUN-CANCEL-CLEANUP]
+        If the workflow has not failed, returns the cleanup steps that it has left unfinished.
+        [RUN-CANCEL-CLEANUP]
         """
         error = retrieve_error(self._task)
         if self._state.suspended or self._state.lost:
@@ -208,7 +219,10 @@ class Ending[T]:
         )
 
     async def _check_missed_calls(self) -> None:
-        """Raises if the cleanup of a cancelled workflow misses calls. [RUN-ADDED-REFUSED]"""
+        """Raises if a cancelled workflow would end without reaching calls that it has recorded.
+
+        Clauses: [RUN-ADDED-REFUSED]
+        """
         if self._state.lost is not None or self._state.aborted is not None:
             return
         missed = self._replay.missed
@@ -222,10 +236,10 @@ class Ending[T]:
             if (refusal := self._cancellation.reaction.refusal_to_end()) is not None:
                 raise CancellationRefused(refusal)
 
-    # Stage 3
+    # Stage 3: write the last records
 
     async def _write_closing_records(self) -> None:
-        """Records how the pass got to its end, and then what follows from that end."""
+        """Records the call order, and then everything else that a later pass needs of this one."""
         order = self._replay.order
         # The order comes first. After a crash, a replay without it might let another call win
         # a race, and need a child that is cancelled below, or wait at other calls.
@@ -249,7 +263,10 @@ class Ending[T]:
             await self._records.stream.publish()
 
     async def _cancel_dropped(self) -> None:
-        """Cancels the dropped children of a pass that suspends or fails. [RUN-CHILD-CANCELLABLE]"""
+        """Cancels the children that the workflow stopped awaiting, if it suspends or fails.
+
+        Clauses: [RUN-CHILD-CANCELLABLE]
+        """
         if self._state.lost is not None or self._state.aborted is not None:
             return
         error = self._function.error_of(self._task)
@@ -259,12 +276,13 @@ class Ending[T]:
             elif self._state.suspended:
                 await self._dropped.cancel_settled()
         finally:
-            del error  # its traceback may come to hold this frame
+            del error  # avoids a reference cycle: its traceback may come to hold this frame
 
     def _is_ending_final(self) -> bool:
         """Returns whether a later pass has to end in the same way.
 
-        A retry after any other error may go another way. [RUN-ORDER]
+        That holds after a return, a suspension or a permanent failure. A retry after any other
+        error may take another path. [RUN-ORDER]
         """
         if self._state.lost is not None or self._state.aborted is not None:
             return False
@@ -276,7 +294,7 @@ class Ending[T]:
             isinstance(leaf, (StepFailed, GiveUp, Cancelled)) for leaf in leaves(error)
         )
 
-    # Stage 4
+    # Stage 4: return the outcome, or raise
 
     def _outcome(self) -> Finished[T] | tuple[Wait, ...]:
         """Returns what the end of the main task means for the pass, or raises it."""
@@ -308,7 +326,7 @@ class Ending[T]:
                     "itself"
                 )
             check_all_awaited(self._replay.names.not_awaited, self._workflow)
-            # only the plain form of a `T`: the reader of the result parses it
+            # The stored form is not really a `T`: whoever reads the result parses it.
             return Finished(cast(T, self._as_stored(self._task.result())))
         finally:
             del error
@@ -332,7 +350,7 @@ class Ending[T]:
         return stored
 
     def _leave_failures_in_background(self) -> None:
-        """Tells the worker of failed background steps, unless `Cancelled` is yet to come.
+        """Hands failed background steps to the worker, unless `Cancelled` is yet to be raised.
 
         Clauses: [RUN-CAUGHT-BACKGROUND]
         """

@@ -26,7 +26,7 @@ from durable_flow.runtime._introspection.tasks import Task
 
 
 class WorkflowFunction:
-    """Runs the workflow function of one pass, and tells with which error it has ended."""
+    """Runs the workflow function of one pass, and works out which error it has ended with."""
 
     def __init__(self, replay: Replay) -> None:
         self._replay = replay
@@ -34,7 +34,8 @@ class WorkflowFunction:
         self._records = replay.records
         self._cancellation = replay.cancellation
         self._workflow = replay.workflow
-        self._left_behind: list[Task] = []  # by a workflow function that has raised `Cancelled`
+        # The branches that were still running when the function raised `Cancelled`.
+        self._left_behind: list[Task] = []
 
     async def call[R, T](
         self, function: Callable[[R], Awaitable[T]], run: R, may_be_outdated: Callable[[], bool]
@@ -46,7 +47,7 @@ class WorkflowFunction:
         `SystemExit` and `GeneratorExit` become a failure of the pass, or these exceptions would
         reach the worker. Test: `test_step_exit_out_of_a_body_is_a_failure_of_the_pass`.
 
-        `may_be_outdated` reads that property of `ActivePass`.
+        `may_be_outdated` returns `ActivePass.may_be_outdated`.
         """
         await self._calls.lane.entered()
         scope.set(self._calls.mark)
@@ -64,7 +65,8 @@ class WorkflowFunction:
                 await self._calls.sagas.before_end(None)
         except (SystemExit, GeneratorExit) as left:
             if isinstance(left, GeneratorExit) and scope.get() is not self._calls.mark:
-                raise  # the coroutine is thrown away, and its task does not run it
+                # The coroutine is being closed from outside its task, as by the garbage collector.
+                raise
             raise DurableError(
                 f"the function of workflow {self._workflow!r} raised {type(left).__name__}({left})"
             ) from left
@@ -97,7 +99,7 @@ class WorkflowFunction:
     async def _before_failure(
         self, ending: BaseException, may_be_outdated: Callable[[], bool]
     ) -> None:
-        """Ends the open sagas, and then the branches that have other cleanups."""
+        """Before the function's exception ends it, ends open sagas and lets branches clean up."""
         try:
             if self._calls.sagas is not None:
                 await self._calls.sagas.before_end(ending)
@@ -151,7 +153,7 @@ class WorkflowFunction:
                 failure.__cause__ = leaf
                 return failure
             if isinstance(leaf, Fenced):
-                return leaf  # the workflow asked the store itself
+                return leaf  # the workflow called the store directly, and found the claim lost
         if is_exception_group(error):
             rest = error.split(Suspended)[1]
             if rest is not None and rest.split(Cancelled)[1] is None:

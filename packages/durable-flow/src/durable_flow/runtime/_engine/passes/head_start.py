@@ -45,7 +45,7 @@ from durable_flow.runtime.hooks.attempt import StepPolicy
 
 
 class Finish(Protocol):
-    """`Finisher.finish_with`, for the job's turn."""
+    """Records a job's result and outcome in one commit: `Finisher.finish_with`, partly bound."""
 
     def __call__(
         self, key: str, value: object, outcome: object, /, *, took: timedelta
@@ -53,17 +53,20 @@ class Finish(Protocol):
 
 
 class _NeedsPass(BaseException):
-    """Leaves the workflow function. It has no handler or cleanup, which a replay would repeat."""
+    """Aborts a job's workflow function, so that a full pass can replay it.
+
+    That is safe, because the function has no handler or cleanup that the replay would repeat.
+    """
 
 
 class HeadStart(StepTables):
-    """Stands for an `ActivePass` and its parts, as far as a job uses them.
+    """A light substitute for `ActivePass` and its parts, with only what a new job uses.
 
     `execute` runs the job, and `close` has to follow: after the pass, if one is needed.
 
     Attributes:
         finish: If set, the job's result may go to the store with its outcome.
-        is_finished: Whether the store has that outcome. Then no error of the turn counts.
+        is_finished: Whether the store has the outcome. If so, later errors of the turn are ignored.
     """
 
     finish: Finish | None = None
@@ -84,11 +87,12 @@ class HeadStart(StepTables):
         self.not_awaited: NotAwaited = {}
         self.main_task: asyncio.Task[Finished[object] | None] | None = None
         self._watch = watch
-        self._run: object = None  # to which the step refers only weakly
+        self._run: object = None  # keeps the `Run` alive, since the step refers to it only weakly
         self._attempt: EarlyAttempt | None = None
-        self._host = LoopHost.enter(self._loop)  # for `run_in_executor` in the step function
+        # Wrap the loop as a pass would, so that the worker sees `run_in_executor` calls of the job.
+        self._host = LoopHost.enter(self._loop)
 
-    # For the worker
+    # Methods that the worker calls
 
     async def execute[R](
         self, function: Callable[[R], Awaitable[object]], run: R
@@ -96,7 +100,8 @@ class HeadStart(StepTables):
         """Returns the job's result, or `None` if a pass has to follow. Raises: `Fenced`."""
         self._run = run
         self._watch.add(self, interval_for(self.records.claim.alive))
-        # A task of its own, or the pass would inherit the context variables that the function sets.
+        # Use a separate task, or a later pass would inherit the context variables that the job
+        # sets.
         self.main_task = asyncio.Task(self._call(function, run), loop=self._loop, eager_start=True)
         try:
             return await self.main_task
@@ -140,7 +145,7 @@ class HeadStart(StepTables):
 
     @property
     def open_questions(self) -> tuple[Wait, ...] | None:
-        """Is as for a pass. A job asks nothing."""
+        """Like `WorkerPass.open_questions`. A job never waits for a value."""
         return None if self.state.is_over else ()
 
     async def _call[R](
@@ -152,7 +157,8 @@ class HeadStart(StepTables):
         running.set(ref(run))
         try:
             stored = records.as_stored(keys.OUTCOME, await function(run))
-        except _NeedsPass, Exception:  # the pass meets an error again, and knows what follows
+        # Leave errors to a full pass, which replays the function and knows how to handle them.
+        except _NeedsPass, Exception:
             return None
         if isinstance(history.read_outcome(stored), Failed):
             return None
@@ -162,7 +168,11 @@ class HeadStart(StepTables):
         return None if has_loose_ends and not self.is_finished else Finished(stored)
 
     async def _write_held(self, attempt: EarlyAttempt, outcome: object) -> bool:
-        """Returns whether the store has the result from which the outcome has followed."""
+        """Writes the result that the attempt has held back, and returns whether it was stored.
+
+        If possible, the job's outcome goes into the same commit. The write loses to a result that
+        somebody else has supplied.
+        """
         stream = self.records.stream
         has_earlier_writes = bool(self._checkpoints or stream.entries) or stream.publishing.locked()
         await attempt.write(None if has_earlier_writes else partial(self._finish_with, outcome))
@@ -173,11 +183,11 @@ class HeadStart(StepTables):
         self.is_finished = await self.finish(key, value, outcome, took=took)
         return self.is_finished
 
-    # For `Run`
+    # The parts of `ActivePass` that `Run` calls
 
     @property
     def steps(self) -> Self:
-        """Stands for that part of a pass. An attribute would be a reference cycle."""
+        """Returns this object, which plays each part of a pass. An attribute would be a cycle."""
         return self
 
     calls = waits = replay = names = steps
@@ -226,7 +236,7 @@ class HeadStart(StepTables):
         return parsed(self._workflow, key, parse, recorded.value, fresh)
 
     def _reserve(self, key: str, *, is_replayed: bool) -> None:
-        """Notes a call, so that the replay in a later pass is no event."""
+        """Notes a call, so that a pass that follows does not report it as `StepReplayed`."""
         del self.not_awaited[key]
         if (events := self.records.events) is not None:
             if is_replayed:
@@ -244,19 +254,19 @@ class HeadStart(StepTables):
         while self._checkpoints:
             await self._checkpoints.popitem()[1].close()
 
-    # For `StepAttempt`
+    # The method that `StepAttempt` needs of its owner
 
     def spares(self, _call: Call, /) -> bool:
-        """Returns false: a job's step may run more than once."""
+        """Returns false: a job is never `at_most_once`, so a cancellation may always stop it."""
         return False
 
-    # For `Watch`
+    # Methods for `Watch`, which polls the store for cancellations
 
     def signs(self) -> Iterator[tuple[str, str]]:
-        """Yields the record of a cancellation."""
+        """Yields the workflow and key to watch for: the job's cancellation record."""
         yield self._workflow, keys.CANCEL
 
     def poll_soon(self) -> None:
-        """Has a pass begin, which polls."""
+        """Asks for a full pass, which will poll the store for the cancellation."""
         if self._attempt is not None:
             self._attempt.request_pass()

@@ -1,6 +1,6 @@
 """Keeps a suspended workflow function in memory, to avoid a replay.
 
-To the order of calls, a kept workflow is one long pass whose waits end late. So a kept workflow
+For the order of calls, a cached (*kept*) workflow is one long pass whose waits end late. So it
 writes the same records as such a pass, and a replay takes the same path.
 
 [RUN-CACHE-SAME] By default a workflow is cached only if suspending would run none of the workflow's
@@ -47,17 +47,21 @@ from durable_flow.runtime.history._slot_ledger import SLOTS
 from durable_flow.runtime.history.signals import holds_signals, signals_at
 from durable_flow.runtime.hooks._relay import Obstacle
 
-_EVERY_TURN = "every turn:"  # the cause of a step that asks for a slot of its limit again
-_FOLLOWING = "following:"  # the cause of the steps in line behind such a step
-_ROLL_CALL = timedelta(seconds=30)  # how often a turn wakes those, so that their deadlines move on
-_EXPENSIVE = 500  # the length of history at which the log explains why a workflow is replayed
+# The `Dormant` cause of steps that every turn wakes, to ask their limit for a slot again.
+_EVERY_TURN = "every turn:"
+# The `Dormant` cause of steps that are queued behind one of those.
+_FOLLOWING = "following:"
+# How often the queued steps are woken too, so that they renew their deadlines.
+_ROLL_CALL = timedelta(seconds=30)
+# From this many records on, the log explains why a workflow is replayed instead of cached.
+_EXPENSIVE = 500
 # Estimates of memory, in bytes.
 _PER_WORKFLOW = 20_000
 _PER_WAIT = 8_000
 
 
 class Policy(Protocol):
-    """Which workflows to keep. `WorkflowCache` documents the fields."""
+    """Which workflows to cache. `WorkflowCache` documents the fields."""
 
     @property
     def min_records(self) -> int: ...
@@ -68,10 +72,10 @@ class Policy(Protocol):
 
 
 class Keeping:
-    """Decides whether a workflow that is about to suspend is kept, and wakes it in a later turn.
+    """Decides whether to cache a workflow that would suspend, and wakes it in a later turn.
 
     Attributes:
-        stopped: Is done when the workflow is kept, or has ended.
+        stopped: A future that is done when the workflow is cached, or has ended.
     """
 
     def __init__(
@@ -84,7 +88,7 @@ class Keeping:
     ) -> None:
         self._steps = steps
         self._replay = replay
-        self._answered = answered  # the keys of the answers that the workflow has got
+        self._answered = answered  # the names of the waits whose values the workflow has received
         self._calls = replay.calls
         self._records = replay.records
         self._policy = policy
@@ -92,17 +96,18 @@ class Keeping:
         self.stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._loaded_size: int | None = None
         self._roll_call_at = replay.records.claim.holder.at
-        self._continuity: Continuity | None = None  # once the pass is kept
+        self._continuity: Continuity | None = None  # set when the pass is first cached
         self._obstacle_in_thread: Callable[[Collection[Task]], Obstacle | None] | None = None
 
     def stop(self, _: object = None) -> None:
-        """Notes that the workflow is kept, or has ended."""
+        """Resolves `stopped`, because the workflow is cached or has ended."""
         if not self.stopped.done():
             self.stopped.set_result(None)
 
     def watch_thread(self, find_obstacle: Callable[[Collection[Task]], Obstacle | None]) -> None:
-        """Sets the search for an obstacle, for a workflow function that runs in a thread."""
-        if self._obstacle_in_thread is not None:  # which knows the frames of another thread
+        """Sets the check for code that prevents caching, for a workflow that runs in a thread."""
+        # Only one thread's frames can be checked, so a second thread prevents caching.
+        if self._obstacle_in_thread is not None:
             self._calls.never_keep()
         self._obstacle_in_thread = find_obstacle
 
@@ -121,7 +126,7 @@ class Keeping:
     # When the workflow is about to suspend
 
     def keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool:
-        """Makes the calls dormant if the workflow may be kept, and returns whether it may."""
+        """Sets the waiting calls aside if the workflow may be cached. Returns whether it may."""
         tasks = {*branches, *(call.task for call in waits)}
         if not self._is_worthwhile(waits.values(), tasks) or not self._is_at_rest():
             return False
@@ -137,17 +142,17 @@ class Keeping:
 
     def _is_worthwhile(self, waits: Collection[Wait], tasks: Collection[Task]) -> bool:
         """Returns whether a replay is expensive, and a wakeup may come before the eviction."""
-        # a task that waits for a signal has no record, and a replay has to create it all the same
+        # Count tasks too: one that waits for a signal has no record, but a replay has to create it.
         if max(len(self._records), self._count_with(tasks)) < self._policy.min_records:
             return False
         evicted_at = self._records.claim.now() + self._policy.max_idle
-        # a wait for a limit has a type, and may end before its deadline
+        # Only plain timers count here. A wait for a limit has a `type`, and may end early.
         timers = [wait.due for wait in waits if wait.kind == "time" and not wait.type]
         ends_soon = any(due is None or due <= evicted_at for due in timers)
         return ends_soon or len(timers) < len(waits) + len(self._calls.dormant.calls)
 
     def _count_with(self, awake: Collection[Task]) -> int:
-        """Returns how many tasks the workflow has, given those that are not set aside."""
+        """Returns the number of the workflow's tasks: `awake`, plus dormant and resting ones."""
         resting = self._calls.lane.resting
         set_aside = len(self._calls.dormant.tasks) + (0 if resting is None else len(resting.tasks))
         return len(awake) + set_aside
@@ -158,20 +163,21 @@ class Keeping:
             reminder = asyncio.create_task(run.step("remind", remind))  # raises once
             await run.awaiting("paid", bool)
 
-        A kept pass would not retry "remind".
+        A cached pass would not retry "remind".
         Test: `test_a_pass_with_a_failed_background_step_is_not_kept`.
         """
         records = self._records
         if keys.CANCEL in records or records.has_former_names:
             return False
-        if self._replay.failures.in_background():  # only a replay runs such a step again
+        # Only a replay can retry a step that failed in the background.
+        if self._replay.failures.in_background():
             return False
         return self._replay.order.log.head is None and not self._calls.lane.timers.pending
 
     def _has_obstacle(self, tasks: Collection[Task]) -> bool:
         """Returns whether a suspension would run code of the workflow. [RUN-CACHE-SAME]
 
-            async with lock:  # a kept workflow would not release it
+            async with lock:  # a cached workflow would not release it
                 await run.awaiting("paid", bool)
 
         Test: `test_a_body_whose_code_a_suspension_would_run_is_replayed`.
@@ -192,7 +198,10 @@ class Keeping:
         return None if line is None else Obstacle.around(line, deferring)
 
     def _failure_beside(self, tasks: Collection[Task]) -> Obstacle | None:
-        """Only a suspension shows that a collected failure waits, which has to be logged.
+        """Prevents caching while parallel branches wait after a failed call.
+
+        The engine has to log a failure that waits for other branches, and only a real suspension
+        reveals such a failure.
 
         Test: `test_twin_a_collected_failure_that_waits_is_logged`.
         """
@@ -203,7 +212,7 @@ class Keeping:
         return None
 
     def _cause_of(self, call: Call, wait: Wait) -> str | None:
-        """Returns what ends a wait besides its deadline, or `None` if only a replay notices it."""
+        """Returns the `Dormant` cause that ends a wait early, or `None` if it needs a replay."""
         records = self._records
         if wait is call._following:  # pyright: ignore[reportPrivateUsage]
             return _FOLLOWING
@@ -221,12 +230,12 @@ class Keeping:
         return RETRY if wait.due == history.next_attempt_due(records, wait.key) else _EVERY_TURN
 
     async def mark_history(self) -> None:
-        """Gives the history an id, by which `news` tells it from a later one with equal keys.
+        """Records an id for the history, so that `news` can tell it from a recreated one.
 
             amount = await run.input(int)
             await run.awaiting("paid", bool)  # `delete` and `start` bring another input meanwhile
 
-        The kept pass would go on with the old amount.
+        The cached pass would go on with the old amount.
         Test: `test_a_kept_pass_does_not_resume_in_a_new_history_with_equal_keys`.
         """
         if keys.CACHED not in self._records:
@@ -270,7 +279,7 @@ class Keeping:
         return news
 
     async def _is_overtaken_from_above(self, holder: Pass) -> bool:
-        """Returns whether a timer is due in a child of a cancelled workflow.
+        """Returns whether a deadline has passed, and an ancestor of the workflow is cancelled.
 
         Clauses: [RUN-CANCEL-ARRIVAL-CHILD]
         """
@@ -287,7 +296,7 @@ class Keeping:
             price = await run.step("quote", quote)  # a failover loses this record
             await run.awaiting("accepted", bool)
 
-        Another worker runs "quote" again, and the kept pass would go on with the lost price.
+        Another worker runs "quote" again, and the cached pass would go on with the lost price.
         Test: `test_a_kept_pass_is_replayed_if_its_lost_record_has_another_value_now`.
         """
         return all(is_same_value(news[key], own) for key, own in self._records.since.items())
@@ -296,11 +305,12 @@ class Keeping:
         if key in self._records.written:
             return True
         if key.startswith((keys.INBOX, keys.ENDED)):
-            return not key.startswith(SLOTS)  # a group counts its slots when its function begins
+            # A group of children counts its free slots only when its function begins, so replay it.
+            return not key.startswith(SLOTS)
         return key in self._answered or bool(self._calls.dormant.waiting_for(key))
 
     def wake(self, news: Mapping[str, object]) -> None:
-        """Ends the waits that new records or the time have ended."""
+        """Resumes a cached pass: wakes the calls that have new records or a passed deadline."""
         self._loaded_size = (self._loaded_size or 0) + _size_of(news, news)
         self.stopped = asyncio.get_running_loop().create_future()
         self._records.extend(news)
@@ -337,6 +347,7 @@ class Keeping:
 def _size_of(records: Mapping[str, object], counted: Collection[str]) -> int:
     value_bytes = 0
     for key in counted:
-        with suppress(NotParsed):  # the workflow has not asked for it
+        # Skip a record that cannot be decoded: the workflow has not asked for it.
+        with suppress(NotParsed):
             value_bytes += thresholds.least_size(records[key])
     return memory_of(len(counted), value_bytes)

@@ -1,4 +1,6 @@
-"""Tells the blocks whose end nobody would notice if the workflow were suspended in them.
+"""Recognizes the `with` and `finally` blocks that do not keep a workflow out of the cache.
+
+These are the blocks in which a suspension would have no visible effect.
 
     slots = asyncio.Semaphore(20)
 
@@ -39,13 +41,15 @@ class Passive:
     def __init__(self, calls: Calls, idle: IdleCheck) -> None:
         self._calls = calls
         self._idle = idle
-        # By their ids, and weak: a reference from here would make a lock look shared.
+        # Locks that are known, or presumed, to be used only by this pass, by their ids. The
+        # references are weak, because a strong one would make a lock look shared.
         self._own: dict[int, ref[object]] = {}
         self._presumed: dict[int, ref[object]] = {}
 
     def obstacle_among(self, tasks: Collection[Task]) -> str | None:
         """Returns a line at which a suspension would run code that matters, if any."""
-        # To find out who shares a lock is expensive, so that comes last.
+        # Finding out who shares a lock is expensive. So first presume that nobody does, and check
+        # only if nothing else prevents caching.
         line = self._first_obstacle(tasks, presumes_own=True)
         presumed, self._presumed = self._presumed, {}
         if line is not None or not presumed:
@@ -62,7 +66,10 @@ class Passive:
         return None
 
     def _is_passive(self, task: Task, value: object, *, presumes_own: bool) -> bool:
-        """Judges the manager of an `async with`, or the object on which a cleanup calls `step`."""
+        """Returns whether `value` is the run, a saga, or a lock that only this pass uses.
+
+        It is the manager of an `async with`, or the object on which a `finally` calls `step`.
+        """
         if type(value) in _LOCKS:
             return self._is_own(value, presumes_own=presumes_own)
         run = task.get_context().get(running)

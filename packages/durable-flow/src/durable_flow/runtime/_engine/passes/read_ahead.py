@@ -1,4 +1,4 @@
-"""Recorded results for a workflow in another thread, so a replay need not switch threads.
+"""Hands recorded results to a workflow in a thread, so a replay need not switch threads.
 
 [RUN-READ-AHEAD] Only a step that would return a record immediately is replayed ahead. Every other
     step is left to the run: a step with a failure, a used name or a record that the parser refuses,
@@ -42,7 +42,8 @@ class ReadAhead[E = Never]:
         self._records = active.records
         self._upcoming = iter(active.records.loaded)
         self._decoded: dict[str, object] = {}
-        self._has_missed = False  # whether a step with a record was not among the decoded ones
+        # Whether the thread asked for a recorded step that was not decoded yet.
+        self._has_missed = False
         self._taken: list[tuple[str, object, tuple[object, ...]]] = []
         self._last_function: object = NOTHING
         self._last_returns: Returns = None
@@ -61,7 +62,8 @@ class ReadAhead[E = Never]:
         stored = self._decoded.pop(key)
         if stored is NOTHING or key in self._replay.called:
             return None
-        if sys.exception() is not None:  # the run has to see what the step follows
+        # A step in an exception handler goes through the run, which has to see the exception.
+        if sys.exception() is not None:
             return None
         try:
             if effect is not self._last_function or returns is not self._last_returns:
@@ -70,7 +72,7 @@ class ReadAhead[E = Never]:
                 self._last_returns = returns
             value = parsed(workflow, key, self._last_parser, stored)
         except Exception:
-            return None  # the run raises it
+            return None  # `Run.step` raises the same error
         self._taken.append((key, effect, args))
         return Finished(value)
 
@@ -82,7 +84,7 @@ class ReadAhead[E = Never]:
         self._replay.cleanups.follow_thread(current_frame())
 
     def catch_up(self) -> None:
-        """Lets the run know of the steps that `take` has replayed."""
+        """Registers with the pass the steps that `take` has replayed in the thread."""
         self._replay.failures.mark_thread_waiting()
         taken, self._taken = self._taken, []
         for key, function, args in taken:
@@ -127,7 +129,8 @@ class ReadAhead[E = Never]:
         """Returns whether each recorded step of this pass returns immediately."""
         replay = self._replay
         is_watched = replay.interceptor is not None or replay.cancellation.is_noticed
-        is_watched = is_watched or bool(replay.failures.errors)  # the next call has to be seen
+        # After a failed step, the engine has to see which call the workflow makes next.
+        is_watched = is_watched or bool(replay.failures.errors)
         return not (is_watched or replay.calls.state.is_over or replay.order.log.exists)
 
     def _result_under(self, key: str) -> object:
@@ -139,5 +142,5 @@ class ReadAhead[E = Never]:
         try:
             stored = records[key]
         except Exception:
-            return NOTHING  # whoever asks for it gets this error
+            return NOTHING  # the step that reads this record will get the error
         return NOTHING if type(stored) is Torn else stored

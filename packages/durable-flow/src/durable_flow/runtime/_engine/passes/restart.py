@@ -32,7 +32,7 @@ async def prepare_restart(
     has_children = records.may_have_children
     has_effects = bool(requests) or has_children
     if active is not None and has_effects:
-        # should this pass be repeated, the next one reads no more than this one
+        # Record the empty reads first, so that a repeat of this pass reads no further messages.
         await active.record_empty_reads()
     if durable is not None and has_children:
         await cancel_children(durable, records, PARENT_BEGAN_AGAIN)

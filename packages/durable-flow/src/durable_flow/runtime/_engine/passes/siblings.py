@@ -33,7 +33,10 @@ from durable_flow.runtime._introspection.unwinding import obstacle_in
 
 
 async def end_siblings(replay: Replay, error: BaseException, *, may_be_outdated: bool) -> None:
-    """Lets the other branches clean up if no later pass can. The main task handles `error`."""
+    """Cancels the other branches so that they clean up, if `error` ends the workflow for good.
+
+    Call this from the main task, while it handles `error`.
+    """
     calls = replay.calls
     if calls.state.is_over or not _is_final(replay, error, may_be_outdated=may_be_outdated):
         return
@@ -42,9 +45,12 @@ async def end_siblings(replay: Replay, error: BaseException, *, may_be_outdated:
         return
     replay.abandoned.mark_function_failed()
     for task in tasks:
-        # a retry of fixed code must not go on after its cleanup [RUN-RETRY-HANDLER]
+        # If the error may be a bug, mark the task: once its cleanup has run, a retry with fixed
+        # code must not go on as if it had not. [RUN-RETRY-HANDLER]
         task.get_context()[branch].follows_bug |= may_be_bug(next(leaves(error)))
-        if replay.cancellation.is_noticed:  # it gets no `Cancelled` [RUN-CANCEL-REFUSED]
+        # In a cancelled workflow the task gets `CancelledError` instead of `Cancelled`, so note its
+        # `except Cancelled` blocks as skipped. [RUN-CANCEL-REFUSED]
+        if replay.cancellation.is_noticed:
             replay.cancellation.unreached.collect_from(waiting_frames(task))
     protected = replay.cleanups.protected
     before = set(protected)
@@ -53,12 +59,14 @@ async def end_siblings(replay: Replay, error: BaseException, *, may_be_outdated:
     finally:
         endings = [retrieve_error(task) for task in tasks if task.done()]
     calls.state.raise_if_over()
-    if replay.failures.is_postponing:  # the next pass runs their cleanup
+    if replay.failures.is_postponing:  # the next pass runs the branches' cleanup
         return
     for ending in endings:
         if isinstance(ending, (Exception, Cancelled)) and ending is not error:
             raise ending
-    for step in protected.keys() - before:  # it has not kept a cancellation from the function
+    # These cleanup steps ran after the function had ended, so they have not delayed a cancellation
+    # of it.
+    for step in protected.keys() - before:
         replay.cleanups.unprotect(step)
 
 

@@ -1,7 +1,8 @@
-"""Every question and command from a worker to a pass: `WorkerPass`.
+"""`WorkerPass`: the whole interface through which a worker uses a pass.
 
 The worker uses no part of a pass, such as `calls` or `replay`, except the `records` that the worker
-itself has loaded. So the worker can be read without the engine, and a change to a part ends here.
+itself has loaded. So the worker can be read without the engine, and a change to a part affects only
+this file.
 Test: `test_the_worker_reaches_into_no_part_of_a_pass`.
 """
 
@@ -32,7 +33,7 @@ class WorkerPass[E = Never](ActivePass[E]):
     """A pass that a worker runs. A subclass, because `ActivePass` is public."""
 
     def follow(self, head_start: HeadStart) -> None:
-        """Has the pass adopt the attempt that has begun before it. [RUN-HEAD-START]"""
+        """Takes over the step attempt that a job began without a pass. [RUN-HEAD-START]"""
         self.steps.follow(head_start)
 
     def begin_turn(
@@ -78,16 +79,16 @@ class WorkerPass[E = Never](ActivePass[E]):
 
     @property
     def reached(self) -> Collection[str]:
-        """Is `Names.reached`."""
+        """The calls that this pass has reached: see `Names.reached`."""
         return self.replay.names.reached
 
     @property
     def open_questions(self) -> tuple[Wait, ...] | None:
-        """The values that the workflow waits for now, or `None` while it reacts or ends."""
+        """The open waits for a value, or `None` while the workflow is running code or ending."""
         return self.calls.questions if self.calls.is_steady else None
 
     def drain(self) -> None:
-        """Lets running `at_most_once` steps end when the pass is cancelled next."""
+        """Lets running `at_most_once` steps finish when the pass is next cancelled."""
         self._state.mark_draining()
 
     def lose(self, lost: Fenced) -> None:
@@ -98,17 +99,17 @@ class WorkerPass[E = Never](ActivePass[E]):
 
     @property
     def may_be_in_wait_lists(self) -> bool:
-        """Whether this pass has come to a step with a limit, or an earlier one has waited there."""
+        """Whether the workflow may be in a limit's wait list, from this pass or an earlier one."""
         return self.steps.limits.is_used
 
     @property
     def has_unreached_wait_lists(self) -> bool:
-        """Whether an earlier pass has waited for a limit to which this pass has not come."""
+        """Whether an earlier pass joined the wait list of a limit that this one has not reached."""
         return bool(self.steps.limits.unreached_lists())
 
     @property
     def may_leave_wait_lists(self) -> bool:
-        """Whether a step has stopped waiting for a limit, and the pass goes on with another."""
+        """Whether there is an abandoned wait list to leave now, while another step runs."""
         return self.steps.limits.has_abandoned and self._is_busy_with_step
 
     async def leave_wait_lists(self) -> None:
@@ -117,12 +118,12 @@ class WorkerPass[E = Never](ActivePass[E]):
 
     @property
     def has_ended_holds(self) -> bool:
-        """Whether a block of `run.hold` has ended, and the pass goes on with a step outside."""
+        """Whether a `run.hold` block has ended, and its slot can be freed while a step runs."""
         holds = self.replay.admission.holds
         return holds is not None and holds.is_unsettled and self._is_busy_with_step
 
     async def free_ended_holds(self) -> None:
-        """Frees the slots of such blocks."""
+        """Frees the slots of the `run.hold` blocks that have ended."""
         if self.replay.admission.holds is not None:
             await self.replay.admission.holds.settle()
 
@@ -144,7 +145,7 @@ class WorkerPass[E = Never](ActivePass[E]):
 
     @property
     def has_answers(self) -> bool:
-        """Whether a wait of this pass has found its answer."""
+        """Whether a `run.awaiting` of this pass has found its value."""
         return any(self.early.asked.values())
 
     @property
@@ -154,7 +155,8 @@ class WorkerPass[E = Never](ActivePass[E]):
 
     def log_cancelled_signals(self) -> None:
         """Logs the unread signals of a workflow that has ended as cancelled. [RUN-SIGNAL]"""
-        if self.is_cancellation_delivered:  # or the replay may have failed before it read them
+        # Without `Cancelled`, the replay may have failed before it came to read the signals.
+        if self.is_cancellation_delivered:
             self.early.log_unread_signals()
 
     def discard_signals(self, seen: str | None) -> str | None:
@@ -168,7 +170,7 @@ class WorkerPass[E = Never](ActivePass[E]):
             self.early.report_unasked_signal()
 
     async def prepare_again(self, seen: str | None) -> tuple[str | None, list[str]]:
-        """Returns how far a workflow that begins again has read, and the answers to be lost."""
+        """Returns the last message read before `Again`, and the unread answers that it drops."""
         await self.records.refresh()  # an answer may have come during the last step
         seen = self.waits.prepare_again(seen)
         discarded = await self.early.discarded(self.replay.called)
@@ -178,23 +180,24 @@ class WorkerPass[E = Never](ActivePass[E]):
     async def carry_over(
         self, seen: str | None, *, used: Collection[Signal] = (), added: Collection[Signal] = ()
     ) -> str | None:
-        """Gives the next run the unread signals, and returns the `after` of the restart."""
+        """Saves the unread signals for the next iteration. Returns the last entry to delete."""
         return await self.early.carry_over(seen, used=used, added=added)
 
     async def record_answer_positions(self, *, has_failed: bool) -> None:
-        """Records where each answer that came early stands among the calls, for a fork."""
+        """Records, for forks, which calls precede each wait whose answer was stored early."""
         await self.early.record_positions(self.replay.called, has_failed=has_failed)
 
     async def record_read_answers(self) -> None:
-        """Records how far answers have brought a pass that ends before the workflow does."""
+        """Records which answers the workflow has read, when a pass ends before the workflow."""
         await self.waits.record_read_answers()
 
     async def tell_listeners(self, *, is_waiting: bool) -> None:
-        """Tells the listeners of the turn hook, as the one that notes which log lines were new."""
+        """Calls `after_turn` on each turn listener, such as the one that deduplicates log lines."""
         if not (listeners := self.records.hooks.listeners):
             return
         claim = self.records.claim
-        # The rest of the lease is for the decision, which a listener must not keep from the store.
+        # Give the listeners half a lease duration. The worker needs the rest to store how the turn
+        # has ended.
         until = asyncio.get_running_loop().time() + claim.alive.total_seconds() / 2
         for listener in listeners.values():
             with suppress(Exception, Fenced):
@@ -218,7 +221,7 @@ class WorkerPass[E = Never](ActivePass[E]):
         return self._failures.advice
 
     def refusal_of(self, error: BaseException | None) -> Refusal | None:
-        """Is `Revivable.refusal_of`."""
+        """Returns why the workflow may not be retried, if so: see `Revivable.refusal_of`."""
         return self.replay.revivable.refusal_of(error)
 
     @property
@@ -228,7 +231,7 @@ class WorkerPass[E = Never](ActivePass[E]):
 
     @property
     def looks(self) -> Mapping[str, datetime]:
-        """When the calls that wait for revived children ask for them again, by name."""
+        """When each call that waits for a retried child checks on it next, by the call's name."""
         return self.replay.revivable.looks
 
     @property
@@ -237,7 +240,7 @@ class WorkerPass[E = Never](ActivePass[E]):
         return self.rejections.failures
 
     async def warn_at_end(self, error: BaseException | None, *, is_retried: bool) -> None:
-        """Logs what the workflow's return, or its error, has left running or has interrupted."""
+        """Warns of steps that failed after the return, or that another's failure interrupted."""
         if CANCEL in self.records:
             return
         if error is not None:
@@ -258,7 +261,7 @@ class WorkerPass[E = Never](ActivePass[E]):
     # A cancelled workflow
 
     def ways_on(self, error: BaseException | None) -> WaysOn | None:
-        """Returns how the workflow can get on, or `None` if the pass knew of no cancellation."""
+        """Returns an operator's options for a cancelled workflow, or `None` if not cancelled."""
         if not self._cancellation.is_noticed:
             return None
         asking = [step for step, policy in self.policies.items() if policy.awaits_reply]
@@ -276,13 +279,16 @@ class WorkerPass[E = Never](ActivePass[E]):
         return unreached_in_shield(self.records, self.replay.called, signals)
 
     def hides_cancellation(self, error: BaseException | None) -> bool:
-        """Returns whether the function has raised a collected failure in place of `Cancelled`."""
+        """Returns whether the function raised a gathered step failure instead of `Cancelled`."""
         if error is None or self._cancellation.cleanups.has_failed(error):
             return False
         return self.replay.collected.hides_cancellation(error)
 
     def skipped_cleanup(self, error: BaseException) -> str | None:
-        """Returns what an error comes before, if a cleanup may be lost. [RUN-CANCEL-REFUSED]
+        """Describes the cleanup or call that an error has kept a cancelled workflow from.
+
+        The text follows "before" in a message. Returns `None` if no cleanup may be lost.
+        [RUN-CANCEL-REFUSED]
 
             settings = load_settings()  # added, and raises
             async with Saga(run) as saga: ...  # has charged
@@ -305,9 +311,11 @@ class WorkerPass[E = Never](ActivePass[E]):
         return None
 
     def stays_failed(self, error: BaseException, *, is_redelivered: bool) -> bool:
-        """Returns whether protected steps have kept the cancellation out. [RUN-CANCEL-CLEANUP]
+        """Returns whether a cancelled workflow stays failed, because of its cleanup steps.
 
-        A second `cancel` ends such a workflow, unless one of those steps has yet to succeed.
+        It does if a cleanup step has failed, or has kept `Cancelled` from being raised. A second
+        `cancel` ends such a workflow, unless one of those steps has yet to succeed.
+        [RUN-CANCEL-CLEANUP]
         """
         if self._cancellation.cleanups.has_failed(error):
             return True

@@ -1,1 +1,1 @@
-"""The records of a workflow, as known to one pass, and the pass's additions."""
+"""A pass's view of the workflow's records, and the code that adds records."""

@@ -1,4 +1,4 @@
-"""`Backlog`: the messages at the front of a history, which many iterations share.
+"""`Backlog`: unread messages that stay decoded in memory from one iteration to the next.
 
     (message,) = await run.receive("next", int, after=None, limit=1)  # 10,000 more are waiting
     return Again(state)
@@ -22,13 +22,13 @@ from durable_flow.runtime.history.signals import is_signal
 
 @dataclass(frozen=True, slots=True)
 class Backlog:
-    """The first records of an iteration, which the restart before it has kept.
+    """The first records of an iteration: those that the restart for `Again` did not delete.
 
     Attributes:
         records: The decoded records, in the store's order.
         messages: The keys of the messages among them, sorted.
         others: The other keys, such as those of signals, in the store's order.
-        value_bytes: How long the encodings of the values are at least.
+        value_bytes: A lower bound for the encoded size of the values.
     """
 
     records: dict[str, object] = field(default_factory=dict[str, object])
@@ -42,7 +42,7 @@ class Backlog:
         return memory_of(len(self.records), self.value_bytes)
 
     def extended(self, following: Mapping[str, object]) -> Self:
-        """Returns the backlog with those of the next records that the restart has kept too."""
+        """Returns the backlog plus the leading records of `following` that survive restarts."""
         added = dict(takewhile(_may_be_kept, following.items()))
         if not added:
             return self
@@ -55,7 +55,7 @@ class Backlog:
         return type(self)(self.records | added, messages, others, value_bytes)
 
     def after(self, last_read: str) -> Self:
-        """Returns what a restart leaves that removes the inbox up to an entry. [DUR-RESTART]"""
+        """Returns the backlog without the inbox entries up to `last_read`. [DUR-RESTART]"""
         read = bisect_right(self.messages, last_read)
         signals = {key for key in self.others if key.startswith(keys.INBOX) and key <= last_read}
         records = self.records.copy()
@@ -66,7 +66,7 @@ class Backlog:
 
 
 class Backlogged(dict[str, object]):
-    """A whole history that begins with a backlog."""
+    """All records of a workflow: a cached `Backlog`, and the records that follow it."""
 
     def __init__(self, backlog: Backlog, following: Mapping[str, object]) -> None:
         super().__init__(backlog.records)
@@ -80,7 +80,11 @@ class Backlogged(dict[str, object]):
 
 
 def _may_be_kept(record: tuple[str, object]) -> bool:
-    """A custom codec's object may have no copy, so one pass could change it for the next."""
+    """Returns whether a record survives a restart, and is safe to share between passes.
+
+    Only JSON values are safe. A custom codec's object may not be copyable, so one pass could change
+    it for the next.
+    """
     key, value = record
     stays = key.startswith(keys.INBOX) or key in (keys.PARENT, keys.STARTED)
     return stays and is_json(value)

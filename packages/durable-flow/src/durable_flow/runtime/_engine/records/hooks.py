@@ -36,7 +36,7 @@ class PassHooks:
     """
 
     listeners: Mapping[object, TurnListener] = {}
-    """Those of `Turns.listener`, by what has created them."""
+    """The listeners that `Turns.listener` has created, keyed by their factory function."""
 
     def forget_turn(self) -> None:
         """Drops the worker's hooks, which refer to a turn."""

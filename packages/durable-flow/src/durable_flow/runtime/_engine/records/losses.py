@@ -1,4 +1,4 @@
-"""Reports the records that a store has lost.
+"""Reports that a store has lost writes which it had already acknowledged.
 
 [RUN-LOST-WRITES] A pass that a `Footed` store fences for lost records ends without a failed
     attempt, and the workflow is replayed. Each such loss is logged once, as an error that names the
@@ -19,14 +19,15 @@ if TYPE_CHECKING:
 
 
 def observe_losses(checkpointer: object, holder: Pass, observer: Observer) -> None:
-    """Has the observer hear if the store finds that records of the pass are lost."""
+    """Arranges to notify the observer if the store finds that it has lost records of the pass."""
     if (footing := footing_of(checkpointer, holder)) is not None:
         footing._report = partial(report_loss, observer)
 
 
 def report_loss(observer: Observer | None, holder: Pass) -> None:
-    """Logs a loss, and tells the observer."""
-    from durable_flow.runtime.events import WritesLost, notify  # which `Run` does not load
+    """Logs that the store has lost writes of a pass, and notifies the observer."""
+    # Imported late, so that importing `Run` does not load the events.
+    from durable_flow.runtime.events import WritesLost, notify
 
     log_loss(holder)
     notify(observer, WritesLost(holder.workflow, holder.token))

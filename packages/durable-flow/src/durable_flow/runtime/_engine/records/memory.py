@@ -1,6 +1,6 @@
 """Estimates the memory of the records that a worker keeps between turns."""
 
-_PER_RECORD = 400  # bytes in memory
+_PER_RECORD = 400  # bytes of memory for each record, besides its value
 _COPIES = 3  # a value is in memory both as it was loaded and as it was parsed
 
 

@@ -74,12 +74,14 @@ if TYPE_CHECKING:
 else:
     from functools import cached_property
 
-_OF_ATTEMPTS = AGAIN, ATTEMPT, BACKGROUND, BACKOFF  # the records that an outage piles up
-_UNCOUNTED = *_OF_ATTEMPTS, ENTERED, AT_FINISH, IN_SHIELD  # by a limit on records
+# Prefixes of the records that retries add, which pile up during an outage.
+_OF_ATTEMPTS = AGAIN, ATTEMPT, BACKGROUND, BACKOFF
+# Prefixes that do not count towards the limit on a history's length.
+_UNCOUNTED = *_OF_ATTEMPTS, ENTERED, AT_FINISH, IN_SHIELD
 
 
 class _Extended(Mapping[str, object]):
-    """Records that a store decodes on access, and later records."""
+    """A mapping of the loaded records plus later ones, which leaves the former undecoded."""
 
     def __init__(self, first: Mapping[str, object]) -> None:
         self._first = first
@@ -104,21 +106,25 @@ class _Extended(Mapping[str, object]):
 
 
 class Records[E = Never]:
-    """The loaded records, and the records that came since.
+    """The workflow's records: those loaded when the pass began, and those added since.
 
     Each caller gets a separate value, decoded on access or copied. [RUN-OWN-COPY] `loaded` and
     `since` hold the originals.
     """
 
-    cut_off: tuple[Interrupted, ...] = ()  # attempts for a worker to note, when the turn ends
-    backlog: Backlog | None = None  # the front of the loaded records, if the worker knows it
-    handover: object = None  # what a feature's part in the worker leaves for its part in the pass
+    # Interrupted step attempts, which the worker records when the turn ends.
+    cut_off: tuple[Interrupted, ...] = ()
+    # The unread messages at the front of the loaded records, if the worker has cached them.
+    backlog: Backlog | None = None
+    # A value that a feature's code in the worker passes to its code in the pass.
+    handover: object = None
     read_upto: str = ""  # the last message read in this pass; `Waits` or a `DirectTurn` sets it
-    last_entry: str = ""  # a signal or a message
-    _unchecked_entries = 0  # messages and signals since the unread ones were counted
-    _attempt_records = 0  # as last counted
-    _positioned = 0  # how many keys of `since` `is_after` has seen
-    follows_unfinished_pass = True  # unless the worker knows that none has crashed or failed
+    last_entry: str = ""  # the key of the newest inbox entry, be it a signal or a message
+    _unchecked_entries = 0  # inbox entries added since the last check for a full inbox
+    _attempt_records = 0  # how many records were exempt from the length limit at the last count
+    _positioned = 0  # how many keys of `since` are already in `_positions`
+    # Whether the previous pass may have crashed or failed. The worker clears it if it knows better.
+    follows_unfinished_pass = True
 
     def __init__(
         self,
@@ -131,22 +137,23 @@ class Records[E = Never]:
         self.claim: Claim = claim
         self.workflow: str = claim.holder.workflow
         self.hooks: PassHooks = PassHooks()
-        self.failed_passes = 0  # in a row, before this one
+        self.failed_passes = 0  # how many passes in a row failed before this one
         self._observer = observer
         self.events: StepEvents | None = self._create_events()
         self.loaded: Mapping[str, object] = loaded
-        self._decodes_loaded = type(loaded) is Decoded  # so each access makes a new value
+        # If so, each access decodes a new value, and no copy is needed.
+        self._decodes_loaded = type(loaded) is Decoded
         self._loaded_keys: Collection[str] = loaded.keys()  # faster than a store's lazy mapping
         self.since: dict[str, object] = {}
-        self.written: set[str] = set()  # the keys among those that this pass has written
+        self.written: set[str] = set()  # the keys in `since` that this pass has written itself
         self._inbox: list[str] = []
         self.loaded_without_backlog: Collection[str] = self._loaded_keys
         if type(loaded) is Backlogged:
             self._take_backlog(loaded)
         searched = self.loaded_without_backlog
-        names = "\n".join(searched)  # one search takes less than one for each name
+        names = "\n".join(searched)  # one substring search is faster than a test of each key
         self.has_failures: bool = FAILED in names or AGAIN in names  # most workflows have none
-        self.hold_markers: list[str] = []  # the keys of those of `run.hold`
+        self.hold_markers: list[str] = []  # the keys of the markers that `run.hold` writes
         if HOLD in names:
             self.hold_markers += (key for key in searched if key.startswith(HOLD))
         self.caught: CaughtRecords = CaughtRecords()
@@ -156,14 +163,18 @@ class Records[E = Never]:
         has_format_1 = FORMAT in self._loaded_keys
         self._of_format_1 = frozenset(takewhile(FORMAT.__ne__, loaded) if has_format_1 else ())
         self._count = len(self._loaded_keys)
-        self.refreshed: list[str] = []  # the keys after the loaded ones, in the store's order
+        # The keys that `refresh` has found after the loaded ones, in the store's order.
+        self.refreshed: list[str] = []
         self.stream: Stream = Stream(checkpointer, claim.holder)
         self._refreshed_at = claim.monotonic()
         self._stale_after = claim.alive.total_seconds() / 20
-        self.deadline: datetime | None = None  # of the whole workflow; the worker sets it
+        # The deadline of the whole workflow; the worker sets it.
+        self.deadline: datetime | None = None
         self.is_new: bool = False  # whether this pass recorded something
-        self._child_ends: dict[str, str] = {}  # by the names of the calls
-        self._positions: dict[str, int] = {}  # of the keys, once `is_after` needs them
+        # The key of each child's outcome, by the name of its call.
+        self._child_ends: dict[str, str] = {}
+        # Each key's index in the history, filled on demand by `is_after`.
+        self._positions: dict[str, int] = {}
         self._former_names: FormerNames | None = None
         if has_format_1:
             self._former_names = FormerNames(self.workflow, format_1_keys(loaded))
@@ -178,7 +189,8 @@ class Records[E = Never]:
     @cached_property
     def context(self) -> Carried:
         """The context that the caller has sent along with this iteration of the workflow."""
-        if not self.last_entry and STARTED not in self:  # only these can have a context
+        # Only a start record or an inbox entry can carry a context.
+        if not self.last_entry and STARTED not in self:
             return {}
         signals = self.signals.of(NEXT_CONTEXT) if self.has_signals else ()
         return context_of(self.workflow, self, signals)
@@ -189,19 +201,19 @@ class Records[E = Never]:
         return set()
 
     async def check_claim(self) -> None:
-        """Raises `Fenced` if the pass was replaced. As before a step, a fresh claim is free."""
+        """Raises `Fenced` if another pass has taken over. A fresh claim needs no store call."""
         await self.claim.ready(self.checkpointer, key=None, within=None)
 
     def crossing(self) -> AbstractContextManager[None]:
-        """Returns the block in which this pass writes to other workflows. [RUN-CROSSING]"""
+        """Returns a context in which writes to other workflows are fenced. [RUN-CROSSING]"""
         return on_behalf_of(self.checkpointer, self._begin_crossing())
 
     def crossings_of_step(self) -> AbstractContextManager[None]:
-        """Is `crossing` for all that a step's function writes, in any of its tasks and threads."""
+        """Like `crossing`, for all writes of a step function, in any of its tasks and threads."""
         return on_behalf_of_step(self.checkpointer, self._begin_crossing)
 
     def _begin_crossing(self) -> Pass:
-        """Notes the step that makes a crossing, if any, and returns the pass that it names."""
+        """Notes which step is writing to another workflow, and returns the pass to fence by."""
         if (attempt := attempting.get()) is not None:
             self.crossing_steps.add(attempt.step)
         return self.claim.holder
@@ -214,7 +226,7 @@ class Records[E = Never]:
         return step_events.StepEvents(self._observer, self.claim.holder)
 
     def extend(self, news: Mapping[str, object]) -> None:
-        """Begins another turn of a kept pass. `news` are all records after the loaded records."""
+        """Adds `news`, all records after the loaded ones, as a cached pass begins a new turn."""
         unknown = [key for key in news if key not in self]
         if not isinstance(self.loaded, _Extended):
             self.loaded = self._loaded_keys = _Extended(self.loaded)
@@ -272,7 +284,11 @@ class Records[E = Never]:
             sizes.warn_once(self.workflow, "history", found, thresholds.HISTORY_REMEDY)
 
     def _check_limit(self, key: str, length: int, limit: int) -> None:
-        """Counts attempts and signals only if the answer depends on them: that reads all keys."""
+        """Raises if the history is still too long without attempts and unread signals.
+
+        Counting those reads all keys, so it is only done once the history appears to be at the
+        limit.
+        """
         self._attempt_records = sum(one.startswith(_UNCOUNTED) for one in self.without_backlog())
         length -= self._attempt_records
         if length >= limit and self.has_signals:
@@ -291,7 +307,7 @@ class Records[E = Never]:
         return chain(self._loaded_keys, self.newer)
 
     def without_backlog(self) -> Iterator[str]:
-        """Iterates over the keys, for a search that no message matters to. It may omit messages."""
+        """Iterates over the keys, but may skip messages, which is faster behind a long backlog."""
         newer = list(filterfalse(self._loaded_keys.__contains__, self.since))
         return chain(self.loaded_without_backlog, newer)
 
@@ -312,7 +328,7 @@ class Records[E = Never]:
         return self.loaded[key] if self._decodes_loaded else copy_of(self.loaded[key])
 
     def get(self, key: str, default: object = None) -> object:
-        """Returns a record, or something else where there is none."""
+        """Returns a copy of a record, or `default` if there is none."""
         if key in self.since:
             return copy_of(self.since[key])
         if key in self._loaded_keys:
@@ -336,7 +352,7 @@ class Records[E = Never]:
             self.since[prefix + name] = self.loaded[name]
 
     def reserve(self, prefix: str, name: str) -> None:
-        """Takes a key for a call's record.
+        """Reserves the key `prefix + name` for a call's record.
 
         Raises: `ReservedKey` if a call of data format 1 has that key for its name.
         """
@@ -345,7 +361,10 @@ class Records[E = Never]:
 
     @property
     def has_former_names(self) -> bool:
-        """Whether a key with a reserved prefix may be the name of a step. [RUN-OLD-KEYS]"""
+        """Whether the history is from data format 1, where names had no reserved prefixes.
+
+        Clauses: [RUN-OLD-KEYS]
+        """
         return self._former_names is not None
 
     def allows_reserved(self, name: str) -> bool:
@@ -369,7 +388,7 @@ class Records[E = Never]:
 
     @property
     def is_stale(self) -> bool:
-        """Whether the last refresh was a while ago: three seconds with a window of a minute."""
+        """Whether the last refresh is older than a twentieth of the lease duration."""
         return self.claim.monotonic() - self._refreshed_at > self._stale_after
 
     @property
@@ -387,7 +406,7 @@ class Records[E = Never]:
         return set(known[known.index(key) + 1 :])
 
     def is_after(self, key: str, earlier: str) -> bool:
-        """Is `key in after(earlier)`, at a cost that does not grow with the history.
+        """Returns whether `key` was recorded after `earlier`, without scanning the history.
 
         A cancelled workflow asks this for each of its children.
         Test: `test_a_cancellation_costs_the_same_for_each_call`.
@@ -408,7 +427,7 @@ class Records[E = Never]:
 
     def children(self) -> dict[str, object]:
         """Returns the ids of the children, by the names of the starting calls."""
-        # as in `__init__`: most have none
+        # Most workflows have no children, and one substring search shows that quickly.
         names = "\n".join([*self.loaded_without_backlog, *self.since])
         return history.children(self) if CHILD in names else {}
 
@@ -419,7 +438,7 @@ class Records[E = Never]:
         return CHILD in names or STARTING in names
 
     def failure_of(self, key: str) -> str | None:
-        """Returns the key of the record that has the failure which a step raises, or `None`."""
+        """Returns the key of the recorded failure that step `key` raises, or `None`."""
         return self.caught.failure_key(self, key)
 
     def result_of(self, key: str) -> str | None:
@@ -434,18 +453,18 @@ class Records[E = Never]:
         return end if end is not None and end in self else None
 
     def child_end_key(self, call: str) -> str | None:
-        """Is `history.child_end_key`, but decodes the child's id only once."""
+        """Like `history.child_end_key`, but cached, so the child's id is decoded only once."""
         end = self._child_ends.get(call) or history.child_end_key(self, call)
         if end is not None:
             self._child_ends[call] = end
         return end
 
     async def note(self, key: str, value: object) -> None:
-        """Records a *marker*, which is for the engine alone.
+        """Writes a *marker*: a record that only the engine reads.
 
-        A marker is no progress of the workflow, and observers do not hear of markers.
+        A marker does not count as progress of the workflow, and observers are not notified.
         """
-        if key.startswith(HOLD):  # first, because a write that raises may have been made
+        if key.startswith(HOLD):  # list it before the write, which may succeed and still raise
             self.hold_markers.append(key)
         recorded = await self.claim.record(self.checkpointer, key, value)
         self.since[key] = recorded.value
@@ -462,7 +481,8 @@ class Records[E = Never]:
         """
         holder = self.claim.holder
         try:
-            # another task may be publishing the entries of this step [RUN-TELL-KEPT]
+            # Publish the step's stream entries before its result. Another task may be publishing
+            # them right now. [RUN-TELL-KEPT]
             # Test: `test_a_result_waits_for_entries_that_are_on_their_way`.
             if self.stream.entries or self.stream.publishing.locked():
                 await self.claim.insist(key, self.stream.flush)
@@ -490,12 +510,12 @@ class Records[E = Never]:
     ) -> Recorded:
         """Records the next failed attempt of a step or a child."""
         record = attempt.as_record() | as_field(details)
-        if is_lost:  # another pass has made the attempt
+        if is_lost:  # an earlier pass began the attempt, and recorded no outcome
             record |= LOST
         return await self.record(history.next_attempt_key(self, key), record, took)
 
     async def record_details(self, reason: str, error: object) -> None:
-        """Records the details of a permanent failure, or that earlier ones no longer hold."""
+        """Records the details of a permanent failure, unless the same are already recorded."""
         details = store_details(self.checkpointer, self.workflow, error)
         if details != details_of(as_noted(self, Failed(reason))):
             key = details_key(count_numbered(self, DETAILS) + 1)
@@ -526,7 +546,7 @@ class Records[E = Never]:
         return StepFailed(self.workflow, key, failure.kind, failure.message)
 
     def wrote(self, sent: float, key: str, recorded: Recorded) -> None:
-        """Notes the store's reply to a write that was sent then. The caller keeps its value."""
+        """Updates this view after a write that began at time `sent`. It stores a copy."""
         self.claim.wrote(sent)
         self.since[key] = copy_of(recorded.value)
         self.written.add(key)
@@ -553,13 +573,15 @@ class Records[E = Never]:
         return value
 
     async def refresh(self) -> None:
-        """Learns the records that others wrote since the last refresh."""
+        """Loads the records that were added since the last refresh."""
         self._refreshed_at = self.claim.monotonic()
         skip = self._count
         found = await self.claim.insist(
             None, partial(self.checkpointer.load, self.workflow, skip=skip)
         )
-        if CANCEL in found and kind_of(self).screens_cancel:  # the next pass decides
+        # Some kinds of workflow decide before each pass whether a `cancel` applies, so a running
+        # pass must not see it.
+        if CANCEL in found and kind_of(self).screens_cancel:
             found = with_cancel_ignored(found)
         for key, value in found.items():
             if key not in self:
@@ -570,7 +592,7 @@ class Records[E = Never]:
         self._count = max(self._count, skip + len(found))
 
     async def refresh_with_others(self) -> None:
-        """Is `refresh` for a call of which a workflow may make thousands concurrently."""
+        """Like `refresh`, but concurrent callers share one load: there may be thousands."""
         await self._shared_refresh.run(self.refresh)
 
     @cached_property
@@ -578,7 +600,7 @@ class Records[E = Never]:
         return SharedRefresh()
 
     def _add_entries(self, keys: Iterable[str]) -> None:
-        """Notes the messages among new records. Signals share the inbox with them. [RUN-SIGNAL]"""
+        """Indexes the new inbox entries, each as a message or as signals. [RUN-SIGNAL]"""
         for key in sorted(key for key in keys if key.startswith(INBOX)):
             self._unchecked_entries += 1
             self.last_entry = max(self.last_entry, key)

@@ -28,7 +28,7 @@ class Rejections:
 
     def __init__(self, records: Records) -> None:
         self._records = records
-        # the number of the attempt, by the key of the step; each call of the workflow clears it
+        # The attempt number of each rejected result, by step. The workflow's next call clears this.
         self.pending: dict[str, int] = {}
 
     def __contains__(self, key: str) -> bool:
@@ -37,7 +37,7 @@ class Rejections:
         return any(records[record] is None for record in history.attempt_keys(records, key))
 
     def add(self, key: str, attempt: int) -> None:
-        """Rejects the result of a step, which was this attempt to get a usable result."""
+        """Rejects a step's result. `attempt` counts the tries to get a usable one so far."""
         self.pending[key] = attempt
 
     def withdraw(self) -> None:

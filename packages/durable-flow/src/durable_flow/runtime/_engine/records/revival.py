@@ -1,4 +1,4 @@
-"""Lets a step whose recorded exception has ended a workflow run again when that is revived.
+"""Lets a step whose exception failed the workflow run again when the workflow is retried.
 
     try:
         await run.step("ship", ship)  # fails, and the exception is recorded
@@ -13,9 +13,10 @@ the failure, only a forced retry may. Tests: `test_refused_retries.py`,
 
 Clauses: [RUN-CAUGHT-FINAL] [RUN-RETRY-FOLLOWED] [RUN-RETRY-FORCE]
 
-The new round cannot be recorded when the workflow fails: if the worker died before the store had
-the failure, the next worker would run the step although nobody has asked. So the failing pass only
-notes the steps, and the next pass decides. An empty marker says that the next pass has decided.
+A new *round* of attempts cannot be recorded when the workflow fails: if the worker died before the
+store had the failure, the next worker would run the step although nobody has asked. So the failing
+pass only notes the steps, and the next pass decides. It then records an empty list of steps, to
+show that it has decided.
 
 [RUN-STEP-LOST-REVIVE] Only `revive` gives new attempts to a step with `count_lost`, also through
     the workflow's parents: no crash does, and no `cancel`. One revival serves the steps whose
@@ -65,13 +66,13 @@ from durable_flow.runtime.history._revived_children import crash_key, is_followi
 async def reserve_for_revive(
     records: Records, failed: Set[str], interrupted: Set[str], left_behind: Set[str]
 ) -> set[str]:
-    """Returns the calls of a failing workflow whose new round has to wait for `revive`.
+    """Returns the calls of a failing workflow that may only run again after `revive`.
 
         await run.step("pay", pay, retry=ONCE)  # fails, and the worker dies before it says so
 
-    A new round that is recorded now would let the next worker pay again. The same holds for a child
-    that has failed at such a step. The workflow has never seen the end of the `interrupted` steps.
-    The calls that are `left_behind` wait in any case.
+    Granting new attempts now would let the next worker pay again. The same holds for a child that
+    has failed at such a step. The workflow has never seen the end of the `interrupted` steps. The
+    calls that are `left_behind` wait in any case.
     Tests: `test_no_crash_at_the_failure_runs_it_again`,
     `test_no_crash_at_the_failure_of_a_parent_runs_it_again`.
     """
@@ -84,8 +85,8 @@ async def reserve_for_revive(
         cause = None if child is None else await why_needs_revive(records.checkpointer, str(child))
         if cause is not None:
             (calls if cause == "counted" else waited).add(call)
-    # A second `cancel` has to retry a cleanup, and so has a revival after a deadline, which looks
-    # like `cancel`. [RUN-CANCEL-DEADLINE]
+    # A cancelled workflow is exempt, because a second `cancel` has to retry its cleanup. So is one
+    # with a deadline: a retry after the deadline looks like a `cancel`. [RUN-CANCEL-DEADLINE]
     if keys.CANCEL not in records and records.deadline is None:
         for call in sorted(waited - calls):
             await records.note(PUT_OFF + history.next_attempt_key(records, call), None)
@@ -93,8 +94,9 @@ async def reserve_for_revive(
     calls |= left_behind
     if (unfinished or calls) and NEEDS_REVIVE not in records:
         await records.note(NEEDS_REVIVE, True)
-    # These children may fail before the next revival. [RUN-REVIVED-ONCE]
-    # Their ids are not decoded: that may be why the workflow fails.
+    # Add the calls that wait for a child which somebody else has retried: it may fail again before
+    # the next `revive`. [RUN-REVIVED-ONCE]
+    # The children's ids are not decoded, because a decoding error may be why the workflow fails.
     return calls | {call for call in child_calls(records) if is_following(records, call)}
 
 
@@ -123,9 +125,10 @@ async def record_revivable(records: Records, steps: Sequence[str]) -> None:
 async def record_refusal(
     records: Records, refusal: Refusal | None, reason: str, noted: Sequence[str]
 ) -> None:
-    """Records the refusal of a workflow that fails permanently, or that it has none.
+    """Records why a permanently failed workflow may not be retried, or that it may be.
 
-    Most failures need no record. The `noted` calls need one if they would look `_unjudged`.
+    Most failures need no record. One is written if the refusal has changed, or if `_unjudged` would
+    otherwise take the `noted` calls for an earlier release's.
     """
     if refusal is not None and refusal.keeps_function_from_running:
         refusal = replace(refusal, failure=reason)
@@ -135,10 +138,11 @@ async def record_refusal(
 
 
 def _unjudged(records: Records, noted: Sequence[str]) -> set[str]:
-    """Returns the noted calls that a step may have followed, if an earlier release has noted them.
+    """Returns the calls that an earlier release noted for a retry, if a step has followed them.
 
-    Such a release noted a call whatever had followed. The next pass replays the failure instead,
-    and so finds out. Test: `test_a_failure_of_an_earlier_release_is_refused_too`.
+    Such a history has no refusal record, and lists a failed call even if the workflow compensated
+    for it. The next pass replays the failure instead of retrying the call, and so finds out whether
+    a retry is safe. Test: `test_a_failure_of_an_earlier_release_is_refused_too`.
     """
     if last_refusal_key(records) in records:
         return set()
@@ -152,20 +156,23 @@ def _is_caught(records: Records, call: str) -> bool:
 
 
 async def apply_force(records: Records) -> None:
-    """Withdraws the failures of a refusal, if a forced retry asks for that. [RUN-RETRY-FORCE]"""
+    """On a forced retry, gives new attempts to the calls that were refused one.
+
+    Clauses: [RUN-RETRY-FORCE]
+    """
     refusal = standing_refusal(records)
     if refusal is None or not refusal.may_force or not is_forced(records):
         return
     for call in refusal.calls:
         has_first_end = keys.CHILD + call in records and not history.attempt_count(records, call)
-        # otherwise a pass that has crashed here has withdrawn it
+        # If neither holds, an earlier pass already reset this call and then crashed.
         if has_first_end or history.exhausted_key(records, call):
             await records.note(history.next_attempt_key(records, call), dict(NEW_ROUND))
     await records.note(next_refusal_key(records), None)
 
 
 async def revive_steps(records: Records, *, is_redelivered: bool) -> None:
-    """Begins a new round for the noted steps, unless a crash or a cancellation led to this pass."""
+    """Gives new attempts to the failed steps, unless this pass follows a crash or a `cancel`."""
     if steps := noted_steps(records):
         await _decide_on(records, steps, is_redelivered=is_redelivered)
     if is_redelivered:
@@ -178,16 +185,20 @@ async def _decide_on(records: Records, steps: list[str], *, is_redelivered: bool
         await _reopen_for_cancellation(records, steps)
     elif is_revived:
         counted = counted_steps(records)
-        # A second `cancel` leaves no record, and so looks like `revive` without the request.
+        # A second `cancel` leaves no record, and so looks like a `revive` whose request is missing.
+        # Withhold the steps that were already tried since the last real one.
         # Test: `test_a_second_cancel_does_not_repeat_a_lost_refund`.
         withheld = tried_since_revival(records) if keys.CANCEL in records else set[str]()
         if not is_forced(records):
             withheld |= _unjudged(records, steps)
-        if (refusal := standing_refusal(records)) is not None:  # an older worker has noted these
+        # An older worker may have listed calls whose retry is refused.
+        if (refusal := standing_refusal(records)) is not None:
             withheld.update(refusal.calls)
-        if is_redelivered and not is_failure_revived(records):  # it was for an earlier failure
+        # A `revive` of an earlier failure gives no new attempts to `count_lost` steps.
+        if is_redelivered and not is_failure_revived(records):
             withheld |= counted
-        # An operator may have supplied the result of such a call, and the failure would outrank it.
+        # These calls are reset even if they have a result. An operator may have supplied it, and
+        # the recorded failure would take precedence over it.
         reserved = steps if HAS_WAITED in records else {*counted, *records.children()}
         for step in steps:
             if step not in withheld and (step not in records or step in reserved):
@@ -196,7 +207,9 @@ async def _decide_on(records: Records, steps: list[str], *, is_redelivered: bool
 
 
 async def _mark_crash(records: Records) -> None:
-    """Marks the calls that have a new round, and have yet to revive a child. [RUN-REVIVED-CRASH]
+    """After a crash, marks the child calls that were reset but have not retried their child.
+
+    Clauses: [RUN-REVIVED-CRASH]
 
         await run.children("send", parcel, items, at_once=1)  # two have failed
 
@@ -210,7 +223,7 @@ async def _mark_crash(records: Records) -> None:
 
 
 async def _reopen_for_cancellation(records: Records, calls: Sequence[str]) -> None:
-    """Resets the failures that have waited, so that their calls raise `Cancelled`.
+    """Resets failures that waited for other branches, so that their calls raise `Cancelled`.
 
         if any(isinstance(outcome, StepFailed) for outcome in outcomes):
             raise GiveUp("not shipped")  # inside a `try` whose `except Cancelled` refunds

@@ -11,12 +11,12 @@ from collections.abc import Awaitable, Callable
 
 
 class SharedRefresh:
-    """Runs one refresh at a time, for all who have asked before it began."""
+    """Runs one refresh at a time. Each serves all callers that asked before it began."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._begun = 0  # the number of the latest refresh
-        self._ended = 0  # the number of the latest that has succeeded
+        self._ended = 0  # the number of the latest refresh that succeeded
 
     async def run(self, refresh: Callable[[], Awaitable[None]]) -> None:
         """Returns once a refresh has ended that began after this call."""

@@ -1,4 +1,4 @@
-"""The events about the calls of a pass. Only a pass that has an observer imports this."""
+"""The step events that a pass sends to its observer. Imported only if there is an observer."""
 
 from durable_core.contract import Pass
 from durable_flow.runtime.events import (
@@ -15,7 +15,7 @@ from durable_flow.runtime.events import (
 class StepEvents:
     """Emits the events of one pass to its observer."""
 
-    _omitted: tuple[str, ...] = ()  # see `omit_replay`
+    _omitted: tuple[str, ...] = ()  # the steps that get no `StepReplayed`: see `omit_replay`
 
     def __init__(self, observer: Observer, holder: Pass) -> None:
         self._observer = observer
@@ -41,5 +41,5 @@ class StepEvents:
             notify(self._observer, StepReplayed(self._workflow, self._token, key))
 
     def omit_replay(self, key: str) -> None:
-        """Emits no `StepReplayed` for a call of a head start, which has had its events."""
+        """Suppresses `StepReplayed` for a call that `HeadStart` has already run and reported."""
         self._omitted += (key,)

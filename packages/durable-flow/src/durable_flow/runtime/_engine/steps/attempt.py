@@ -54,10 +54,12 @@ from durable_flow.runtime.history._interruptions import Cause, Interrupted
 from durable_flow.runtime.history._lost_attempts import attempt_marker, begun_key, start_marker
 from durable_flow.runtime.hooks._policies import ORDINARY, FlowPolicy
 
-# seconds that an async step function gets to end after its timeout, before that is logged
+# Seconds that an async step function gets to stop after its timeout, before a warning is logged.
 _STOPPING = 1.0
 _NO_CONTEXT = Context()
-_NO_RECORD = Recorded(None, False)  # of an attempt that snoozes, or is overruled
+# Returned by an attempt that records nothing, because it snoozes or its policy overrules the
+# failure.
+_NO_RECORD = Recorded(None, False)
 _ADVICE_ON_EXIT = (
     "retry= does not count that: catch it in the step, and raise an ordinary exception"
 )
@@ -65,7 +67,7 @@ _LOST = "it was cut off, as by a crash or a shutdown, and may have had its effec
 
 
 class AttemptOwner(Protocol):
-    """What an attempt needs of `Calls`, which has the details, or of a `HeadStart`."""
+    """What `StepAttempt` needs of its owner, which is a `Calls` or a `HeadStart`."""
 
     @property
     def state(self) -> PassState: ...
@@ -119,18 +121,23 @@ class StepAttempt:
         self._workflow = records.workflow
         self._key = call.key
         self._task: asyncio.Task[Recorded] | None = None
-        self._context = _NO_CONTEXT  # that of the task
+        self._context = _NO_CONTEXT  # the context of the attempt's task, while that runs
         self._blocks = is_blocking(function_of(function))
-        self._is_nested = call.made_in is not calls.mark  # in another step, which has begun
+        # Whether the step was called inside another, running step.
+        self._is_nested = call.made_in is not calls.mark
         self._counts_lost = counts_lost(options)
-        # whether this attempt has begun before: then `run` only records its failure
+        # Whether an earlier pass began this attempt and recorded no outcome. If so, `run` only
+        # records it as failed.
         self.is_lost: bool = self._counts_lost and begun_key(records, call.key) in records
         self._has_returned = False
-        self.has_raised: bool = False  # the step function, for the threads that it has left
+        # Whether the step function has raised. Threads that it has left running check this.
+        self.has_raised: bool = False
         self._is_timed_out = False
-        self._in_thread: list[Line] = []  # where its thread was last seen, from the timeout on
+        # The stack of the step's thread, as last seen after the timeout.
+        self._in_thread: list[Line] = []
         self._is_cancelled = False
-        # by `time.monotonic`, for a supervisor
+        # When the attempt times out and when it was cancelled, by `time.monotonic`. The worker
+        # watches these to find a step that does not stop.
         self.timeout_at: float = math.inf
         self.cancelled_at: float = math.inf
 
@@ -139,7 +146,8 @@ class StepAttempt:
 
     async def run(self, write_lock: WriteLock | None) -> Recorded:
         """Returns the record. Raises the function's error, `StepFailed`, or `OutcomeUnknown`."""
-        if self._task is None and self._is_cancelled:  # by `stop`, while it asked for its limit
+        # `stop` may have been called while the step was still asking its limit for a slot.
+        if self._task is None and self._is_cancelled:
             raise asyncio.CancelledError
         task = self._task or self._start(write_lock)
         try:
@@ -147,7 +155,8 @@ class StepAttempt:
                 await until_done(task, partial(self._cancel, task))
             except asyncio.CancelledError:
                 if task.cancelled() or not isinstance(task.exception(), Interruption):
-                    raise  # otherwise the claim was lost, and that error is more important
+                    # Only an `Interruption`, such as a lost claim, wins over the cancellation.
+                    raise
             return task.result()
         finally:
             self._task, self._context = None, _NO_CONTEXT
@@ -160,7 +169,7 @@ class StepAttempt:
             work = self._fail_as_lost()
         else:
             work = begin() if write_lock is None else write_lock.run(begin)
-        # not through the loop's task factory, which costs more
+        # Create the task directly: the loop's task factory is slower.
         self._task = asyncio.Task(
             work, loop=self._call.task.get_loop(), context=context, eager_start=True
         )
@@ -201,7 +210,7 @@ class StepAttempt:
         return self._is_timed_out or (self._is_cancelled and not self._calls.spares(self._call))
 
     async def _run_in_slot(self) -> Recorded:
-        """Waits for a free thread first: until then the step can be left to another worker.
+        """Runs a `def` step once a thread is free. Until then another worker could take it over.
 
         Clauses: [RUN-WORK-THREADS]
         """
@@ -218,11 +227,11 @@ class StepAttempt:
     async def _run(self) -> Recorded:
         records = self._records
         attempt = Attempting(self._workflow, self._key, self._count_attempts(), records.context)
-        attempting.set(attempt)  # in the step's own task
+        attempting.set(attempt)  # this runs in the step's own task, so the workflow does not see it
         if not await self._begin():
             return _NO_RECORD
         began = records.claim.monotonic()
-        really_began = time.monotonic()  # a test may move the clock of the claim
+        really_began = time.monotonic()  # real time, because a test may move the claim's clock
         timer = self._start_timeout() if self._options else None
         if records.events is not None:
             records.events.emit_began(self._key)
@@ -244,7 +253,7 @@ class StepAttempt:
                 timer.cancel()
                 records.claim._forget_timeout(self._key)  # pyright: ignore[reportPrivateUsage]
             if self._blocks:
-                self._leave_pacer()  # the write of its result needs no thread
+                self._leave_pacer()  # writing the result needs no thread
         if records.claim.shutdown is not None:
             records.claim.shutdown.note(really_began)
         if isinstance(value, Committed):
@@ -284,7 +293,10 @@ class StepAttempt:
             del raised  # avoids a reference cycle through its traceback
 
     def _out_of_group(self, group: BaseException) -> BaseException:
-        """Returns the final answer in an exception group, or else the group. [RUN-STEP-GROUP]"""
+        """Returns the member of an exception group that ends the retries, or else the group.
+
+        Clauses: [RUN-STEP-GROUP]
+        """
         is_cut_off = self._is_timed_out or self._is_cancelled
         if self._options.get("retry") is None or is_cut_off:
             return group
@@ -297,7 +309,7 @@ class StepAttempt:
         return member
 
     async def _fail_as_lost(self) -> Recorded:
-        """Records the lost attempt as failed. Returns the record if a retry follows.
+        """Records as failed an attempt that a crash cut off. Returns the record if it is retried.
 
         [RUN-STEP-LOST] With `Retry(count_lost=True)` a marker is recorded just before each attempt.
             If a call finds the marker without a result or a failure, that attempt has failed with
@@ -309,7 +321,8 @@ class StepAttempt:
             await order.admit()
         self._calls.state.raise_if_over()
         self._has_returned = True  # so that no cancellation stops the write of the failure
-        retry = cast("Retry", self._options.get("retry"))  # which has `count_lost`
+        # Only a step with `Retry(count_lost=True)` has lost attempts.
+        retry = cast("Retry", self._options.get("retry"))
         lost = AttemptLost(_LOST)
         recorded = await record_failed_attempt(
             self._records, self._key, self.policy, retry, lost, None
@@ -359,7 +372,8 @@ class StepAttempt:
                 self._report_overrun()
             else:
                 overrun = self._task.get_loop().call_later(_STOPPING, self._report_overrun)
-                # it holds the step's arguments, which would look shared [RUN-SUSPEND-REPORTS]
+                # Cancel the timer with the task. It refers to the step's arguments, and would make
+                # a queue among them look shared. [RUN-SUSPEND-REPORTS]
                 self._task.add_done_callback(lambda _: overrun.cancel())
 
     def _report_overrun(self) -> None:
@@ -380,7 +394,7 @@ class StepAttempt:
         )
 
     def _look_at_thread(self) -> Context | None:
-        """Notes where the attempt's thread is, if one runs, and returns its context variables."""
+        """Saves the stack of the step's thread, if one runs, and returns its context variables."""
         stack, bound = thread_of(self._context, attempting)
         self._in_thread = stack or self._in_thread
         return bound
@@ -389,7 +403,8 @@ class StepAttempt:
         """Returns an error whose traceback says where the function hangs. [RUN-STEP-HUNG]"""
         stack = self._in_thread if self._blocks and self._in_thread else awaiting + self._in_thread
         error = TimeoutError(f"{self!r} took longer than {self._options.get('timeout')}")
-        error.__suppress_context__ = True  # the frames of the cancellation have variables
+        # Hide the `CancelledError`, because the frames of its traceback hold local variables.
+        error.__suppress_context__ = True
         return error.with_traceback(without_library_frames(bare_traceback(stack)))
 
     async def _begin(self) -> bool:
@@ -481,14 +496,14 @@ class StepAttempt:
         return not (is_declared or self._is_timed_out or always_counts or self._is_nested)
 
     def would_be_excused(self, error: BaseException) -> bool:
-        """Returns whether `_stop_if_excused` would keep an exception from being a failure."""
+        """Returns whether the worker would blame an exception on its shutdown, not on the step."""
         shutdown = self._records.claim.shutdown
         if shutdown is None or not self._may_be_excused(error):
             return False
         return shutdown.would_excuse(self._key, error)
 
     async def _stop_if_excused(self, error: BaseException, began: float) -> None:
-        """Ends the step as not begun, if the worker says so. [RUN-WORK-INTERRUPTED]
+        """Does not count an attempt whose error the shutdown caused. [RUN-WORK-INTERRUPTED]
 
             await run.step("convert", run_ffmpeg)  # the worker's SIGTERM also kills the subprocess
 
@@ -524,7 +539,8 @@ class StepAttempt:
         self.has_raised = True
         bound = bound_at(raised)
         if self._is_timed_out and isinstance(raised, asyncio.CancelledError):
-            of_thread = self._look_at_thread()  # it still runs if the process is about to be killed
+            # The step's thread may still be running, if the process is about to be killed.
+            of_thread = self._look_at_thread()
             bound = of_thread if self._blocks and of_thread is not None else bound
             raised = self._timeout_error(lines_behind(raised))
         error = self._translate(raised)
@@ -566,7 +582,10 @@ class StepAttempt:
         return "shutdown" if self._calls.state.is_cancelled else "workflow"
 
     def _keep_interruption(self, cause: Cause, began: float) -> None:
-        """Keeps the attempt for a note, unless its end is ordinary. [RUN-WORK-CUT-OFF]"""
+        """Remembers an interrupted attempt, for the worker to record. [RUN-WORK-CUT-OFF]
+
+        An ordinary exception, or a cancellation by the workflow, only counts with `count_lost`.
+        """
         if cause in ("workflow", "raised") and not self._counts_lost:
             return
         records = self._records
@@ -576,7 +595,7 @@ class StepAttempt:
         records.add_cut_off(Interrupted(self._key, position, cause, started, now))
 
     def _translate(self, raised: BaseException) -> BaseException:
-        """Returns the meaning of a step function's exception for the step.
+        """Returns the exception that the step raises for what its function has raised.
 
         [RUN-STEP-EXIT] `SystemExit` and `GeneratorExit` raised by the step function are a failure
             of the step; `KeyboardInterrupt` propagates. In a task created by the step function,
@@ -594,7 +613,7 @@ class StepAttempt:
                     f"the function of {self!r} was cancelled, and not by this library"
                 )
             case GeneratorExit() if scope.get() != self._key:
-                # the coroutine is thrown away, and its task does not run it
+                # The coroutine is being closed from outside its task, as by the garbage collector.
                 return raised
             case SystemExit() | GeneratorExit():
                 error = self._uncounted(f"{self!r} raised {type(raised).__name__}({raised})")
@@ -609,7 +628,7 @@ class StepAttempt:
         return OutcomeUnknown(self._workflow, self._key) if is_unknown else error
 
     def _uncounted(self, what: str) -> DurableError:
-        """Returns the error for an end of the function that is no `Exception`."""
+        """Returns the error that replaces a non-`Exception` of the step, such as `SystemExit`."""
         has_retry = self._options.get("retry") is not None
         if has_retry and not self._counts_lost and not self.policy.label:
             what += f". {_ADVICE_ON_EXIT}"

@@ -20,7 +20,7 @@ from durable_flow.runtime._engine.suspension import Call
 
 
 class CancellableSteps:
-    """The cancellable steps of one pass, which listens while any such step runs."""
+    """Runs a pass's cancellable steps, and watches for a cancellation while any is running."""
 
     def __init__(self, cancellation: Cancellation, listening: Listening) -> None:
         self._cancellation = cancellation
@@ -31,12 +31,13 @@ class CancellableSteps:
     async def run(
         self, call: Call, attempt: Awaitable[Recorded | Wait], stop: Callable[[], None]
     ) -> Recorded | Wait:
-        """Returns the record of an attempt, or the gate if `stop` has ended the attempt.
+        """Returns an attempt's record, or the wait for `Cancelled` if `stop` has ended it.
 
             except Cancelled:
                 await run.step("undo", undo, cancellable=True)
 
-        No cancellation is left to stop a step of the cleanup, so to listen would only cost a load.
+        No cancellation is left to stop a step of the cleanup, so watching for one would only cost a
+        load.
         Test: `test_a_cancellable_step_of_the_cleanup_does_not_look`.
         """
         if self._cancellation.is_noticed and self._cancellation.gate_for(call) is None:

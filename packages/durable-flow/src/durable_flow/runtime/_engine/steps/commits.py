@@ -1,4 +1,4 @@
-"""`Commit`: keeps an exception of `run.transact` from the workflow while the commit can still land.
+"""`Commit`: holds back an error of `run.transact` while the commit may still succeed.
 
     try:
         await run.transact("book", book, int)  # the connection breaks while the server commits
@@ -42,29 +42,31 @@ from durable_flow.runtime.history._commits import (
 
 
 class CommitUndecided(DurableError):
-    """Ends a pass whose commit has got no answer. The next claim decides it."""
+    """Ends a pass that does not know whether its commit succeeded. The next claim settles it."""
 
 
 class Commit:
-    """The commit of one call of `transact`."""
+    """Tracks whether the transaction of one `transact` call can still commit."""
 
     def __init__(self, replay: Replay, key: str) -> None:
         self._replay = replay
         self._records = replay.records
         self._key = key
-        # The store's thread may run the function. Each side sets its flag and then reads the
-        # other, so the function never returns unnoticed.
+        # The store may run the function in another thread. That thread sets `_may_be_sent` and then
+        # reads `_is_abandoned`, and `decide` does the reverse. So at least one side sees the
+        # other's flag.
         self._may_be_sent = True
         self._is_abandoned = False
 
     def watch[E](self, effect: E) -> E:
-        """Returns a function of the same kind that fails once its call has ended.
+        """Wraps a transaction's function, so that it fails once the call has been abandoned.
 
         Any other operation, such as a script, is the store's own type, and stays as it is.
         """
         if not inspect.isroutine(effect) and not isinstance(effect, partial):
             return effect
-        function = cast("Callable[..., object]", effect)  # both are callable
+        # A routine and a partial are both callable.
+        function = cast("Callable[..., object]", effect)
         self._may_be_sent = False
 
         async def finish(value: Awaitable[object]) -> object:
@@ -78,10 +80,12 @@ class Commit:
 
         @wraps(function)
         async def watched_async(*args: object, **kwargs: object) -> object:
-            return await cast("Awaitable[object]", watched(*args, **kwargs))  # it is async
+            # This wrapper is only used for an async function, so the result is awaitable.
+            return await cast("Awaitable[object]", watched(*args, **kwargs))
 
         is_async = inspect.iscoroutinefunction(function)
-        return cast("E", watched_async if is_async else watched)  # it takes what the effect takes
+        # The wrapper has the same signature as `effect`.
+        return cast("E", watched_async if is_async else watched)
 
     def _let_commit(self, value: object) -> object:
         self._may_be_sent = True
@@ -93,12 +97,13 @@ class Commit:
             raise Fenced(self._records.workflow, self._records.claim.holder.token, self._key)
 
     async def raise_postponed(self) -> None:
-        """Raises the exception of an earlier pass, whose commit has not landed."""
+        """Raises the error that an earlier pass held back, if its transaction did not commit."""
         records = self._records
         unanswered = pending_unanswered(records, self._key)
         if unanswered is None:
             return
-        if unanswered.token == records.claim.holder.token:  # `resume` without a new claim
+        # If the pass was resumed without a new claim, the old commit could still succeed.
+        if unanswered.token == records.claim.holder.token:
             self._end_pass()
             self._replay.calls.state.raise_if_over()
         await records.note(next_unanswered_key(records, self._key), None)
@@ -119,14 +124,20 @@ class Commit:
             order.interrupt(self._key)
         looking = asyncio.Task(self._look(error), context=context_for_step())
         try:
-            await until_done(looking, lambda: None)  # a timeout must not get past this either
+            # Ignore cancellations here: not even a timeout may reach the workflow before this is
+            # known.
+            await until_done(looking, lambda: None)
         finally:
             looking.result()
         if isinstance(error, Exception) and self._key not in self._records:
             state.raise_if_over()
 
     async def _look(self, error: BaseException) -> None:
-        """Looks for the record, again after a write: that waits for a commit which has begun."""
+        """Checks whether the commit has succeeded, and ends the pass if it finds no record.
+
+        Between two checks it records the error. That write waits for a commit that has already
+        begun.
+        """
         records = self._records
         await records.refresh()
         if self._key in records:
@@ -155,7 +166,8 @@ class Commit:
         form = form_of_exception(error)
         try:
             await records.note(marker, Unanswered(token, form).as_record())
-        except NotEncodable:  # it is too large, or the codec refuses an attribute
+        # The exception is too large, or the codec refuses an attribute: store less of it.
+        except NotEncodable:
             await records.note(marker, Unanswered(token, bare_form(form, "")).as_record())
 
     def _end_pass(self) -> None:

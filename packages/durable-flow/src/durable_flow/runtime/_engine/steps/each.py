@@ -37,12 +37,14 @@ def items_of[T](records: Records, key: str, items: Iterable[T]) -> list[T]:
         )
     limit = records.limits.items
     rest = iter(items)
-    listed = list(islice(rest, min(limit + 1, sys.maxsize)))  # an iterator may never end
+    # Take one more than the limit, and no further: an iterator may never end.
+    listed = list(islice(rest, min(limit + 1, sys.maxsize)))
     if len(listed) <= limit:
         return listed
-    prefixes = (key, f"{key}, group")  # of its steps or children, and of its groups of children
+    # The name prefixes of the call's steps or children, and of its groups of children.
+    prefixes = (key, f"{key}, group")
     if any(keys.call_of(record).rpartition(" ")[0] in prefixes for record in records):
-        return [*listed, *rest]  # it began under a higher limit
+        return [*listed, *rest]  # the call has records, so it began under a higher limit
     count = f"{len(items):,}" if isinstance(items, Sized) else f"at least {len(listed):,}"
     workflow = records.workflow
     raise sizes.refusal(
@@ -86,7 +88,8 @@ class Window[T]:
             steps = map(self._step, self._names, self._items, strict=True)
             return await asyncio.gather(*steps, return_exceptions=True)  # noqa: TID251 - one that fails ends no other
         self._ended = [None] * len(self._names)
-        self._context = copy_context()  # of the branch: `make_room` may be called inside a step
+        # Save the branch's context for new tasks, because `make_room` may be called inside a step.
+        self._context = copy_context()
         try:
             async with asyncio.TaskGroup() as self._group:
                 self._fill()

@@ -1,4 +1,4 @@
-"""`EarlyAttempt`: an attempt that begins before its pass. [RUN-HEAD-START]"""
+"""`EarlyAttempt`: a job's first attempt, which begins without a pass. [RUN-HEAD-START]"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -15,11 +15,11 @@ from durable_flow.runtime._engine.suspension import Call
 from durable_flow.runtime._steps.transactions import WriteLock
 
 type FinishWith = Callable[[str, object, timedelta], Awaitable[bool]]
-"""Records a step's result with the outcome, or else returns false. [DUR-WITH]"""
+"""Records a step's result and the job's outcome together, or returns false. [DUR-WITH]"""
 
 
 class EarlyAttempt(StepAttempt):
-    """Records a result by itself, and leaves any other end to the pass that adopts it.
+    """An attempt that records its own result, but leaves a failure to a pass that adopts it.
 
     A failure is recorded only after the adoption. A pass that began with that record would replay
     it, and log it without the exception.
@@ -35,7 +35,7 @@ class EarlyAttempt(StepAttempt):
     held: Recorded | None = None
     _may_hold = False
     _finish_with: FinishWith | None = None
-    _is_released = False  # it waits for nobody any more
+    _is_released = False  # whether `adopt`, `end` or `write` has let the attempt go on
     _released: asyncio.Future[None] | None = None
     _alert: asyncio.Future[None]
 
@@ -47,7 +47,7 @@ class EarlyAttempt(StepAttempt):
         return self._alert
 
     def write(self, finish_with: FinishWith | None) -> asyncio.Future[None]:
-        """Has the held result recorded. The future is done when the attempt has ended."""
+        """Lets the attempt record its `held` result. The future is done when it has ended."""
         self._finish_with = finish_with
         self._alert = self._call.task.get_loop().create_future()
         self._release()
@@ -92,7 +92,8 @@ class EarlyAttempt(StepAttempt):
             return
         self._cancel(self._task)
         self._release()
-        with suppress(Exception, asyncio.CancelledError):  # the turn has its own reason to end
+        # Ignore the attempt's error: the turn is already ending for another reason.
+        with suppress(Exception, asyncio.CancelledError):
             await self.run(None)
 
     def _release(self) -> None:
@@ -101,7 +102,7 @@ class EarlyAttempt(StepAttempt):
             self._released.set_result(None)
 
     async def _wait_for_release(self) -> None:
-        """Waits for `adopt`, `end` or `write`. No cancellation may replace the function's end."""
+        """Waits for `adopt`, `end` or `write`, and keeps cancellations from the task meanwhile."""
         if self._is_released:
             return
         self._released = self._call.task.get_loop().create_future()
@@ -112,14 +113,16 @@ class EarlyAttempt(StepAttempt):
 
     async def _snooze_or_fail(self, raised: BaseException, began: float) -> Recorded:
         try:
-            if not isinstance(raised, GeneratorExit):  # the coroutine may be thrown away
+            # A coroutine that is being closed cannot await.
+            if not isinstance(raised, GeneratorExit):
                 await self._wait_for_release()
             return await super()._snooze_or_fail(raised, began)
         finally:
             del raised  # avoids a reference cycle through its traceback
 
     async def _record(self, result: object, took: timedelta) -> Recorded:
-        # Only a value that is its own record can stand for the store's reply.
+        # Hold the result back only if the store would return the same value, so that the job can go
+        # on with it before the write.
         if self._may_hold and is_plain(result) and as_declared(self._parse, result) is result:
             held = self.held = Recorded(result, True)
             await self._wait_for_release()
@@ -133,7 +136,8 @@ class EarlyAttempt(StepAttempt):
 
     async def _finish(self, held: Recorded, took: timedelta) -> bool:
         """Returns whether the store has taken the result together with the outcome."""
-        finish_with, self._finish_with = self._finish_with, None  # it refers to the head start
+        # Cleared, because it refers to the `HeadStart`.
+        finish_with, self._finish_with = self._finish_with, None
         if finish_with is None:
             return False
         claim = self._records.claim

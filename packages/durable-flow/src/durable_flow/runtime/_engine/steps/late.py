@@ -19,14 +19,14 @@ class LateSteps:
 
     def __init__(self, replay: Replay) -> None:
         self._replay = replay
-        self._failed: dict[str, str] = {}  # their lines, by their names
+        self._failed: dict[str, str] = {}  # the source line of each failed step, by its name
 
     def add_failure(self, key: str) -> None:
         """Remembers the line at which a step raises in the running task."""
         self._failed[key] = self._replay.cleanups.line_to_report()
 
     def warn_of_failure(self, error: BaseException) -> None:
-        """Logs the late steps for which the workflow fails."""
+        """Warns of each step that failed after the return, and so caused `error`."""
         for key in failed_steps_in(error) if self._failed else ():
             if (line := self._failed.get(key)) is not None:
                 sizes.warn_once(

@@ -1,4 +1,7 @@
-"""How a pass uses the `limit=` of its steps, which is a `Limiting` of the gate hook.
+"""`Limits`: gets slots for steps with `limit=`, and leaves wait lists that are abandoned.
+
+A limit implements `Limiting`, of the gate hook. Its *entrance* asks for slots on behalf of one
+pass.
 
 [RUN-STEP-WITHDRAW] A workflow leaves the wait list of a limit when no step of the workflow waits
     there any more: within a second while another step runs, and else at the end of the pass. A step
@@ -27,7 +30,7 @@ from durable_flow.runtime.hooks.gate import Entrance, Limiting
 
 @runtime_checkable
 class _Leavable(Protocol):
-    """An entrance that gives the workflow a position in a wait list, which outlasts the pass.
+    """A limit's `Entrance` that keeps the workflow in a wait list after the pass has ended.
 
     An entrance with several lists has the other lists' names in `further_lists`.
     """
@@ -50,7 +53,7 @@ def _lists_of(entrances: Iterable[Entrance]) -> set[str]:
 
 
 class Limits:
-    """The entrances of one pass, and the wait lists in which the workflow need not stay.
+    """Runs one pass's steps under their limits, and leaves the wait lists it no longer needs.
 
         trying = asyncio.create_task(run.step("try", render, limit=GPU))  # joins the wait list
         await run.awaiting("give up", bool)
@@ -68,9 +71,11 @@ class Limits:
         self._records = records
         self._entrances: dict[Limiting, Entrance] = {}
         self._asking: dict[str, Entrance] = {}  # by the keys of the steps that want a slot
-        self._cut_off: dict[str, Entrance] = {}  # those that the end of the pass has cancelled
+        # The steps that were still waiting when the end of the pass cancelled them.
+        self._cut_off: dict[str, Entrance] = {}
         self._abandoned: list[Limiting] = []
-        self._marker_count = 0  # how many of the markers of wait lists are known
+        # The number of the latest record that names the workflow's wait lists.
+        self._marker_count = 0
         self._left: set[str] = set()  # the lists in which the workflow surely has no position
 
     @cached_property
@@ -78,7 +83,7 @@ class Limits:
         return asyncio.Lock()
 
     def entrance(self, limit: Limiting) -> Entrance:
-        """Returns the entrance of a limit."""
+        """Returns the object through which this pass asks a limit for slots."""
         if limit not in self._entrances:
             self._entrances[limit] = limit.entrance(self._records.claim, self._records.checkpointer)
         return self._entrances[limit]
@@ -125,7 +130,7 @@ class Limits:
         cancellation comes during the request.
         Test: `test_a_step_that_a_parked_answer_will_cancel_takes_no_slot`.
 
-        In the workflow of `Limits`, a step after "cpu" may ask for `GPU` while the withdrawal of
+        In the example of `Limits`, a step after "cpu" may ask for `GPU` while the withdrawal of
         "try" is in flight to the store. That withdrawal would take the new step off the wait list.
         Test: `test_a_step_that_asks_during_a_withdrawal_stays_in_the_wait_list`.
         """
@@ -147,16 +152,16 @@ class Limits:
 
     @property
     def is_used(self) -> bool:
-        """Whether the pass has come to a step with a limit, or an earlier one has waited there."""
+        """Whether the workflow may be in a limit's wait list, from this pass or an earlier one."""
         return bool(self._entrances or self._abandoned or self._recorded_lists())
 
     @property
     def has_abandoned(self) -> bool:
-        """Whether `withdraw` has something to look at, and is not doing so."""
+        """Whether there may be a wait list to leave, and `withdraw` is not already running."""
         return bool(self._abandoned or self.unreached_lists()) and not self._withdrawing.locked()
 
     def unreached_lists(self) -> set[str]:
-        """Returns the lists of an earlier pass to whose limits no step of this pass has come.
+        """Returns the wait lists that an earlier pass joined, and this one has not reached.
 
             await run.step("render", render)  # a deploy has removed `limit=GPU`
 
@@ -170,7 +175,7 @@ class Limits:
         return noted - _lists_of(self._entrances.values()) - self._lists_of_holds() - self._left
 
     def _lists_of_holds(self) -> set[str]:
-        """Returns the lists that only a hold may leave, because the position may be its own.
+        """Returns the wait lists that a `run.hold` may be in, which steps must not leave.
 
             await run.step("render", render, limit=GPU)  # has waited, so a marker names the list
             async with run.hold("film", GPU): ...  # waits there now
@@ -222,7 +227,7 @@ class Limits:
         return _lists_of(entrances)
 
     async def _update_noted_lists(self) -> None:
-        """Leaves the noted lists in which no step waits, and notes the others.
+        """Leaves the recorded wait lists in which no step waits, and records the current ones.
 
             scene = settings["scene"]  # after a deploy this raises `KeyError`
             await run.step("render", render, scene, limit=GPU)  # an earlier pass has waited here
@@ -238,7 +243,8 @@ class Limits:
             for name in sorted(stale):
                 await claim.store.withdraw(claim.holder.workflow, name)
                 self._left.add(name)
-        if current - noted and claim.store is not None:  # [RUN-HOLD-CHILDREN] reads it too
+        # The rule [RUN-HOLD-CHILDREN] depends on this record too.
+        if current - noted and claim.store is not None:
             await self._records.note(f"{keys.WAIT_LISTS}{self._marker_count + 1}", sorted(current))
 
     def _recorded_lists(self) -> set[str]:

@@ -18,7 +18,7 @@ from durable_flow.runtime._failure_report import failed_steps_in
 
 @dataclass(frozen=True, slots=True)
 class _Failure:
-    """The last failure of a step. `earlier` is how many steps had been interrupted earlier."""
+    """A step's last failure. `earlier` is how many steps had been interrupted before it."""
 
     line: str
     earlier: int
@@ -33,7 +33,7 @@ class Neighbours:
         self._interrupted: list[str] = []
 
     def add_failure(self, key: str) -> None:
-        """Remembers the line at which such a step raises in the running task."""
+        """Remembers the source line at which a step without `retry` has failed."""
         line = self._replay.cleanups.line_to_report()
         self._failures[key] = _Failure(line, len(self._interrupted))
 

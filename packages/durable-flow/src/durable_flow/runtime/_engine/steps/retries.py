@@ -10,7 +10,7 @@ from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime._functions.streams import name_of_entries
 from durable_flow.runtime.hooks._policies import FlowPolicy
 
-_UNLIMITED = 10**9  # attempts: from here on, a limit only stands for "forever"
+_UNLIMITED = 10**9  # a limit of this many attempts or more is logged as no limit
 
 
 async def record_failed_attempt(
@@ -31,7 +31,8 @@ async def record_failed_attempt(
     again_in = None if due is None else due - now
     is_lost = took is None
 
-    if due is not None:  # nobody reads the details of such an attempt
+    # If a retry follows, omit the error's details: only the last attempt's are read.
+    if due is not None:
         recorded = await records.record_attempt(key, attempt, took, None, is_lost=is_lost)
         policy.report_retry(records.workflow, key, retry, attempt)
     elif (result := policy.fallback_result(records.workflow, key, attempt)) is not None:

@@ -1,4 +1,4 @@
-"""`StepOfPass`: this engine's `CallingStep`."""
+"""`StepOfPass`: gives code inside a step function access to its running step."""
 
 from asyncio import AbstractEventLoop
 

@@ -63,9 +63,9 @@ class Steps[E = Never](StepTables[E]):
         self._calls = replay.calls
         self.limits: Limits = Limits(replay.calls, replay.records)
         replay.held.use_policies(self.policies)
-        self._default_retry: Retry | None = None  # of `@workflow(retry=)`
+        self._default_retry: Retry | None = None  # set by `@workflow(retry=)`
         replay.cancellation.watch_attempts(self.attempts)
-        # The parser is looked up again only if one of these changes: in a loop they stay the same.
+        # Cache the parser of the last function and `returns`, which stay the same in a loop.
         self._last_function: object = NOTHING
         self._last_returns: Returns = None
         self._last_parser: Parser[object] = object
@@ -73,7 +73,7 @@ class Steps[E = Never](StepTables[E]):
 
     @cached_property
     def late(self) -> LateSteps:
-        """Warns of steps that come after the workflow function has returned."""
+        """Warns of steps that fail after the workflow function has returned."""
         return LateSteps(self._replay)
 
     @cached_property
@@ -88,7 +88,8 @@ class Steps[E = Never](StepTables[E]):
     def set_policy(self, key: str, policy: StepPolicy, /) -> None:
         """Implements `Attempts.set_policy`."""
         is_late = key in self._replay.called and key not in self.policies
-        if is_late and not isinstance(policy, FlowPolicy):  # whose call reports a duplicate name
+        # For a `FlowPolicy`, the step's own call reports the duplicate name instead.
+        if is_late and not isinstance(policy, FlowPolicy):
             raise Misconfigured(
                 f"workflow {self._workflow!r} has already called {key!r}: call set_policy before "
                 "the step"
@@ -100,11 +101,12 @@ class Steps[E = Never](StepTables[E]):
         self._default_retry = retry
 
     def follow(self, earlier: StepTables) -> None:
-        """Takes over the tables of a head start, which its step function goes on to use."""
+        """Shares the tables of a `HeadStart`, whose step function is still using them."""
         self.attempts: dict[str, StepAttempt] = earlier.attempts
         self._replay.cancellation.watch_attempts(earlier.attempts)
         self._checkpoints = earlier._checkpoints
-        self.policies.update(earlier.policies)  # the pass may end before its function sets them
+        # Copy the policies now: the pass may end before the workflow function sets them again.
+        self.policies.update(earlier.policies)
 
     async def step[*Ts](
         self,
@@ -119,9 +121,10 @@ class Steps[E = Never](StepTables[E]):
         [RUN-STEP] The step function runs until a result is recorded, and never afterwards.
         """
         default = None if options and options.get("at_most_once") else self._default_retry
-        if (retry := options.pop("retry", default)) is not None:  # without options it is cheaper
+        # Drop `retry=None`, because a step with empty options takes a faster path.
+        if (retry := options.pop("retry", default)) is not None:
             options["retry"] = retry
-        # a method is bound anew each time
+        # Compare a method by its function, because each access creates a new bound method.
         unbound = getattr(function, "__func__", None) if type(function) is MethodType else function
         if unbound is not self._last_function or returns is not self._last_returns:
             self._last_parser = parser_of_step(self._workflow, key, function, returns)
@@ -138,7 +141,7 @@ class Steps[E = Never](StepTables[E]):
         if is_cancellable:
             replay.cancellation.allow_interruption(key)
         is_open = type(key) is str and key in replay.order.parking.by_key
-        if is_open or self._records.has_failures:  # most steps save the call
+        if is_open or self._records.has_failures:  # most steps can skip this await
             await replay.names.before_reserve(key, function, args)
         route = replay.names.reserve(key, function, args, is_protectable=not is_cancellable)
         replay.track_effect(key, function)
@@ -149,7 +152,7 @@ class Steps[E = Never](StepTables[E]):
                     key, key, route, parse, self._run_attempts, function, args, options, parse
                 )
                 return await replay.in_order(key, result)
-            # The same for a step with none beside it, which needs no ticket to be replayed.
+            # The fast path, for a step with no other call open: a replay needs no `Ticket`.
             stored = replay.look_up(key, key)
             if stored is not NOTHING:
                 return parsed(self._workflow, key, parse, stored)
@@ -167,13 +170,14 @@ class Steps[E = Never](StepTables[E]):
     def _track_error(
         self, key: str, error: Exception | asyncio.CancelledError, options: Options
     ) -> None:
-        """Tells the parts that a step raises an error in the workflow."""
+        """Notifies the other parts of the pass that a step raises an error in the workflow."""
         if isinstance(error, asyncio.CancelledError):
             if counts_lost(options):
                 self._replay.revivable.mark_interrupted(key)
             return
         self._replay.revivable.unmark_interrupted(key)
-        # parsing comes after recording: without a record the step function would run again
+        # The result is recorded before it is parsed, so that the step function does not run again.
+        # Say so in the error.
         this_step = (self._workflow, key)
         if isinstance(error, NotParsed) and (error.workflow, error.key) == this_step:
             error.advice = _SAVED.format(example=_FOR_NONE if error.stored == "None" else "")
@@ -181,13 +185,14 @@ class Steps[E = Never](StepTables[E]):
             self.late.add_failure(key)
         elif options.get("retry") is None:
             self.neighbours.add_failure(key)
-        if key not in self._calls.each_of:  # the workflow gets only what the `each` raises
+        # For a step of an `each`, the workflow only sees the error that the `each` raises.
+        if key not in self._calls.each_of:
             self._replay.track_error(error, {key: error})
 
     async def _admit(
         self, call: Call, function: object, args: Collection[object], options: Options
     ) -> Wait | None:
-        """Returns what a cancellation or a hold makes an attempt wait for, if anything."""
+        """Returns the wait that a cancellation or a `run.hold` puts before an attempt, if any."""
         replay = self._replay
         wait = await replay.cancellation.check(call, is_protectable=not options.get("cancellable"))
         if self._calls.sagas is not None:
@@ -199,7 +204,10 @@ class Steps[E = Never](StepTables[E]):
     async def _ask_guard(
         self, call: Call, function: object, args: Collection[object]
     ) -> Wait | None:
-        """Takes the slots around a step, unless the workflow is held: it would not free them.
+        """Takes the slots of the `run.hold` blocks around a step, if the step may begin.
+
+        A workflow that is held, because its replay has missed a recorded call, would never free
+        them.
 
             async with run.hold("stock", STOCK): ...  # added above a recorded step
 
@@ -283,7 +291,8 @@ class Steps[E = Never](StepTables[E]):
                 ended = await (self._run_cancellable(call, work) if is_cancellable else work)
                 if isinstance(ended, Recorded) and key in records:
                     return self._result_after(key, ended)
-                # an adopted attempt has left its snooze in the policy of its head start
+                # Ask the attempt's own policy: one adopted from a `HeadStart` has noted its snooze
+                # there.
                 wait = (
                     ended if isinstance(ended, Wait) else await self._next_wait(key, attempt.policy)
                 )
@@ -300,7 +309,11 @@ class Steps[E = Never](StepTables[E]):
                     await self._checkpoints.pop(key).close()
 
     async def _stop(self, call: Call, function: object, args: Collection[object]) -> Recorded:
-        """Keeps a step from running. Only a report in a dry run gets a result. [RUN-REPLAY-HELD]"""
+        """Stops the pass at a step that the interceptor does not let run. [RUN-REPLAY-HELD]
+
+        In a dry run, a step that only reports gets the result `None` instead, if a recorded call
+        lies ahead.
+        """
         replay = self._replay
         dry_run = replay.admission.dry_run
         if dry_run is not None and only_reports(function) and await dry_run.is_amid_history():
@@ -309,7 +322,7 @@ class Steps[E = Never](StepTables[E]):
         await replay.admission.stop(call, partial(self._before_attempt, function, args, policy))
 
     def _result_after(self, key: str, ended: Recorded) -> Recorded:
-        """Returns a step's result. If the attempt has failed, it was supplied meanwhile."""
+        """Returns a step's record: the attempt's, or one supplied from outside if it raised."""
         return Recorded(self._records[key], first=False) if self.attempts[key].has_raised else ended
 
     def _run_under_limit(
@@ -332,7 +345,10 @@ class Steps[E = Never](StepTables[E]):
             self._storable = parse
 
     def _gate_after_interruption(self, call: Call) -> Wait | None:
-        """Returns the gate if `give_up` has cancelled a step, and otherwise notes it."""
+        """Returns the wait for `Cancelled` if `give_up` has stopped a step.
+
+        Any other cancellation of a running step is noted for the warning of `Neighbours`.
+        """
         cancellation = self._replay.cancellation
         if cancellation.relay.has_stopped(call):
             return cancellation.gate_for(call)
@@ -343,7 +359,7 @@ class Steps[E = Never](StepTables[E]):
     async def _enter_each(
         self, call: Call, each_slots: asyncio.Semaphore, entrance: Entrance | None
     ) -> None:
-        """Waits until `at_once` lets a step begin, which may be after the function's return."""
+        """Waits for one of an `each`'s `at_once` slots. The workflow may have returned by then."""
         try:
             await each_slots.acquire()
         except BaseException:
@@ -360,21 +376,22 @@ class Steps[E = Never](StepTables[E]):
         options: Options,
         parse: Parser[object],
     ) -> tuple[Callable[[], Awaitable[object]], WriteLock | None]:
-        """Checks a step, and returns the runner of one attempt, and the lock needed."""
+        """Validates a step, and returns a function that runs one attempt, and its write lock."""
         self._check_step(key, options, parse)
         bound, write_lock = self._bind(key, function, args, options, parse)
-        if self._replay.interceptor is not None:  # most steps save the call
+        if self._replay.interceptor is not None:  # most steps have no interceptor
             bound = self._replay.intercept(key, bound)
         return bound, write_lock
 
     def _adopt(self, call: Call) -> EarlyAttempt | None:
-        """Takes over the attempt of a head start, if there is one. [RUN-HEAD-START]"""
+        """Takes over the attempt that a job began without a pass, if any. [RUN-HEAD-START]"""
         early = self.attempts.get(call.key)
         if not isinstance(early, EarlyAttempt):
             return None
         early.adopt(self._calls, call)
         if early.has_news:
-            self._loop.call_soon(self._listening.poll_soon)  # by then the pass listens
+            # Poll in the next round of the loop, when the pass is watching for a cancellation.
+            self._loop.call_soon(self._listening.poll_soon)
         return early
 
     async def _run_cancellable(
@@ -473,7 +490,7 @@ class Steps[E = Never](StepTables[E]):
             raise
         finally:
             causes.clear()  # avoids a reference cycle through their tracebacks
-            each.make_room = None  # its window holds the items and the run
+            each.make_room = None  # lets go of the `Window`, which holds the items and the run
 
     async def _gather(
         self,
@@ -547,7 +564,8 @@ class Steps[E = Never](StepTables[E]):
         self._calls.state.raise_if_over()
         effect = commit.watch(returning_declared(effect, parse))
         if replay.interceptor is not None:
-            interceptor = cast("StepInterceptor[E]", replay.interceptor)  # as the pass was given it
+            # The pass was given an interceptor of this type.
+            interceptor = cast("StepInterceptor[E]", replay.interceptor)
             effect = interceptor.wrap_transaction(key, effect)
         sent = records.claim.monotonic()
         call.effect = True
@@ -573,7 +591,8 @@ def _leave_wait_list(call: Call, entrance: Entrance | None) -> None:
 
         await asyncio.gather(run.each("mail", send, users, limit=MAIL), export_and_report())
 
-    A cancellation stops the first mail in line. A cleanup with that limit would wait behind it.
+    A cancellation stops the first mail in the limit's queue. Unless the mail leaves the queue, a
+    cleanup with that limit would wait behind it.
     Test: `test_a_cleanup_does_not_wait_behind_a_step_that_a_cancel_has_stopped`.
     """
     if entrance is not None:

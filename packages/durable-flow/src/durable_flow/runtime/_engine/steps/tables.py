@@ -1,4 +1,4 @@
-"""`StepTables`: the running steps of a workflow, and what a step function needs around it."""
+"""`StepTables`: the attempts, checkpoints and policies of a workflow's running steps."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -23,19 +23,19 @@ from durable_flow.runtime.hooks._policies import ORDINARY, StepPolicies
 
 
 class StepTables[E = Never]:
-    """What `Steps` shares with the steps of a `HeadStart`."""
+    """The state of running steps. It is the base class of both `Steps` and `HeadStart`."""
 
     def __init__(self, records: Records[E]) -> None:
         self._records = records
         self._workflow = records.workflow
         self._loop = asyncio.get_running_loop()
         self.policies: StepPolicies = StepPolicies()
-        # by the keys of running steps
+        # The current attempt and the checkpoints of each running step, by its key.
         self.attempts: dict[str, StepAttempt] = {}
         self._checkpoints: dict[str, StepCheckpoints] = {}
 
     def named(self, key: str) -> StepOfPass:
-        """Returns a step, for the code inside it."""
+        """Returns the object through which code inside step `key` accesses that step."""
         policy = self.policies.get(key, ORDINARY)
         return StepOfPass(key, self._records, policy, self._loop, self.attempts, self._checkpoints)
 
@@ -56,14 +56,15 @@ class StepTables[E = Never]:
         options: Options,
         parse: Parser[object],
     ) -> tuple[Callable[[], Awaitable[object]], WriteLock | None]:
-        """Returns the runner of one attempt, and the lock needed.
+        """Returns a function that runs one attempt, and the write lock that it needs, if any.
 
-        `scope` has to be the step's, or the runner would lack the step contexts.
+        `scope` must already be the step's key, or the function would lack the step contexts.
         """
         if label := self.policies.get(key, ORDINARY).label:
             self._records.stream.labels[key] = label
         write_lock = None
-        if is_async_def(function):  # it is no transactional step, and needs no wrapper
+        # An `async def` is never a transactional step, and needs no wrapper.
+        if is_async_def(function):
             bound = cast("Callable[[], Awaitable[object]]", partial(function, *args))
         elif (call := transactional_call(function, args)) is not None:
             bound, write_lock = as_transaction(call, self.named(key), parse)

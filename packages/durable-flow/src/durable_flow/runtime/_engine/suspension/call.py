@@ -1,4 +1,4 @@
-"""One call of a run, and what the calls of a pass need from the layers above."""
+"""`Call`, one open call of a run, and the protocols of the parts that `Calls` works with."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Generator, Iterable, Mapping
@@ -17,12 +17,12 @@ from durable_flow.runtime._introspection.uncancellable import until_done
 class Call:
     """One call of the run. The call waits while there is a `wait`, and is in flight otherwise.
 
-    It is the `GatedCall` of the gate hook. Members that the reference does not show are private.
+    Libraries receive it as the gate hook's `GatedCall`, so its undocumented members are private.
 
     Attributes:
         key: The name of the call.
         made_in: The `scope` in which the call was made.
-        effect: Whether the step function runs.
+        effect: Whether the step function is running now.
         once: Whether the step function may run only once.
         spared: Cancels a step function that continues although the step was cancelled.
         is_woken_early: Whether new records have ended the wait, and not the deadline.
@@ -42,9 +42,10 @@ class Call:
     is_woken_early: bool = False
     interrupted: Callable[[], object] = lambda: None
     poll: float | None = None
-    _pause: Wait | None = None  # of the last look, for a call of the wait hook: it is no sleep
+    # For a call of the wait hook, what it last waited for; this tells it from a sleep.
+    _pause: Wait | None = None
     _following: Wait | None = None  # the last wait that was given to `follow`
-    # the arguments of `checking`
+    # The two callbacks that `checking` sets for the length of its block.
     _before_function: Callable[[], Awaitable[None]] | None = None
     _take_extra_time: Callable[[], float] | None = None
 
@@ -57,7 +58,7 @@ class Call:
         else:
             self.answer.set_exception(error)
 
-    # For gates
+    # The members of `GatedCall`, which limits and guards use
 
     @property
     def is_waiting(self) -> bool:
@@ -88,10 +89,10 @@ class Call:
 
 @dataclass(slots=True, eq=False)
 class Each:
-    """One call of `run.each`, shared by all the steps.
+    """The state of one `run.each` call, which all of its steps share.
 
     Attributes:
-        ordered_as: The name in the order and in markers. The single steps have no position.
+        ordered_as: Its name in the recorded order and in markers. Its steps are not ordered singly.
         slots: Keeps the running steps to `at_once`.
         make_room: Lets another step begin in place of the named step, while the `each` runs.
     """
@@ -102,17 +103,17 @@ class Each:
 
 
 class Timing(Protocol):
-    """What the calls and a cancellation need of `Deadlines`, which has the details."""
+    """The part of `Deadlines` that `Calls` and the cancellation code use."""
 
     def limit_shields(self, timers: Iterable[Timer]) -> None:
         """Sets the timers that limit how long a cancellation waits for a shield."""
 
     def is_over_after_end(self, timer: Timer) -> bool:
-        """Returns whether a timeout has run out, for a pass whose function has ended."""
+        """Returns whether a timeout has expired, once the workflow function has ended."""
         ...
 
     def log_unrecorded(self) -> None:
-        """Logs the timers that get no deadline, because a replay suspends."""
+        """Logs the timers that get no recorded deadline, as the pass suspends mid-replay."""
 
 
 class Ordering(Protocol):
@@ -142,7 +143,7 @@ class Ordering(Protocol):
 
 
 class Stalling(Protocol):
-    """Gets an idle replay moving again. `Stall` has the details."""
+    """The part of `Stall` that `IdleCheck` uses, to unblock a replay that is stuck."""
 
     @property
     def awaits_interruption(self) -> bool: ...
@@ -165,7 +166,7 @@ class Waking(Protocol):
 
 
 class CancellationGate(Protocol):
-    """Releases the calls of a cancelled workflow that is idle. `Delivery` has the details."""
+    """The part of `Delivery` that raises `Cancelled` in the waiting calls of an idle workflow."""
 
     @property
     def is_delivered(self) -> bool: ...
@@ -195,7 +196,7 @@ class Idling(Protocol):
 
 
 class Keeper(Protocol):
-    """Keeps a workflow that would suspend. `Keeping` has the details."""
+    """The part of `Keeping` that caches a pass in the worker instead of suspending it."""
 
     def keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool: ...
 
@@ -205,10 +206,10 @@ class Stopped(BaseException):
 
 
 class SagaHooks(Protocol):
-    """Keeps the calls inside a saga from going on, once it is being undone. Flow implements it."""
+    """The callbacks through which a saga stops its calls once it is being undone."""
 
     def is_saga(self, manager: object, /) -> bool:
-        """Returns whether a context manager is a saga, which passes a suspension on."""
+        """Returns whether a context manager is a saga, which never swallows `Suspended`."""
         ...
 
     @property
@@ -234,20 +235,20 @@ class SagaHooks(Protocol):
         ...
 
     def finishing_block(self, task: Task, /) -> str | None:
-        """Returns the place of the saga around a task that is at its point of no return, if any."""
+        """Returns the `Block.place` of the saga around a task, if at its point of no return."""
         ...
 
     def admit(self, call: Call, wait: Wait | None = None, /) -> None:
         """Raises `Stopped` if a call may not begin an attempt, a write or this wait."""
 
     def repeated_stop(self, key: str, /) -> Coroutine[object, object, NoReturn] | None:
-        """Returns the work for a call that has raised `Stopped` in an earlier pass, or `None`.
+        """Returns a coroutine that raises `Stopped`, if the call did so in an earlier pass.
 
-        The work raises that again, whatever result has come for the call since.
+        The coroutine raises even if a result has arrived for the call since.
         """
 
     def handle_error(self, key: str, error: BaseException, /) -> bool:
-        """Reacts to the error of a call, and returns whether its name is free again."""
+        """Reacts to the error of a call, and returns whether the call's name may be reused."""
         ...
 
     def leave_call(self) -> None:
@@ -257,19 +258,22 @@ class SagaHooks(Protocol):
         """Lets the sagas end before the workflow function does. May raise in place of `error`."""
 
     async def after_failure(self, error: BaseException, /) -> None:
-        """Reports the sagas that a failed or cancelled pass leaves open, after its branches."""
+        """Reports the sagas that a failed or cancelled pass leaves open, once its branches end."""
 
 
 def gate_wait(key: str) -> Wait:
-    """Returns what a call waits for at the gate: no deadline, and nothing from outside."""
+    """Returns the wait of a call at the *gate*, where it waits for `Cancelled` to be raised.
+
+    The wait has no deadline, and no record ends it.
+    """
     return Wait("time", key, None)
 
 
 def is_gate(wait: Wait | None) -> bool:
-    """Returns whether a call of a cancelled workflow waits for its `Cancelled`."""
+    """Returns whether a wait is that of a call which waits for `Cancelled` to be raised."""
     return wait is not None and wait == gate_wait(wait.key)
 
 
 def is_at_gate(call: Call) -> bool:
-    """Returns whether a call waits at the gate under its own name."""
+    """Returns whether a call waits for `Cancelled`, with the `gate_wait` of its own key."""
     return call.wait == gate_wait(call.key)

@@ -29,7 +29,7 @@ from durable_flow.runtime._introspection.tasks import Task
 from durable_flow.runtime.hooks._relay import Ended
 
 UNWINDING = 0.01  # seconds that most workflows need to let a suspension propagate
-_SHARED = "a shared lock or queue"  # what operators see that the workflow waits for
+_SHARED = "a shared lock or queue"  # shown to operators as what the workflow waits for
 
 
 class Calls:
@@ -39,13 +39,14 @@ class Calls:
     that were made in the main task.
 
     Attributes:
-        state: How far the pass is. `abort`, `lose`, `cancel` and `close` change the state from
+        state: Whether the pass still runs. `abort`, `lose`, `cancel` and `close` change the state
+            from
             outside.
-        mark: The `scope` of the branches.
+        mark: The value of `scope` in workflow code. Inside a call, `scope` is the call's key.
         patience: The seconds that the pass waits for a branch outside the run.
         awake: The open calls, except the dormant ones.
         at_work: How many of those neither wait nor are parked.
-        dormant: More calls, all of which wait.
+        dormant: The waiting calls that were set aside when the pass was cached.
         activity: A number that grows whenever the workflow does something in the run.
         may_be_kept: Whether the cache may keep the pass.
         each_of: The `each` of a step, by the step's name, also before the step is made.
@@ -75,9 +76,10 @@ class Calls:
 
         self.activity: int = 0
         self.may_be_kept: bool = True
-        self._over: asyncio.Future[None] | None = None  # see `expect_end`
+        # Resolved when the pass has nothing left to wait for: see `expect_end`.
+        self._over: asyncio.Future[None] | None = None
 
-        # The layers above, from `connect` until `close`
+        # The other parts of the pass. They are set by `connect`, and cleared by `close`.
         self.order: Ordering | None = None
         self.listener: Listener | None = None
         self.cancellation: CancellationGate | None = None
@@ -87,17 +89,17 @@ class Calls:
         self.sagas: SagaHooks | None = None
 
     def connect(self, order: Ordering, listener: Listener, idle: Idling) -> None:
-        """Adds the layers above. Each is built from this object, so `__init__` cannot take it."""
+        """Sets the parts that are built from this object, and so cannot go to `__init__`."""
         self.order = order
         self.listener = listener
         self._idle = idle
 
     def connect_cancellation(self, cancellation: CancellationGate) -> None:
-        """Adds the layer that releases the calls of a cancelled workflow."""
+        """Sets the part that raises `Cancelled` in the calls of a cancelled workflow."""
         self.cancellation = cancellation
 
     def connect_sagas(self, sagas: SagaHooks) -> None:
-        """Adds the layer that stops the calls of a saga."""
+        """Sets the hooks that stop the calls of a saga that is being undone."""
         self.sagas = sagas
 
     def start_main_task[T](self, function: Coroutine[object, object, T]) -> asyncio.Task[T]:
@@ -105,7 +107,7 @@ class Calls:
         task = self.main_task = self.lane.start(function)
         return task
 
-    # What is open
+    # Queries about the open calls
 
     @property
     def has_calls(self) -> bool:
@@ -134,13 +136,13 @@ class Calls:
 
     @property
     def questions(self) -> tuple[Wait, ...]:
-        """The values that the workflow waits for now, beside steps that are in flight."""
+        """The waits for a signal or another outside value that are open right now."""
         awake = (wait for wait in self.awake_waits().values() if wait.kind == "value")
         return (*self.dormant.questions.values(), *awake)
 
     @property
     def has_waited_for_shared(self) -> bool:
-        """Whether the pass has suspended with a branch at a lock of other workflows."""
+        """Whether the pass suspended while a branch waited at a lock that workflows share."""
         return any(wait.key == _SHARED for wait in self.state.suspended)
 
     def all_waits(self) -> dict[Call, Wait]:
@@ -161,7 +163,7 @@ class Calls:
         return any(call.key == key for call in (*self.awake, *self.dormant.calls))
 
     def is_next_at_gate(self, key: str) -> bool:
-        """Returns whether the gate releases a call, or a step of an `each`, of an idle workflow."""
+        """Returns whether `key`, a call or an `each`, is the next to get `Cancelled` when idle."""
         if self.cancellation is None:
             return False
         return key in map(self.ordered_as, self.cancellation.next_released(self.at_gate()))
@@ -171,7 +173,7 @@ class Calls:
         return list(filter(is_at_gate, self.awake))
 
     def ordered_as(self, key: str) -> str:
-        """Returns the name under which a call is ordered: the call's own, or the `each`'s."""
+        """Returns a call's name in the recorded order: that of its `each`, or else its own."""
         each = self.each_of.get(key)
         return key if each is None else each.ordered_as
 
@@ -184,7 +186,7 @@ class Calls:
     # What the workflow does
 
     def check_caller(self) -> None:
-        """Notes that the workflow makes a call. Refuses a foreign caller, and ends a late one."""
+        """Counts a new call. Raises if it comes from another pass or thread, or too late."""
         if type(caller := scope.get()) is object and caller is not self.mark:
             raise Misconfigured(
                 "the workflow function of another pass called the run of workflow "
@@ -193,7 +195,7 @@ class Calls:
             )
         if self.state.is_closed:
             raise Ended(f"the pass of workflow {self._workflow!r} is over")
-        # where no other event loop can run now
+        # Comparing threads is enough: no other event loop can be running in this one.
         if get_ident() != self._thread:
             raise Misconfigured(
                 f"the run of workflow {self._workflow!r} belongs to another event loop: use it in "
@@ -208,8 +210,9 @@ class Calls:
         self.each_of.update(zip(steps, repeat(each)))
 
     def begin(self, key: str) -> Call:
-        """Begins a call."""
-        task = asyncio.current_task(self._loop)  # as in `current_task`: each step saves a call
+        """Registers a new call of the current task as in flight."""
+        # `current_task` is inlined here, to save a function call for each step.
+        task = asyncio.current_task(self._loop)
         assert task is not None
         call = Call(key, task, scope.get())
         self.awake[call] = None
@@ -234,7 +237,8 @@ class Calls:
         del self.awake[call]
         self.at_work -= 1
         self.activity += 1
-        # a coroutine that is thrown away may be closed in somebody else's context
+        # The garbage collector may close an abandoned coroutine in any task's context, whose
+        # `scope` must not change.
         if not isinstance(error, GeneratorExit):
             scope.set(call.made_in)
         if error is not None:
@@ -242,7 +246,8 @@ class Calls:
         if not self.state.is_closed:
             has_calls = self.awake or self.dormant.calls
             may_end = self.state.has_returned or self.state.is_over or self.cancellation
-            if has_calls or may_end:  # otherwise the workflow simply continues
+            # With no open call and no end in sight, the workflow just continues.
+            if has_calls or may_end:
                 self._check_soon()
         elif not self.awake and self._over is not None:
             self._over.set_result(None)
@@ -255,7 +260,7 @@ class Calls:
             call.task.add_done_callback(retrieve_error)
             if not is_of_pass and not isinstance(error, asyncio.CancelledError):
                 self._failures[call.key] = error
-        del call.task  # its exception holds the frames that hold the call
+        del call.task  # breaks a reference cycle: task, exception, frames, call
         if isinstance(error, Fenced):
             self.lose(error)
 
@@ -292,8 +297,9 @@ class Calls:
                 self.order.interrupt(call.key)
             raise
         finally:
-            self.at_work += 1  # until `end`
-            self.unwind()  # if the pass is kept, something outside the run has ended this wait
+            self.at_work += 1  # the call is in flight again until `end`
+            # If the pass is cached, something outside the run has ended this wait, so unwind it.
+            self.unwind()
             self.dormant.restore(call)
             if call.timer is not None:
                 call.timer.cancel()
@@ -306,7 +312,7 @@ class Calls:
 
         Meanwhile the call is neither in flight nor a reason to suspend.
 
-        `waiting` is how to wait, if not by awaiting the future itself.
+        If `waiting` is given, it is awaited instead of `released`.
         """
         call = self.begin(key)
         call.answer = released
@@ -321,7 +327,7 @@ class Calls:
         self._remove(call, None)
 
     def check_after_order(self) -> None:
-        """Has `IdleCheck` look at the workflow, now that `Order` has nothing to do."""
+        """Checks whether the workflow is idle, now that `Order` has nothing to release."""
         if self._idle is not None and not self.state.is_closed:
             self._idle.check_after_order()
 
@@ -332,9 +338,11 @@ class Calls:
     # How a pass suspends
 
     def suspend(self, waits: Mapping[Call, Wait], outside: Outside) -> None:
-        """Makes the waits of the pass final, and raises the suspension in each."""
+        """Suspends the pass: stores what it waits for, and raises `Suspended` in each wait."""
         final = tuple(waits.values())
-        if outside.at_shared:  # no wakeup comes when it is free [RUN-SUSPEND-SHARED]
+        # Nothing wakes the workflow when a shared lock is freed, so retry later.
+        # [RUN-SUSPEND-SHARED]
+        if outside.at_shared:
             retry_at = self.now() + timedelta(seconds=self.patience)
             final += (Wait("time", _SHARED, retry_at),)
         self.state.mark_suspended(final)
@@ -349,17 +357,17 @@ class Calls:
         self._check_soon()
 
     def call_before_suspension(self, look: Callable[[Mapping[Call, Wait]], None]) -> None:
-        """Shows the final waits to a function, before any branch unwinds. A repeat adds nothing."""
+        """Registers a callback, once, that gets the final waits before `Suspended` is raised."""
         self._before_suspension[look] = None
 
-    # A kept pass [RUN-CACHE]
+    # A pass in the worker's cache [RUN-CACHE]
 
     def never_keep(self) -> None:
-        """Makes the pass raise the suspension, so that the next turn replays the workflow."""
+        """Keeps the pass out of the worker's cache, so that the next turn replays the workflow."""
         self.may_be_kept = False
 
     async def hold(self, call: Call, wait: Wait) -> None:
-        """Makes a call wait that may not begin, in a pass that will not be kept.
+        """Blocks a call that may not begin yet, and keeps the pass out of the worker's cache.
 
         An item of an `each` gives up its slot, because the next item would keep the pass busy.
         Test: `test_a_rollback_mends_it`.
@@ -373,19 +381,19 @@ class Calls:
             await each.slots.acquire()
 
     def continue_kept(self) -> None:
-        """Takes back the suspension of a kept pass, which has a claim again."""
+        """Resumes a cached pass, now that the worker has claimed the workflow again."""
         self.state.mark_resumed()
         self.activity += 1
 
     def unwind(self) -> None:
-        """Raises the suspension in the waits of a kept pass."""
+        """If the pass is cached, ends it by raising `Suspended` in its waits."""
         if self.state.is_kept:
             self.restore_dormant()
             self.activity += 1
             self.suspend(self.awake_waits(), Outside())
 
     def restore_dormant(self) -> None:
-        """Brings back the calls and the branches that a kept pass has set aside."""
+        """Reactivates the calls and branches that were set aside when the pass was cached."""
         self.state.mark_not_kept()
         if self.dormant.calls:
             self.dormant.restore_all()
@@ -395,7 +403,7 @@ class Calls:
     # How a pass is interrupted
 
     def abort(self, error: Exception) -> None:
-        """Cancels the main task, because the workflow has left the recorded path.
+        """Cancels the main task, because the replay has diverged from the records.
 
         The pass fails with the error, which the workflow cannot catch.
         """
@@ -403,7 +411,7 @@ class Calls:
         self.cancel_tasks()
 
     def spares(self, call: Call) -> bool:
-        """Returns whether a cancelled step function may finish, so that the outcome is known.
+        """Returns whether an `at_most_once` step may finish although its task is cancelled.
 
             async with asyncio.TaskGroup() as group:
                 group.create_task(run.step("pay", pay, at_most_once=True))  # could never run again
@@ -436,7 +444,7 @@ class Calls:
         """Cancels the main task, because another pass may have the workflow."""
         if self.state.lost is None:
             self.state.mark_lost(lost)
-            # otherwise `Fenced` is already being raised in the workflow
+            # If the main task is the caller, `Fenced` is already being raised in it.
             if self.main_task is not asyncio.current_task():
                 self.cancel_tasks()
 
@@ -485,7 +493,7 @@ class Calls:
     # How a pass ends
 
     def expect_end(self) -> asyncio.Future[None]:
-        """Returns a future that is done after `announce_end`."""
+        """Returns a future that `announce_end` resolves."""
         self._over = self._loop.create_future()
         return self._over
 
@@ -495,12 +503,12 @@ class Calls:
             self._over.set_result(None)
 
     def close(self) -> asyncio.Future[None]:
-        """Cancels what is left, and gives a future that is done when the last call has ended."""
+        """Cancels what is left, and returns a future that is done when the last call has ended."""
         self.state.mark_closed()
         self._over = self._loop.create_future()
         if self.listener is not None:
             self.listener.stop()
-        # each of these refers to this object
+        # Break the reference cycles with the other parts of the pass.
         self.main_task = self.order = self.listener = self.cancellation = None
         self._before_suspension = {}
         self.dormant.stop_timer()
@@ -519,7 +527,7 @@ class Calls:
         return self._over
 
     def disconnect(self) -> None:
-        """Lets go of the last layers, which refer to this object, once no call is left."""
+        """Breaks the last reference cycles with other parts, once no call is left."""
         self._idle = self.sagas = None
 
     def failure(self) -> BaseException | None:

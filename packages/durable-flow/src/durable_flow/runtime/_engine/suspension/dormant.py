@@ -2,7 +2,7 @@
 
     await asyncio.gather(*(run.awaiting(name, bool) for name in voters))  # thousands
 
-Each answer would cost a look at all the other waits.
+Unless they are set aside, each signal would make the engine inspect all the other waits.
 Test: `test_a_wakeup_does_not_look_at_the_other_waits`.
 """
 
@@ -19,19 +19,20 @@ from durable_flow.runtime._engine.lane.lane import Lane
 from durable_flow.runtime._engine.suspension.call import Call
 from durable_flow.runtime._introspection.tasks import Task
 
-RETRY = "again:"  # the cause of a step that waits for its next attempt; no record has this key
-_SHOWN = 20  # waits that `summary` has besides those that it needs
+# Groups the steps that wait for their next attempt. No record has this key.
+RETRY = "again:"
+_SHOWN = 20  # how many waits `summary` lists besides those that the worker needs
 
 
 class _Deadline(NamedTuple):
     due: datetime
     number: int
     call: Call
-    answer: asyncio.Future[None]  # a call may wait several times
+    answer: asyncio.Future[None]  # identifies the wait, since one call may wait several times
 
 
 class Dormant:
-    """Sets calls aside where no check for idleness has to look at them, and finds those to wake.
+    """Holds the waiting calls of a cached pass, so that checks for idleness can skip them.
 
     A call moves here from `awake` when the workflow is cached, and back when the wait ends. A
     call's *cause* is the key of the record that ends the wait, or another name for a group of
@@ -44,15 +45,15 @@ class Dormant:
         self._clock = clock
         self.calls: dict[Call, Wait] = {}
         self.tasks: dict[Task, Context | None] = {}
-        self.questions: dict[Call, Wait] = {}  # the waits for a value
+        self.questions: dict[Call, Wait] = {}  # the waits for a signal or another outside value
         self._causes: dict[Call, str] = {}
         self._by_cause: dict[str, dict[Call, None]] = {}
-        self._deadlines: list[_Deadline] = []  # a heap
+        self._deadlines: list[_Deadline] = []  # a heap, with the earliest deadline first
         self._numbers = count()
         self._timer: asyncio.TimerHandle | None = None
 
     def add(self, call: Call, wait: Wait, cause: str) -> None:
-        """Takes over a waiting call, with the timer."""
+        """Makes a waiting call dormant, and takes over the timer for its deadline."""
         del self._awake[call]
         self.calls[call] = wait
         self.tasks[call.task] = self._lane.set_aside(call.task)
@@ -67,7 +68,7 @@ class Dormant:
             heapq.heappush(self._deadlines, deadline)
 
     def restore(self, call: Call) -> None:
-        """Gives a call back, if dormant. The call's deadline still ends the wait."""
+        """Moves a dormant call back to `awake`. The call's deadline still ends the wait."""
         if self.calls.pop(call, None) is None:
             return
         self._awake[call] = None
@@ -80,16 +81,19 @@ class Dormant:
             del self._by_cause[cause]
 
     def restore_all(self) -> None:
-        """Gives all calls back."""
+        """Moves all dormant calls back to `awake`."""
         for call in list(self.calls):
             self.restore(call)
 
     def waiting_for(self, cause: str) -> list[Call]:
-        """Returns the calls that have a cause."""
+        """Returns the dormant calls that `cause`, usually a record's key, would wake."""
         return list(self._by_cause.get(cause, ()))
 
     def summary(self) -> tuple[Wait, ...]:
-        """Returns the waits for values, the earliest deadline, a retry, and some others."""
+        """Returns a sample of the waits, to stand for all of them in the pass's result.
+
+        It has every wait for a value, the earliest deadline, one retry, and a few others.
+        """
         calls = [*self.questions, *islice(self.calls, _SHOWN)]
         calls += islice(self._by_cause.get(RETRY, ()), 1)
         if (first := self._first_deadline()) is not None:
@@ -111,7 +115,7 @@ class Dormant:
         return overdue
 
     def start_timer(self) -> None:
-        """Ends the waits whose deadlines pass from now on."""
+        """Wakes the overdue calls, and sets a timer to do so again at the next deadline."""
         for call in self.take_overdue():
             call.go_on()
         if (first := self._first_deadline()) is not None:
@@ -119,7 +123,7 @@ class Dormant:
             self._timer = first.answer.get_loop().call_later(left, self.start_timer)
 
     def stop_timer(self) -> None:
-        """Lets no deadline end a wait, because the workflow has no claim."""
+        """Stops waking calls at their deadlines, because the workflow is no longer claimed."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

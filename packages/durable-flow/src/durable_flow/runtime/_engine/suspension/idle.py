@@ -13,16 +13,16 @@ from durable_flow.runtime._engine.suspension.calls import UNWINDING, Calls
 from durable_flow.runtime._engine.suspension.outside import Outside, Waiters
 from durable_flow.runtime._introspection.tasks import Task
 
-# seconds that branches get to end, once the workflow function has returned or the pass is suspended
-# or lost
+# Seconds that branches get to end, once the workflow function has returned, or the pass has
+# suspended or lost its claim.
 _HANGING = 1.0
-_FEWEST_CHECKS = 10  # in that time; an event loop that is not stalled makes more
+_FEWEST_CHECKS = 10  # checks that such branches get at least, even if the event loop is stalled
 _SHORTEST_POLL = 0.001  # seconds between checks of a branch that waits outside the run
 _LONGEST_POLL = 0.25
 
 
 class IdleCheck:
-    """Watches the branches of one pass, and suspends, keeps or ends the pass once it is idle.
+    """Watches the branches of one pass, and suspends, caches or ends the pass once it is idle.
 
     The workflow is *idle* when no call is in flight, and each branch has ended, waits in the run,
     or waits for another branch. The next action depends on how far the workflow is:
@@ -40,13 +40,13 @@ class IdleCheck:
         self._calls = calls
         self._state = calls.state
         self._lane = calls.lane
-        self._stall: Stalling | None = stall  # until `forget`
-        self._keeper: Keeper | None = None  # likewise, if the worker has a cache
+        self._stall: Stalling | None = stall  # cleared by `forget`
+        self._keeper: Keeper | None = None  # set if the worker has a cache; cleared by `forget`
         self._inherited = copy_context()
         self._next_check: asyncio.Handle | None = None
         self._idle_since: float | None = None  # when the workflow was first seen to do nothing
-        self._activity = 0  # `Calls.activity` at that time
-        self._checks = 0  # since then
+        self._activity = 0  # the value of `Calls.activity` at `_idle_since`
+        self._checks = 0  # how many checks have run since `_idle_since`
         self._has_waiters = False
 
     @cached_property
@@ -59,7 +59,7 @@ class IdleCheck:
         self._keeper = keeper
 
     def forget(self) -> None:
-        """Lets go of the layers above and of the tasks, and drops the check that is due."""
+        """Drops the references to other parts and to tasks, and cancels the scheduled check."""
         self._stall = self._keeper = None
         if self._has_waiters:
             self._waiters.forget()
@@ -69,24 +69,25 @@ class IdleCheck:
     # When to check
 
     def check_soon(self) -> None:
-        """Schedules a check, unless one is due or the workflow cannot be idle."""
+        """Schedules a check for idleness, unless one is scheduled or it could find none."""
         if self._next_check is None and self._can_be_idle():
             delay = UNWINDING if self._state.is_ending else 0
             self._next_check = self._lane.later(delay, self._check)
 
     def check_after_order(self) -> None:
         """Checks whether the workflow is idle, now that `Order` has nothing to do."""
-        if self._next_check is not None and self._lane.timers.due:  # which the check may fire
+        # The check may have to fire a due timer, so do not wait for the scheduled one.
+        if self._next_check is not None and self._lane.timers.due:
             self._next_check.cancel()
             self._next_check = None
         self.check_soon()
 
     def until_idle(self) -> asyncio.Future[None]:
-        """Returns a future that is done when a workflow function that returned is idle."""
+        """Returns a future that is done once the branches left after the return are idle."""
         over = self._calls.expect_end()
         if self._next_check is not None:
             return over
-        # most workflows leave nothing behind, and then this takes no round of the event loop
+        # Most workflows leave no task behind, and can end without another round of the event loop.
         is_resting = not self._calls.has_calls and self._can_be_idle() and not self._lane.is_busy
         if is_resting and not self._lane.branches():
             self._calls.announce_end()
@@ -123,7 +124,7 @@ class IdleCheck:
         state = self._state
         has_main_task_ended = calls.main_task is not None and calls.main_task.done()
         if has_main_task_ended and not state.has_returned:
-            return  # `close` follows
+            return  # the main task has ended, and `Calls.close` is about to be called
         now = self._lane.true_time()
         if self._idle_since is None or self._activity != calls.activity:
             self._idle_since, self._activity, self._checks = now, calls.activity, 0
@@ -143,10 +144,10 @@ class IdleCheck:
             self._inspect_branches(self._idle_since, now, left)
 
     def _inspect_branches(self, since: float, now: float, left: float) -> None:
-        """Waits `left` more seconds if something may wake a branch, and otherwise acts."""
+        """Checks again within `left` seconds if a branch may yet wake, or else acts on idleness."""
         calls, state = self._calls, self._state
         if state.has_returned or state.is_over or calls.cancellation is not None:
-            self._lane.end_rest()  # the pass is not kept again, and deals with every branch
+            self._lane.end_rest()  # the pass will not be cached again, so inspect every branch
         branches = self._lane.awake_branches()
         known = self._with_callers(branches)
         stall = None if state.is_over else self._stall
@@ -164,8 +165,8 @@ class IdleCheck:
             return
         if calls.listener is not None:
             calls.listener.stop()
-        # to skip the call that is missing would change the path
-        # [RUN-SUSPEND-SHARED] [RUN-ORDER-CHANGED]
+        # A replay that waits for a shared lock or an added step must suspend: skipping the call
+        # that it expects next would change its path. [RUN-SUSPEND-SHARED] [RUN-ORDER-CHANGED]
         awaits_step = stall is not None and not state.has_returned and stall.awaits_added_step()
         if outside.is_contended or awaits_step:
             self._suspend_replay(outside)
@@ -196,7 +197,8 @@ class IdleCheck:
         if self._stall is not None and not self._state.is_over:
             sleepers = self._stall.sleepers()
             branches = [task for task in branches if task not in sleepers]
-        # a future that seems the workflow's own may be what woke it on an earlier pass
+        # Ignore the branches at futures that only the workflow can resolve, unless the replay
+        # expects an outside event: such a future may be what woke the workflow in an earlier pass.
         if self._stall is None or not (is_blocked and self._stall.expects_outside_event()):
             branches = self._waiters.not_at_own_futures(branches, known, since)
         outside = self._waiters.outside(branches, known, since, is_blocked=is_blocked)
@@ -205,12 +207,12 @@ class IdleCheck:
         return outside
 
     def _with_callers(self, branches: Collection[Task]) -> Collection[Task]:
-        """Returns all tasks of the pass, given the awake branches. It copies no others."""
+        """Returns all tasks of the pass as a view, without copying the dormant or resting ones."""
         calls = self._calls
         awake: dict[Task, object] = {task: task for task in branches}
         callers: dict[Task, object] = {call.task: call for call in calls.awake}
         resting = {} if self._lane.resting is None else self._lane.resting.tasks
-        # only the keys are read
+        # The cast is safe, because only the keys are read.
         set_aside = cast("list[dict[Task, object]]", [calls.dormant.tasks, resting])
         return ChainMap(awake, callers, *set_aside)
 
@@ -218,7 +220,7 @@ class IdleCheck:
         """Returns which of some locks, given by their ids, anybody outside the pass refers to."""
         return self._waiters.find_shared(locks, self._with_callers(self._lane.awake_branches()))
 
-    # What follows
+    # Acting on an idle workflow
 
     def _handle_idle(self, branches: Collection[Task], outside: Outside) -> None:
         """Ends or suspends the pass, or cancels a main task that hangs."""
@@ -237,7 +239,7 @@ class IdleCheck:
             self._suspend(() if outside.tasks else branches, outside)
 
     def _cancel_strays(self, branches: Collection[Task], outside: Outside) -> bool:
-        """Lets `Cancelled` reach the strays, and returns whether there are any.
+        """Raises `Cancelled` in branches that it has missed, and returns whether there are any.
 
             await asyncio.gather(book("a"), book("b"))  # each branch has a cleanup
 
@@ -285,7 +287,7 @@ class IdleCheck:
             calls.suspend(waits, outside)
 
     def _keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool:
-        """Suspends the pass without raising anything, if the pass may be kept."""
+        """Caches the pass instead of raising `Suspended`, if allowed. Returns whether it did."""
         calls = self._calls
         is_only_waiting = len(waits) == len(calls.awake)
         if self._keeper is None or not calls.may_be_kept or not is_only_waiting:
@@ -314,4 +316,5 @@ class IdleCheck:
         if calls.order is not None:
             calls.order.deadlines.log_unrecorded()
         calls.suspend(calls.awake_waits(), outside)
-        calls.cancel_tasks()  # the parked calls may not return
+        # Parked calls must not return, because the recorded order is not complete.
+        calls.cancel_tasks()

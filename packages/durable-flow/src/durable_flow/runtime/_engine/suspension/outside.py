@@ -59,7 +59,7 @@ class Outside:
     is_contended: bool = False
 
     def log_skipped(self, workflow: str) -> None:
-        """Logs the branches that a replay continues without."""
+        """Warns of the branches that a replay has stopped waiting for."""
         message = (
             "workflow %r: its replay continues without a branch that awaits something outside "
             "the run, and may diverge: %s"
@@ -67,7 +67,7 @@ class Outside:
         _log_lines({*self.tasks, *self.at_shared}, message, workflow)
 
     def log_left_behind(self, workflow: str) -> None:
-        """Logs the branches at a shared primitive, of a workflow function that has returned."""
+        """Warns of the branches still at a shared lock or queue when the workflow has returned."""
         message = (
             "workflow %r returned, and leaves a branch behind that waits at a shared lock "
             "or queue: %s"
@@ -98,7 +98,7 @@ def _log_lines(tasks: Collection[Task], message: str, *arguments: object) -> Non
 
 
 class Waiters:
-    """Looks at the branches of one pass, and remembers which primitives it has found to be shared.
+    """Finds out what a pass's branches wait for, and whether that is shared with other code.
 
     `patience` is how many seconds the pass waits for a branch, and `inherited` is the context in
     which the pass began.
@@ -110,25 +110,26 @@ class Waiters:
         self._inherited = inherited
         self._is_thorough = False
         self._shared: set[int] = set()
-        self._shared_futures: set[int] = set()  # since the pass is idle
-        # when one was found to be shared, perhaps only with garbage
+        # The ids of the futures found to be shared since the pass became idle.
+        self._shared_futures: set[int] = set()
+        # When a primitive was last found to be shared, although perhaps only garbage refers to it.
         self._doubted_since: float | None = None
         self._since: float | None = None
         self._deadlines: dict[Task, float] = {}
-        self._acquired_outside: dict[int, bool] | None = None  # by the last walk since then
+        # The result of `_find_acquired_outside`, if it has run since the pass became idle.
+        self._acquired_outside: dict[int, bool] | None = None
 
     @cached_property
     def _own_completions(self) -> WeakSet[object]:
-        """The `as_completed` of branches."""
+        """The `as_completed` iterators that are known to wait only for this pass's tasks."""
         return WeakSet()
 
     def outside(
         self, branches: Collection[Task], known: Collection[Task], since: float, *, is_blocked: bool
     ) -> Outside:
-        """Returns the branches that wait outside.
+        """Returns the branches that something outside the pass may still wake.
 
-        `known` are all tasks of the pass, which has been idle `since` then.
-
+        `known` are all tasks of the pass, and `since` is when the pass became idle.
         `is_blocked` says that the replay waits for a call that the workflow has not made yet.
         """
         if since != self._since:
@@ -155,8 +156,9 @@ class Waiters:
 
             await run.step("subscribe", subscribe, event)  # another branch waits for the event
 
-        So an event, a queue or a future of the workflow may become shared. At a lock that the pass
-        holds, a branch is ahead of whoever comes later.
+        An event, a queue or a future may become shared later, as here, so a branch that waits at
+        one is left out. A branch at a lock that the pass holds is included: it is ahead of any
+        later waiter.
         Test: `test_an_event_that_becomes_shared_is_waited_for`.
         """
         able: list[Task] = []
@@ -194,6 +196,7 @@ class Waiters:
             self._shared_futures.clear()
         awaited = {task: bare_futures(task) for task in branches if waits_outside(task, known)}
         futures = {one for some in awaited.values() for one in some}
+        # A future that is marked as shared with a thread needs no search for references.
         # Test: `test_the_wait_for_an_unwinding_thread_walks_no_objects`.
         self._shared_futures |= {
             id(one) for one in map(awaited_by, awaited) if is_shared_with_thread(one)
@@ -222,9 +225,9 @@ class Waiters:
     def _contended(
         self, at_shared: Mapping[Task, bool], known: Collection[Task], waited: float
     ) -> dict[Task, bool]:
-        """Returns the branches that need a slot from outside, and whether it will be freed.
+        """Maps each branch at a lock or semaphore that others hold to whether they will free it.
 
-        `IdleCheck._suspend_replay` has the workflow, whose step might otherwise be skipped.
+        Without this, a replay might skip a step: `IdleCheck._suspend_replay` shows an example.
         Test: `test_a_replay_that_gets_no_slot_suspends_and_keeps_the_order`.
 
         Only a walk of all tasks shows who holds the slot. Until a walk is due, the pass expects
@@ -310,7 +313,8 @@ class Waiters:
     def _is_in_own_completion(self, task: Task, known: Collection[Task]) -> bool:
         """Returns whether a task waits in an `as_completed` of branches.
 
-        Only those fill its queue, so it takes no walk to know who may. No task is added later.
+        Only those branches can fill its queue, and none is added later, so no search for references
+        is needed.
         Test: `test_a_wakeup_costs_the_same_among_more_calls`.
         """
         completion = awaited_completion(task)
@@ -324,7 +328,7 @@ class Waiters:
         return True
 
     def _update_shared(self, primitives: set[int], known: Collection[Task], waited: float) -> None:
-        """Finds out which primitives are shared. [RUN-SUSPEND-HEAP]
+        """Finds out which locks, queues and events are used outside the pass. [RUN-SUSPEND-HEAP]
 
             queue = asyncio.Queue()  # a reference cycle that is garbage refers to it too
             await asyncio.gather(queue.get(), run.awaiting("approved", bool))
@@ -370,14 +374,14 @@ def _acquired_among(tasks: Collection[Task]) -> set[int]:
 
 
 def _is_parked(task: Task) -> bool:
-    """Returns whether a task waits for its position in the order of its pass."""
+    """Returns whether a task's call waits for `Order` to release it."""
     return is_in_function(task, "Calls.park")
 
 
 def _find_acquired_outside(known: Collection[Task]) -> dict[int, bool]:
-    """Returns the context managers that other tasks are in, and whether one of those will leave.
+    """Maps each context manager that a task outside the pass is in to whether it will be left.
 
-    If all are parked, perhaps none leaves: the tasks may be replays that wait for this replay.
+    If all tasks inside one are parked, it may never be: they may be replays that wait for this one.
     """
     acquired: dict[int, bool] = {}
     for task in asyncio.all_tasks().difference(known):

@@ -1,4 +1,4 @@
-"""`PassState`: how far a pass is, and each way in which that changes."""
+"""`PassState`: whether a pass still runs, and the ways in which it can end."""
 
 from dataclasses import dataclass
 
@@ -16,14 +16,15 @@ class PassState:
         running -> closed
 
     The four endings do not exclude each other: a pass may suspend, be cancelled while a `finally`
-    runs, and then lose the claim. No single ranking serves all readers either. A cancellation comes
-    second for `raise_if_over`, but is no outcome of a pass.
+    runs, and then lose the claim. They are separate flags, because callers rank them differently.
+    For example, `raise_if_over` checks for a cancellation second, but a cancellation is never the
+    outcome of a pass.
 
     Attributes:
         is_over: Whether the pass may begin nothing more. Each call reads this flag, so the flag is
             stored.
         suspended: What the pass waits for.
-        is_kept: Whether the pass is suspended, but the waits have not raised. [RUN-CACHE]
+        is_kept: Whether the pass is cached: suspended, but its waits have not raised. [RUN-CACHE]
         lost: The error, if another pass may have the workflow.
         aborted: The error, if the workflow has left the recorded path.
         is_cancelled: Whether the owner has cancelled the pass, as at a shutdown. A cancelled
@@ -71,16 +72,16 @@ class PassState:
         self.is_return_ignored = bool(self.suspended)
 
     def mark_suspended(self, waits: tuple[Wait, ...]) -> None:
-        """Makes the waits of the pass final."""
+        """Marks the pass as suspended, waiting for `waits`."""
         self.suspended = waits
         self.is_over = True
 
     def replace_waits(self, waits: tuple[Wait, ...]) -> None:
-        """Makes a pass whose calls are closed wait for something else."""
+        """Replaces what the pass waits for, after its calls have been closed."""
         self.suspended = waits
 
     def add_waits(self, waits: tuple[Wait, ...]) -> None:
-        """Makes a pass whose calls are closed wait for more."""
+        """Adds to what the pass waits for, after its calls have been closed."""
         self.suspended += waits
 
     def mark_kept(self, waits: tuple[Wait, ...]) -> None:
@@ -89,12 +90,12 @@ class PassState:
         self.is_kept = True
 
     def mark_resumed(self) -> None:
-        """Takes back the suspension of a kept pass."""
+        """Marks a cached pass as running again."""
         self.suspended = ()
         self.is_kept = self.is_over = False
 
     def mark_not_kept(self) -> None:
-        """Keeps the pass from resuming. A kept pass stays suspended."""
+        """Marks the pass as no longer cached. If it was cached, it stays suspended."""
         self.is_kept = False
 
     def mark_lost(self, lost: Fenced) -> None:
@@ -103,7 +104,7 @@ class PassState:
         self.is_over = True
 
     def mark_aborted(self, error: Exception) -> None:
-        """Ends the pass, because the workflow has left the recorded path."""
+        """Ends the pass, because the replay has diverged from the records."""
         self.aborted = error
         self.is_over = True
 

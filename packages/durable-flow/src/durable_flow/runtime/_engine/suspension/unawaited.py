@@ -10,8 +10,9 @@ from durable_flow.runtime._introspection.tasks import Task
 
 
 def silence_suspension(tasks: Iterable[Task]) -> None:
-    """Prepares some tasks, and each `gather` or `shield` around them, for a suspension."""
-    # Each only once: `futures_around` reads all callbacks of a `gather` for each of its tasks.
+    """Keeps asyncio from logging `Suspended` for tasks, and a `gather` or `shield` of them."""
+    # Add only one callback to each future. `futures_around` reads all callbacks of a `gather` for
+    # each of its tasks, so duplicates would make this quadratic.
     # Test: `test_a_suspension_leaves_one_callback_on_a_gather`.
     for future in dict.fromkeys(one for task in tasks for one in (task, *futures_around(task))):
         remove_shield_log(future)

@@ -2,9 +2,9 @@
 
     await saga.finish_on("collected", bool)  # the signal, then `cancel`, and then a worker
 
-It takes two calls. The wait records the signal. The second call, `BEGUN` and the wait's name,
-records that the signal has come first, or else raises `Cancelled`. The wait alone cannot decide
-that, because a client may write its record after the cancellation.
+It takes two calls. The wait records the signal. The second call, whose key is `BEGUN` plus the
+wait's name, records that the signal has come first, or else raises `Cancelled`. The wait alone
+cannot decide that, because a client may write its record after the cancellation.
 Tests: flow's `test_finish_on.py`.
 """
 
@@ -30,14 +30,16 @@ from durable_flow.runtime._operations.deciding_signals import deadline_in, is_in
 from durable_flow.runtime.history._cancellation import BEGUN
 from durable_flow.runtime.history._sagas import TIMED_OUT
 
-_LOOK_AT_PARENT = timedelta(minutes=1)  # a cancellation wakes the child, and a shield does not
+# How often a child checks on a cancelled ancestor. A cancellation that reaches the child wakes it,
+# but nothing wakes it if a shield protects it.
+_LOOK_AT_PARENT = timedelta(minutes=1)
 
 
 class DecidingWait[T]:
-    """One such wait in one pass.
+    """One wait in one pass, which decides whether a signal or a cancellation came first.
 
     Attributes:
-        name: That of the wait, which differs from the signal's if the workflow waits again.
+        name: The wait's name. It differs from the signal's if the workflow waits again.
     """
 
     def __init__(
@@ -55,7 +57,7 @@ class DecidingWait[T]:
         self.name: str = waits.name_for(key, returns, timeout)
 
     async def wait(self) -> bool:
-        """Makes the first call. Returns whether the signal has come, or else the timeout."""
+        """Waits for the signal, and returns whether it came before the timeout."""
         self._cancellation.expect_deciding_wait()
         self._spare_if_first(self.name)
         default = NOTHING if self._timeout is None else TIMED_OUT
@@ -65,7 +67,7 @@ class DecidingWait[T]:
         return not is_same_value(stored, TIMED_OUT)
 
     async def decide(self, record: object) -> None:
-        """Makes the second call, which writes that record or raises `Cancelled`."""
+        """Writes `record` if the signal came before any cancellation, or raises `Cancelled`."""
         key = BEGUN + self.name
         if key not in self._records:
             self._spare_if_first(key)
@@ -89,12 +91,15 @@ class DecidingWait[T]:
         return await self._records.record(call.key, record)
 
     async def _has_to_await_parent(self) -> bool:
-        """Returns whether an earlier cancellation has yet to reach this child, or to spare it.
+        """Returns whether an ancestor was cancelled before the signal came, and has not ended.
+
+        This child then has to wait: the cancellation may yet reach it, or a shield may protect it.
 
         Test: `test_the_cancellation_of_a_parent_counts_from_its_arrival`.
         """
         records = self._records
-        durable = cast("Durable | None", records.claim.store)  # as the pass has set it
+        # `ActivePass` has set it to its `Durable`.
+        durable = cast("Durable | None", records.claim.store)
         if durable is None or keys.CANCEL in records:
             return False
         for ancestor in await self._cancelled_above():
@@ -111,7 +116,7 @@ class DecidingWait[T]:
         return await records.claim.insist(None, ask)
 
     def _spare_if_first(self, key: str) -> None:
-        """Lets a call pass the gate if the signal is stored before the request to cancel."""
+        """Exempts a call from `Cancelled` if the signal was stored before the cancellation."""
         if keys.CANCEL not in self._records:
             return
         before_request = takewhile(keys.CANCEL.__ne__, self._records)
@@ -119,16 +124,17 @@ class DecidingWait[T]:
             self._cancellation.gate.spare(key)
 
     def _arrivals(self) -> set[str]:
-        """Returns the keys that hold the signal, or would hold an answer."""
-        with suppress(NotParsed):  # a mistyped signal may be corrected, and has not come
+        """Returns the keys under which the value may be stored: the wait's, and its signal's."""
+        # A signal of the wrong type does not count: it may yet be corrected.
+        with suppress(NotParsed):
             if (signal := self._waits.early.signal_for(self.name, self._returns)) is not None:
                 return {self.name, signal.entry}
         return {self.name}
 
     async def _is_in_time(self) -> bool:
-        """Returns whether the signal also precedes each request that only a worker writes.
+        """Returns whether the signal came before the deadline, and any ancestor's cancellation.
 
-        Those are the requests for the deadline, and for the cancellation of an ancestor.
+        A worker only records those two cancellations later, so this compares times, not positions.
         """
         records = self._records
         read = partial(records.checkpointer.history, records.workflow)

@@ -39,15 +39,15 @@ class EarlyAnswers:
 
     def __init__(self, records: Records) -> None:
         self._records = records
-        # by key: whether it had an answer when the workflow asked
+        # for each wait's key: whether its answer was stored when the workflow asked
         self.asked: dict[str, bool] = {}
         self._has_positions = True  # whether `record_positions` has seen all early answers
-        self.read: set[str] = set()  # the keys whose answers the workflow has got
-        self._lines: dict[str, str] = {}  # by name: where the workflow has made each wait
+        self.read: set[str] = set()  # the keys of the answers that the workflow has received
+        self._lines: dict[str, str] = {}  # the source line of each wait, by its name
 
     def add_question(self, key: str) -> None:
         """Adds a wait for an answer, and remembers whether the answer is already there."""
-        if type(key) is str:  # another one is refused later
+        if type(key) is str:  # a key of another type is refused later
             self.asked[key] = key in self._records
             self._has_positions = self._has_positions and not self.asked[key]
 
@@ -57,12 +57,12 @@ class EarlyAnswers:
             self.asked[key] = True
 
     def mark_read(self, key: str, line: str) -> None:
-        """Marks an answer that the workflow has got, from the wait in that line."""
+        """Notes that the workflow has received an answer, at the wait in source line `line`."""
         self.read.add(key)
         self._lines[key] = line
 
     def mark_unread(self, names: Collection[str]) -> None:
-        """Takes back `mark_read`, for answers that the workflow has not looked at."""
+        """Counts answers as unread again, because the workflow never looked at their tasks."""
         self.read.difference_update(names)
 
     def signal_for(self, key: str, returns: Parser[object]) -> Signal | None:
@@ -71,7 +71,7 @@ class EarlyAnswers:
         return first_readable(self._records.workflow, key, returns, signals)
 
     def is_mistyped(self, key: str, returns: Parser[object]) -> bool:
-        """Returns whether `signal_for` raises, for a caller that is not the wait."""
+        """Returns whether a wait's signal has the wrong type, so that `signal_for` raises."""
         try:
             self.signal_for(key, returns)
         except Exception:
@@ -129,19 +129,19 @@ class EarlyAnswers:
             spent = [signal for signal in signals_in(records) if signal.origin in unwanted]
             if not kept and not spent:
                 return removed
-            # Recorded and not appended, so that a stale worker is fenced.
+            # Write with `record`, not as an append to the inbox, so that a stale worker is fenced.
             last_entry = max((removed, records.last_entry, *remaining))
             next_entry = keys.inbox_key(keys.inbox_number(last_entry) + gap)
             with thresholds.copying():
                 recorded = await records.record(next_entry, carrier(kept, spent, records.life))
             if recorded.first:
                 return removed
-            await records.refresh()  # a message has taken that key
-            gap *= 4  # or a steady sender could take each one
+            await records.refresh()  # a new message has taken that key, so try a later one
+            gap *= 4  # skip further ahead, or a steady sender could take every key first
         return seen
 
     def _undelivered_marks(self) -> list[Signal]:
-        """Returns the marks of the cancellations that the workflow has yet to receive."""
+        """Returns the signals that mark cancellations which the workflow has yet to receive."""
         marks = cancel_marks(self._records)
         if not marks or keys.CANCELLED not in self._records:
             return marks
@@ -149,7 +149,7 @@ class EarlyAnswers:
         return [mark for mark in marks if mark.entry in later]
 
     async def record_positions(self, calls: Iterable[str], *, has_failed: bool) -> None:
-        """Records, for each answer that came early, which later records precede its wait.
+        """For each answer stored early, records which later records belong before its wait.
 
             await run.step("charge", charge)
             await run.awaiting("approved", bool)  # was answered before the step ran
@@ -174,12 +174,12 @@ class EarlyAnswers:
         }
         if not answers:
             return
-        # This pass does not know where the store has an answer that came meanwhile: perhaps before
-        # all that the pass wrote.
+        # This pass does not know the store position of an answer that arrived while it ran. Assume
+        # that it comes before all that the pass wrote.
         newer = sorted(records.newer, key=lambda key: key not in answers)
         ordered = [*records.loaded, *newer]
         first_answer = next(filter(answers.__contains__, ordered))
-        del ordered[: ordered.index(first_answer)]  # what precedes it cannot follow an answer
+        del ordered[: ordered.index(first_answer)]  # only the records after the first answer matter
         ranks = dict(zip(calls, count()))
         for name, child in records.children().items():
             if name in ranks:
@@ -204,7 +204,8 @@ class EarlyAnswers:
             return Again(state)  # "paid" is answered, but only the next iteration asks for it
 
         The restart removes that answer, so the log has to name the answer. Unlike the result of a
-        step, an answer has no token. Test: `test_again_says_which_answer_it_discards`.
+        step, an answer has no fencing token, which tells the two apart.
+        Test: `test_again_says_which_answer_it_discards`.
         """
         records = self._records
         used = {
@@ -235,7 +236,7 @@ class EarlyAnswers:
         records = self._records
         if not records.has_signals:
             return
-        lost: dict[str, str] = {}  # by key: the line of its last wait
+        lost: dict[str, str] = {}  # for each signal's key: the source line of its last wait
         for signal in _untaken_signals(records, self.read)[1]:
             waits = ended_waits(self.read, signal.key)
             if waits and not any(is_same_value(signal.value, records[name]) for name in waits):

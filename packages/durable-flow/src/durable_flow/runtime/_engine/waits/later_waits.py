@@ -46,7 +46,7 @@ from durable_flow.runtime._engine.replay import Replay
 
 @dataclass(slots=True)
 class _Latest:
-    """The latest wait for a signal, with any `default` once the wait has returned."""
+    """The latest wait for one signal: its number, and its default once it has returned."""
 
     number: int
     default: Callable[[], object] | None = None
@@ -59,11 +59,13 @@ class LaterWaits:
         self._replay = replay
         self._records = replay.records
         self._latest: dict[str, _Latest] = {}
-        self._repeats: Counter[str] = Counter()  # by key
+        # How often the wait for each signal was repeated, by the signal's key.
+        self._repeats: Counter[str] = Counter()
 
     def name_for(self, key: str, returns: Parser[object], timeout: timedelta | None) -> str:
-        """Returns the name of the latest wait, or a new name if that wait has had the default."""
-        latest = self._latest.get(key) if type(key) is str else None  # another is refused later
+        """Returns the latest wait's name, or the next name if that wait returned its default."""
+        # A key that is no string is refused later.
+        latest = self._latest.get(key) if type(key) is str else None
         if latest is None:
             return key
         name = wait_name(key, latest.number)
@@ -80,7 +82,7 @@ class LaterWaits:
         return later
 
     def remember_default(self, name: str, default: Callable[[], object]) -> None:
-        """Remembers the default of a wait that has returned. Few need it converted."""
+        """Remembers the default of a wait that has returned, as a function: few need its value."""
         self._latest.setdefault(signal_of(name), _Latest(1)).default = default
 
     def timed_out(self) -> set[str]:
@@ -139,7 +141,9 @@ class LaterWaits:
         reached = replay.names.reached
         later = takewhile(name.__ne__, reversed(self._loaded_calls))
         if ahead := [call for one in later if (call := self._loaded_calls[one]) not in reached]:
-            if signal_of(ahead[-1]) == signal_of(name):  # core's engine has waited again
+            # A later wait for the same signal is no repetition: the engine of `durable-core` has
+            # waited again there.
+            if signal_of(ahead[-1]) == signal_of(name):
                 return False
             sizes.warn_once(
                 replay.workflow,

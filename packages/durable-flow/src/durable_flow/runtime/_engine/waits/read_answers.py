@@ -25,16 +25,16 @@ class ReadAnswers:
     def __init__(self, records: Records, questions: Container[str]) -> None:
         self._records = records
         self._questions = questions
-        # by key: how many calls the workflow had made by then
+        # For each answer whose read has no record: how many calls the workflow had made by then.
         self._unrecorded: dict[str, int] = {}
 
     def add(self, key: str, calls: int) -> None:
-        """Takes an answer that the workflow gets after making so many calls."""
+        """Notes that the workflow has read an answer, after making `calls` calls."""
         if not self._has_record_of_pass(key):
             self._unrecorded[key] = calls
 
     async def record(self, calls: Collection[str]) -> None:
-        """Notes the answers after which the workflow has made no call that has a record.
+        """Records that answers were read, unless the record of a later call already shows it.
 
         `calls` are the names of the workflow's calls, in order.
         """
@@ -49,7 +49,7 @@ class ReadAnswers:
             count -= 1
         answers = [key for key, made in self._unrecorded.items() if made >= count]
         for key in answers:
-            # a pass has recorded the answer that came as a signal
+            # An answer that came as a signal needs no marker: a pass has written its record.
             if keys.ANSWERED + key not in records and not records.signals.of(key):
                 await records.note(keys.ANSWERED + key, None)
         self._unrecorded.clear()

@@ -1,4 +1,4 @@
-"""Requests that get no reply from the workflow: the engine answers the callers.
+"""Tells callers that their requests get no reply, because they were refused or dropped.
 
     (request,) = await run.receive("deposit", int, after=None, limit=1)  # a caller asks with "a"
 
@@ -29,10 +29,11 @@ class Refusals:
 
     def __init__(self, records: Records) -> None:
         self._records = records
-        self._confirmed: set[str] = set()  # refused entries whose callers are surely told
-        # The last refused entry that a read has come to before any other message. It counts as
-        # read, or it would wake the workflow again and again. Test:
-        # `test_a_refused_request_is_no_message_for_a_read_with_a_timeout`.
+        # The refused entries whose callers this pass has notified.
+        self._confirmed: set[str] = set()
+        # The last refused entry that a read has met before finding any message. It counts as read,
+        # or it would wake the workflow again and again.
+        # Test: `test_a_refused_request_is_no_message_for_a_read_with_a_timeout`.
         self.last = ""
 
     async def read(
@@ -79,7 +80,8 @@ class Refusals:
         return None
 
     async def _refuse(self, entry: str, reason: str) -> None:
-        # first the marker, so that no version of the workflow serves what its caller was refused
+        # Record the refusal before notifying the caller, so that no later version of the workflow
+        # handles a request whose caller was refused.
         await self._records.note(keys.REFUSED + entry, reason)
         await self._confirm(entry)
         number = keys.inbox_number(entry)
@@ -88,10 +90,11 @@ class Refusals:
         )
 
     async def _confirm(self, entry: str | None) -> None:
-        """Tells the caller of a refusal. Only at the last one can a pass have died before that.
+        """Notifies the caller of a refused request, once in each pass.
 
-        A pass writes the marker, and the worker dies. Later reads skip the request, so the caller
-        would never hear.
+        A worker may die after it has recorded a refusal and before it has notified the caller.
+        Later reads skip the request, so the caller would never hear. This can only have happened to
+        the last recorded refusal.
         Test: `test_a_caller_is_told_of_a_refusal_that_a_pass_noted_before_it_died`.
         """
         if entry is not None and entry not in self._confirmed:
@@ -142,6 +145,6 @@ async def _tell_caller(records: Records, entry: str, outcome: object) -> None:
 def _request_at(records: Records, entry: str) -> Envelope | None:
     try:
         envelope = open_envelope(records[entry])
-    except NotParsed:  # whoever reads it as a message gets this error
+    except NotParsed:  # not a request; a read of this message raises the error
         return None
     return envelope if envelope.request else None

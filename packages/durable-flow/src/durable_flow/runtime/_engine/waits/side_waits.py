@@ -37,7 +37,10 @@ from durable_flow.runtime._introspection.futures import is_awaited
 
 @dataclass(frozen=True, slots=True)
 class _LastNews:
-    """A wait that has ended beside `step`. `calls` is how many the workflow had made by then."""
+    """A wait that returned to a task that nobody awaited, while `step` was running.
+
+    `calls` is how many calls the workflow had made by then.
+    """
 
     key: str
     line: str
@@ -60,12 +63,15 @@ class SideWaits:
 
     def __init__(self, replay: Replay) -> None:
         self._replay = replay
-        self._looks: dict[str, Looks] = {}  # by name: of the waits that are tasks of their own
+        # For each wait that is a task of its own: how the workflow has used that task.
+        self._looks: dict[str, Looks] = {}
         self._beside_steps: list[_LastNews] = []
         # The read whose messages each task is handling. A strong reference would make the task's
         # result look shared. Test: `test_twin_a_task_reads_once_and_returns_a_queue`.
         self._handling = WeakKeyDictionary[asyncio.Future[object], _Batch | None]()
-        self._stopped: list[_Batch] = []  # whose handling was interrupted, unless read again
+        # The batches whose task was stopped while handling them, and that no later read has
+        # returned.
+        self._stopped: list[_Batch] = []
 
     def line_of_wait(self) -> str:
         """Returns where the workflow has made the current call."""
@@ -111,10 +117,10 @@ class SideWaits:
         self._handling[task] = None
         if task.cancelled() or any(timeout.expired() for timeout in batch.timeouts):
             self._stopped.append(batch)
-        batch.timeouts.clear()  # they refer to the task
+        batch.timeouts.clear()  # the timeouts would keep the task alive
 
     def log_unhandled(self) -> None:
-        """Logs a task that was stopped between two reads, on returning `Again`.
+        """At `Again`, warns if a task was stopped while it was handling the messages of a read.
 
             for message in await run.receive(...):
                 await run.step(message.key, mail)  # the task is cancelled at the first of two
@@ -135,15 +141,15 @@ class SideWaits:
 
     @property
     def has_news(self) -> bool:
-        """Whether a wait has ended beside a step, while nothing awaited the wait's task."""
+        """Whether a wait has returned during a step, to a task that nothing was awaiting."""
         return bool(self._beside_steps)
 
     def unseen(self) -> list[str]:
-        """Returns the names of the waits of whose end the workflow cannot know."""
+        """Returns the names of the finished waits whose tasks nothing has looked at."""
         return [key for key, looks in self._looks.items() if not looks.is_touched]
 
     def log_doubtful(self, timed_out: set[str]) -> None:
-        """Logs the waits that the workflow may have overlooked, on returning `Again`."""
+        """At `Again`, warns of the waits whose results the workflow may have overlooked."""
         listened = {news.key for news in self._beside_steps}
         for news in self._beside_steps:
             is_known = news.looks is not None and (news.looks.is_read or not news.looks.is_touched)
@@ -172,7 +178,8 @@ class SideWaits:
             has_result = key in records or records.failure_of(key) is not None
             if key not in listened and (has_result or keys.CHILD + key in records):
                 return True
-            # the listener's own sleeps and reads precede the end of the step
+            # Sleeps and reads only count if recorded after the step ended. Earlier ones are the
+            # listener's own.
             is_later = any(kind + key in since_step for kind in (keys.SLEEP, keys.CLOCK, keys.READ))
             if is_later or key in self._replay.admission.empty_reads:
                 return True

@@ -46,9 +46,10 @@ class Waits:
         self._workflow = replay.workflow
         self.early: EarlyAnswers = EarlyAnswers(replay.records)
         self._refusals = Refusals(replay.records)
-        self._sleep_ends: list[datetime] = []  # of the sleeps that have returned
+        self._sleep_ends: list[datetime] = []  # the deadlines of the sleeps that have returned
         self._seen: str | None = None
-        self._reads: dict[str, tuple[str, str]] = {}  # by name: after which entry, and up to which
+        # For each read of the inbox: the entry after which it began, and the last one it read.
+        self._reads: dict[str, tuple[str, str]] = {}
 
     @cached_property
     def _later(self) -> LaterWaits:
@@ -64,12 +65,15 @@ class Waits:
 
     @property
     def seen(self) -> str | None:
-        """As in `PassResult`. A refused request counts as read, also if the read never returned."""
+        """The key of the last message read. A refused request counts, even if no read returned."""
         refused = self._refusals.last
         return max(self._seen or "", refused) if refused else self._seen
 
     def prepare_again(self, seen: str | None) -> str | None:
-        """Counts unseen input as unread. Returns how far the workflow has read."""
+        """Counts signals and messages that the workflow never looked at as unread, for `Again`.
+
+        Returns the key of the last message that counts as read.
+        """
         self._side.log_unhandled()
         unseen = set(self._side.unseen())
         if not unseen and not self._side.has_news:
@@ -84,7 +88,10 @@ class Waits:
         return self.seen
 
     def mark_handled(self) -> None:
-        """Marks that no `await` comes before the calling task has handled what it has just read."""
+        """Counts the messages of the calling task's last read as handled.
+
+        The caller promises to handle them before its next `await`.
+        """
         self._side.mark_handled()
 
     def leave_unread(self, key: str) -> None:
@@ -220,21 +227,26 @@ class Waits:
         *,
         read_as: Parser[T],
     ) -> T:
-        """Makes that wait. A signal has to fit `returns`, and the record has to fit `read_as`."""
+        """Waits under a name from `name_for`.
+
+        A signal has to fit `returns`, and the wait's record has to fit `read_as`.
+        """
         self.early.add_question(key)
         parse = check_parser(read_as)
         given_default = default
         if timeout is not None and key not in self._records:
-            # A replay may defer the wait, while another branch changes the default. [RUN-OWN-COPY]
+            # Copy the default now: a replay may defer the wait while another branch changes it.
+            # [RUN-OWN-COPY]
             default = self._records.snapshot(key, as_declared(read_as, default))
         try:
             value = await self._replay.call(
                 key, key, parse, self._wait_for_answer, returns, timeout, default, is_wait=True
             )
         except NotParsed as refused:
-            # without a record it is about the default
+            # Without a record, the error is about the default, and needs no advice.
             refused.advice = self._advice_for(key) if key in self._records else ""
-            if not refused.fresh:  # a corrected signal may follow, as a step may work next time
+            # Track the error like a step's exception, because a corrected signal may follow.
+            if not refused.fresh:
                 self._replay.track_error(refused, {key: refused})
             raise
         self.early.mark_read(key, self._side.line_of_wait())
@@ -253,7 +265,7 @@ class Waits:
         return _WRONG_ANSWER
 
     async def record_read_answers(self) -> None:
-        """Records how far answers have brought a pass that ends before the workflow does."""
+        """Records which answers the workflow has read, when a pass ends before the workflow."""
         interceptor = self._replay.interceptor
         if interceptor is None or interceptor.records_as_worker:
             await self._read_answers.record(self._replay.called)
@@ -273,14 +285,15 @@ class Waits:
         key = keys.INPUT
         self._replay.names.reserve(
             key, check_parser(returns), allow_input=True
-        )  # it never has to wait
+        )  # the route is ignored: reading the input never waits for a cancellation
         try:
             stored = self._replay.look_up(key, key)
             if stored is NOTHING:
                 waiting = self._replay.execute(key, key, self._wait_for_answer, returns, None, None)
                 stored = (await waiting).value
             read = parsed(self._workflow, key, returns, stored)
-            # a job that leaves its arguments to its thread reads `None`, and judges them there
+            # Note misspelled fields in an input that a person typed. A job that parses its
+            # arguments in its thread reads `None` here, and does this check there.
             if read is not None and _by_hand.is_input_to_judge(self._records):
                 names = _by_hand.mistyped_names(returns, stored, read)
                 await self._records.note(_by_hand.MISTYPED + key, names)
@@ -299,7 +312,10 @@ class Waits:
     async def _wait_for_answer[T](
         self, call: Call, returns: Parser[T], timeout: timedelta | None, default: object
     ) -> Recorded:
-        """Waits, and records a signal or the default. A client's answer is a record already."""
+        """Waits for a value, and records the signal or the default.
+
+        An answer that a client writes directly is a record already.
+        """
         if self._replay.cancellation.is_noticed:
             self._replay.cancellation.reaction.refuse_if_swallowed(call)
         key = call.key
@@ -319,7 +335,7 @@ class Waits:
             if key in self._records:
                 self.early.mark_answered(key)
                 return Recorded(self._replay.look_up(key, key), False)
-            # a signal that came before the default wins, as an answer does
+            # Check for a signal once more: like an answer, one that came before the default wins.
             await self._records.refresh()
             signal = self.early.signal_for(key, returns)
             if not call.is_woken_early:
@@ -388,7 +404,8 @@ class Waits:
                 for entry in entries
             )
         except NotParsed as refused:
-            mark_step(refused, key)  # for the log, and for a cancellation
+            # Tag the error with this call, for the log and for the handling of a cancellation.
+            mark_step(refused, key)
             refused.advice = _WRONG_MESSAGE
             raise
 
@@ -417,9 +434,12 @@ class Waits:
             await admit(call)
             was_cancelled = cancellation.is_noticed
             await self._records.refresh()
-            if keys.CANCEL in self._records and not was_cancelled:  # [RUN-CANCEL-LOADED]
+            # If the refresh has found a new cancellation, act on it first. [RUN-CANCEL-LOADED]
+            if keys.CANCEL in self._records and not was_cancelled:
                 await self._replay.admission.before_write(call)
-            self._listening.wake_with_news()  # a rival's signal may have come first
+            # Wake the other waits with what was loaded: a signal for one of them may have come
+            # first.
+            self._listening.wake_with_news()
             entries = self._records.entries(after)
             may_wait = wait and timeout != timedelta(0)
             readable = entries
