@@ -56,7 +56,7 @@ async def before_the_commit_nothing_is_seen(bench: Bench) -> None:
 
 @shows("DUR-JOINED", "joined", when=joins)
 async def after_a_rollback_there_is_no_trace(bench: Bench) -> None:
-    """Neither records, nor wakeups, nor an id that was used: the next arrive is the first."""
+    """A rollback leaves no record, wakeup or message id, so the next `arrive` is the first."""
     started, recipient = bench.workflow("started"), bench.workflow("told")
     async with bench.harness.application(bench.at) as application:
         await application.client.arrive(started, "input", "gone")

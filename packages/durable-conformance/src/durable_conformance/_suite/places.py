@@ -65,7 +65,7 @@ async def each_is_held_to_its_own_limit(bench: Bench) -> None:
 
 @shows("PLC-END", "places")
 async def with_leave_or_with_the_claim(bench: Bench) -> None:
-    """Its own `leave`, a release, a discard or a restart frees a slot, but no other `leave`."""
+    """A slot is freed by its step's `leave`, a release, a discard or a restart, and no other."""
     holder = await bench.claim(bench.workflow())
     for end in ("leave", "release", "discard", "restart"):
         await taken(bench, holder, "name", True, f"before {end}")

@@ -331,7 +331,7 @@ async def a_clients_wrong_clock_wakes_nobody(bench: Bench) -> None:
 
 @shows("CKP-TRANSACT-ATOMIC", "processes", "effects", real=True, when=undoes, short=True)
 async def a_process_killed_in_its_effect_leaves_nothing(bench: Bench) -> None:
-    """Neither the effect nor a record is there, and the next pass runs it once."""
+    """A kill during an effect leaves neither effect nor record, and the next pass runs it once."""
     process, workflow = await bench.process(), bench.workflow()
     old = await bench.claim(workflow, LONG, bench.window, by=process.checkpointer)
     dying = asyncio.create_task(_transact(process, old, "k", EffectOf("c", kills=True)))
@@ -539,7 +539,7 @@ async def a_killed_worker_shows_both_or_neither(bench: Bench) -> None:
 
 @shows("DUR-RESULT", "processes", real=True)
 async def a_watch_sees_another_process(bench: Bench) -> None:
-    """It returns when another process finished the workflow, and the result is there for both."""
+    """`watch` returns when another process finishes the workflow, and both see the result."""
     process, workflow = await bench.process(lease=LONG), bench.workflow()
     await process.durable.arrive(workflow, "input", 1)
     (turn,) = await answers(

@@ -286,7 +286,7 @@ async def a_priority_can_be_given_later(bench: Bench) -> None:
 
 @shows("STA-PRIORITIZE", of=Prioritizer)
 async def a_priority_can_be_removed(bench: Bench) -> None:
-    """Its next wakeup is behind a backlog. The call wakes nothing, and creates no workflow."""
+    """After `prioritize` with zero, the next wakeup is behind a backlog. It wakes nothing."""
     store, former = bench.as_a(Prioritizer), bench.workflow("former")
     await start(bench, Start(former, ahead=LONG))
     await bench.durable.pause(await bench.turn(former), None)

@@ -149,9 +149,7 @@ async def a_lost_number_is_not_given_out_again(bench: Bench) -> None:
 
 @shows("STR-PUBLISH-RISING", "streams")
 async def a_reader_misses_nothing(bench: Bench) -> None:
-    """Who asks for what came after the last number sees every entry once, though branches publish
-    at the same time.
-    """
+    """A reader that asks for entries after its last number misses none of concurrent branches."""
     holder = await bench.claim(bench.workflow())
     seen, last = list[object](), 0
     await bench.streams.publish(holder, "first", [(4, number) for number in range(10)])

@@ -277,7 +277,7 @@ async def a_superseded_pass_applies_nothing(bench: Bench) -> None:
 
 @shows("CKP-DISCARD-FENCE", "effects", when=transacts)
 async def the_effect_of_a_discarded_pass_is_not_applied(bench: Bench) -> None:
-    """Its transact is fenced, also when the next run has recorded the same key."""
+    """A discarded pass's `transact` is fenced, even if the next run has recorded the same key."""
     store, old = bench.checkpointer, await bench.claim(bench.workflow())
     await store.discard(old.workflow)
     await fenced(store.transact(old, "k", effect(bench, "c")), "transact after a discard")
