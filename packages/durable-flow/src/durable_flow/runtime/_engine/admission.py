@@ -20,7 +20,7 @@ from durable_flow.runtime.hooks.gate import Guard
 
 
 class Admission:
-    """Asks all that may hold a call back, and writes the records that have to come first.
+    """Runs every check that may hold a new call back, and writes the records that precede it.
 
     Attributes:
         holds: The guard of `run.hold`, from the workflow's first hold on.
@@ -56,11 +56,11 @@ class Admission:
         self.empty_reads: dict[str, None] = {}
 
     def install_guard(self, guard: Guard) -> None:
-        """Has each later call ask a guard before it begins."""
+        """Makes each later call ask `guard` before it begins."""
         self.holds = guard
 
     def begin_dry_run(self) -> DryRun:
-        """Has the calls that the interceptor stops check whether a worker would hold them."""
+        """Starts a dry run, in which each stopped call checks whether a worker would hold it."""
         self.dry_run = DryRun(self._required)
         return self.dry_run
 
@@ -91,7 +91,10 @@ class Admission:
             self._calls.state.raise_if_over()
 
     async def before_effect(self, call: Call) -> None:
-        """Comes just before a step or a child begins, other than an undo or a report."""
+        """Runs the last checks before a step or a child begins.
+
+        It is not called for an undo, a `tag` or a `tell`.
+        """
         if self._calls.sagas is None and FIRST_DECISION in self._records:
             self._refuse_lost_saga()
         may_be_held = (
@@ -104,14 +107,19 @@ class Admission:
                 await self._late.admit(call)
         await self._required.admit_effect(call)
         if self._calls.sagas is not None:
-            if self._calls.sagas.is_unsaved:  # the history still lay ahead when the call was made
+            # The sagas' records were put off if recorded calls still lay ahead when the call was
+            # made.
+            if self._calls.sagas.is_unsaved:
                 await self.record_empty_reads()
             await self._calls.sagas.before_effect()
         if self._late_shields.is_unsaved:
             await self._late_shields.save()
 
     def _refuse_lost_saga(self) -> None:
-        """Ends a pass that has made the calls of an undone block. [RUN-ADDED-LOST-SAGA]"""
+        """Ends a pass without a saga that has made the calls of an undone one.
+
+        Clauses: [RUN-ADDED-LOST-SAGA]
+        """
         self._calls.state.raise_if_over()
         if (refusal := refusal_for_lost_saga(self._records, self._called)) is not None:
             self._order.abort(refusal)
@@ -140,7 +148,8 @@ class Admission:
     async def record_empty_reads(self) -> None:
         """Records the inbox reads that found nothing, and completed sagas. [RUN-RECEIVE-NONE]
 
-        A replay that has left its history may have left a block, which a rollback enters again.
+        A saga is not recorded as completed while recorded calls lie ahead. The new code may have
+        left the saga's block early, and after a rollback the old code has to enter it again.
         Test: `test_a_block_that_a_held_pass_has_left_is_still_undone_after_the_rollback`.
         """
         for record in list(self.empty_reads):

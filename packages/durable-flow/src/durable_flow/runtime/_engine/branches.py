@@ -16,34 +16,36 @@ from durable_flow.runtime._introspection.tasks import (
 )
 
 _LONGEST_PATH = 120
-_LONGEST_LINEAGE = 8  # deeper tasks share it, or it would grow in a chain of tasks
+# The most entries in a `Lineage`. Deeper tasks share their ancestor's, so that it does not grow in
+# a chain of tasks.
+_LONGEST_LINEAGE = 8
 
 ticks = count()
 """Rising numbers, which show whether a task was created before or after some event."""
 
 type Lineage = tuple[int, ...]
-"""When a task's ancestors were created, from the outermost on, and then the task, in `ticks`."""
+"""The creation times, in `ticks`, of a task's ancestors from the outermost on, then its own."""
 
 
 class Branch:
-    """The place of a task in the tree of a workflow's tasks: `/watch#2/poll#1`.
+    """Identifies a task by its path in the tree of a workflow's tasks: `/watch#2/poll#1`.
 
-    The place is the same on every pass, and steps that a deploy adds do not change the place.
+    The path is the same on every pass, and steps that a deploy adds do not change it.
 
     Attributes:
         bug_at: When an exception that may be a bug has ended a task that this one has created, in
             `ticks`, until the next step or child. [RUN-RETRY-GATHERED]
         created_at: When the task was created, in `ticks`.
-        creator: The place of the task that has created this task. Use `living_creator`.
+        creator: The branch of the task that has created this task. Use `living_creator`.
         first_call: The name of the first call that the task has made, if any. [RUN-STEP-NAME]
         follows_bug: Whether the handler of what may be a bug has created the task, or an ancestor.
             [RUN-RETRY-HANDLER]
-        former: The place in a stored order that names tasks and timers after the wrappers of a
-            monitoring tool, if different. [RUN-LOOP-WRAPPED]
+        former: The same branch as a stored order may name it, after the wrappers of a monitoring
+            tool, if that differs. [RUN-LOOP-WRAPPED]
         is_marked: Whether the history shows that the shield around the task has begun.
         lineage: Tells which round of a loop the task belongs to. [RUN-STEP-NAME]
         site: Where the application has created the task, or else the nearest ancestor.
-        task: The task that was created for this place.
+        task: The task that was created for this branch.
     """
 
     __slots__ = (
@@ -63,7 +65,7 @@ class Branch:
     )
 
     def __init__(self, path: str = "", parent: str | None = None, ancestry: Lineage = ()) -> None:
-        self.parent = parent  # its path
+        self.parent = parent  # the path of the parent
         self.path = path
         self.bug_at: int | None = None
         self.creator: Branch | None = None
@@ -85,13 +87,13 @@ class Branch:
 
     @property
     def is_starting(self) -> bool:
-        """Whether the task runs eagerly, and its creator has yet to get it."""
+        """Whether the task runs eagerly, so that `create_task` has not yet returned it."""
         return self.creator is not None and self.task is None
 
     def living_creator(self) -> Branch | None:
         """Returns the nearest ancestor whose task has not ended, and forgets the nearer ones.
 
-        Otherwise each task that creates its successor would keep all earlier places in memory.
+        Otherwise each task that creates its successor would keep all earlier branches in memory.
         Test: `test_a_chain_of_tasks_keeps_no_places_of_ended_ones`.
         """
         while self.creator and self.creator.task is not None and not self.creator.living_task:
@@ -107,7 +109,10 @@ class Branch:
             place = place.living_creator()
 
     def take_bug(self) -> bool:
-        """Returns whether this is the first step or child since `bug_at`, maybe in a new task."""
+        """Returns whether this is the first step or child after a task ended with a possible bug.
+
+        The call may also be in a new task of the branch that has `bug_at`. This clears `bug_at`.
+        """
         for place in (self, self.creator):
             if place is None or place.bug_at is None:
                 continue
@@ -117,19 +122,20 @@ class Branch:
         return False
 
     def keep_former(self) -> None:
-        """Begins to count apart for `former`, because the next name differs between the two.
+        """Creates `former` as a copy of this branch, because their next names will differ.
 
             await asyncio.sleep(1)  # in a task whose coroutine a monitoring tool has wrapped
 
         A stored order may name this timer after the wrapper, and a replay has to find the timer by
-        that name. Test: `test_timers_that_were_named_after_a_wrapper_fire_again`.
+        that name.
+        Test: `test_timers_that_were_named_after_a_wrapper_fire_again`.
         """
         if self.former is None:
             self.former = Branch(self.path, self.parent)
             self.former._counts.update(self._counts)
 
     def child(self, function: str) -> Branch:
-        """Returns the place of the next task that this one creates for a function.
+        """Returns the branch for the next task that this one creates to run `function`.
 
             async def poll():
                 asyncio.create_task(poll())
@@ -143,7 +149,7 @@ class Branch:
         return Branch(f"{path}/{function}#{self._count(function)}", self.path, self.lineage)
 
     def name_timer(self, setter: str) -> str:
-        """Returns the name of the next timer that this task sets in some way.
+        """Returns the name of this task's next timer. `setter` names what sets the timer.
 
         In a loop only the last number changes, also if each round has a separate task.
         """
@@ -156,11 +162,11 @@ class Branch:
 
 
 branch: ContextVar[Branch] = ContextVar("durable_branch")
-"""The place of the current task, in a lane."""
+"""The `Branch` of the current task, if that task belongs to a pass."""
 
 
 def waits_outside(task: Task, branches: Collection[Task]) -> bool:
-    """Returns whether a task waits for something other than a branch or a primitive.
+    """Returns whether a task waits for something other than a branch, a lock or the like.
 
     In general we cannot know what will wake a task. So this recognizes the usual ways to wait for a
     branch, and treats all others as outside. If the guess is wrong, the pass only waits longer than

@@ -1,10 +1,11 @@
-"""Lets a pass that begins nothing be held where a worker's pass would be.
+"""Lets `replay` find out, without running anything, where a worker would hold a workflow.
 
     await run.tell("told", "hello")  # added, and a worker goes on
     await run.step("charge card", charge)  # was "charge", so a worker stops here
 
-An interceptor stops a call before the rules have seen it. In a dry run the call meets them first.
-And a call that passes nothing gets a record in the copy, or it would hide the calls behind it.
+An interceptor normally stops a new call before the engine checks whether to hold it. In a dry run
+those checks come first. A call that a worker never holds, such as "told", gets a record in the copy
+of the history. Otherwise the replay would stop there, and not check the later calls.
 
 Clauses: [RUN-REPLAY-HELD]
 """
@@ -30,5 +31,5 @@ class DryRun:
         await self._required.admit(call)
 
     async def is_amid_history(self) -> bool:
-        """Returns whether a later call could yet be held."""
+        """Returns whether recorded calls still lie ahead, so that a later call could be held."""
         return await self._required.find_ahead() is not None

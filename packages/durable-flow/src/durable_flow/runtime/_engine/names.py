@@ -41,8 +41,9 @@ from durable_flow.runtime._engine.revivable import Revivable
 from durable_flow.runtime._engine.suspension import Calls
 from durable_flow.runtime._functions.scope import scope
 
-# How many names had been freed, what was called, its arguments, and from which task. It is a plain
-# tuple because each replayed step makes one, and `sharing` does not look into the engine's classes.
+# What a name was reserved for: how many names had been freed by then, what was called, its
+# arguments, and from which branch. It is a plain tuple because each replayed step makes one, and
+# because `sharing` does not look into the engine's classes.
 type Reservation = tuple[int, object, object, Branch | None]
 
 
@@ -79,7 +80,7 @@ class Names:
         required: RequiredCalls,
         missed: MissedCalls,
     ) -> None:
-        self._reserved = reserved  # with `None` if the name is free again
+        self._reserved = reserved  # a name that is free again maps to `None`
         self._calls = calls
         self._records = records
         self._interceptor = interceptor
@@ -94,7 +95,8 @@ class Names:
         self._workflow = records.workflow
         self.not_awaited: NotAwaited = {}
         self.last_repeated: str = ""
-        self._repeated_waits: set[str] = set()  # see `allow_repeated_wait`
+        # The waits that may use their name again: see `allow_repeated_wait`.
+        self._repeated_waits: set[str] = set()
         self._reuse = Reuse()
 
     # Reserving
@@ -106,11 +108,13 @@ class Names:
                 with suppress(ConnectionError):
                     return await asyncio.gather(run.step("a", a), run.step("b", b))  # "a" raises
 
-        "b" may still run, or be parked. Which it is differs between passes, so it must not decide
-        whether the call is refused. Test: `test_every_pass_leaves_the_loop_alike`.
+        In the next round, "b" may still be running, or be done and waiting for its turn to return.
+        That differs between passes, so it must not decide whether the call is refused.
+        Test: `test_every_pass_leaves_the_loop_alike`.
 
         An eager task that replays such an exception first lets its siblings be created, or they
-        would seem to belong to the next round. Test: `test_eager_tasks_leave_the_loop_alike`.
+        would seem to belong to the next round.
+        Test: `test_eager_tasks_leave_the_loop_alike`.
         """
         if type(key) is not str:  # `reserve` refuses it
             return
@@ -120,7 +124,9 @@ class Names:
                 await sleep(0)
         if key not in self._order.parking.by_key:
             return
-        is_in_workflow = scope.get() is self._calls.mark  # a step would wait for itself
+        # Only the workflow's own code waits. A call inside a step function could wait for that very
+        # step.
+        is_in_workflow = scope.get() is self._calls.mark
         if is_in_workflow and self._is_repetition(key, what, given):
             await self._order.wait_until_closed(key)
 
@@ -136,7 +142,8 @@ class Names:
         """Reserves the name of a call, and returns the route that the call has to take.
 
         `what` and `given` show whether a call repeats an earlier call. For a step the two are the
-        step function and the arguments. `is_protectable` is as for `Cancellation.check`.
+        step function and the arguments. `is_protectable` says that the call runs despite a
+        cancellation if it is inside a cleanup.
 
         Each replayed step comes through here, so the stages are not separate methods.
 
@@ -148,13 +155,13 @@ class Names:
         self._calls.check_caller()
         if (
             self._revivable.just_failed or self._rejections.pending
-        ):  # the workflow has gone on after them
+        ):  # the workflow has continued after these failures
             self._revivable.clear()
             self._rejections.withdraw()
         if self._collected.failed:
             self._collected.drop_handled()
 
-        # 2. The name. For the later stages, a call with a wrong name was never made.
+        # 2. The name. It is checked early, so that a call with a wrong name affects no later stage.
         try:
             keys.check_own_key(self._workflow, key, allow_input)
         except ReservedKey:
@@ -201,9 +208,10 @@ class Names:
         return Route.DIRECT
 
     def _route_when_cancelled(self, key: str, *, is_protectable: bool) -> Route:
-        """Returns the route of a call in a cancelled workflow, or raises an overlooked `Cancelled`.
+        """Returns the route of a call in a cancelled workflow.
 
-        Both depend on whether a cleanup protects the call, so that is decided first.
+        It raises `Cancelled` instead if the workflow has overlooked one in `asyncio.wait`. Both
+        outcomes depend on whether a cleanup protects the call, so that is decided first.
         """
         self._missed.watch_new_call(key)
         self._cancellation.decide_protection(key, is_protectable=is_protectable)
@@ -251,7 +259,7 @@ class Names:
         return self._is_repetition(key, what, given) and not self._calls.is_under_way(key)
 
     def _is_repetition(self, key: str, what: object, given: object) -> bool:
-        """Returns whether a name is free, or a call equals its last one from an earlier round."""
+        """Returns whether a name is free, or the call repeats one from a loop's earlier round."""
         earlier = self._reserved.get(key)
         if earlier is None:
             return True
@@ -260,11 +268,11 @@ class Names:
             return False
         try:
             return (what_then, given_then) == (what, given)
-        except Exception:  # an array of numpy compares each of its elements
+        except Exception:  # a NumPy array, for one, has no single truth value
             return False
 
     def allow_repeated_wait(self, key: str) -> None:
-        """Lets a wait use its name again, as in a stored history. [RUN-AWAIT-REPEATED]"""
+        """Lets a wait use its name again, because a stored history did. [RUN-AWAIT-REPEATED]"""
         self._repeated_waits.add(key)
 
     def _refuse_if_reused(self, key: str) -> None:

@@ -41,7 +41,8 @@ def log_hidden(workflow: str, keys: tuple[str, ...]) -> None:
 
     Clauses: [RUN-RESUME-SWALLOWED]
     """
-    names = tuple(key for key in keys if not is_reserved(key))  # the others are the engine's
+    # Leave out the engine's own calls, which mean nothing to the user.
+    names = tuple(key for key in keys if not is_reserved(key))
     if names and is_first("swallowed", workflow.partition("/")[0]):
         log.warning(
             "%s. Its result or error is ignored, and the workflow waits",

@@ -31,7 +31,7 @@ from durable_flow.runtime.history.tags import TagValue, changes_as_text, tags_in
 
 
 class Patterns:
-    """Implements these calls for one pass."""
+    """Implements `Run.children`, `Run.reply` and `Run.tag` for one pass."""
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class Patterns:
             pages[-1].clear()
 
         The last child starts in a later pass, and has to get the item as of the call. So a replay
-        copies the items too, unless groups have all items.
+        copies the items too, unless all items are already stored in the inputs of groups.
         Test: `test_children_get_their_items_as_they_were_at_the_call`.
         """
         self._replay.names.mark_awaited(key)
@@ -97,7 +97,7 @@ class Patterns:
         batch = replace(batch, options=checked_options(self._workflow, key, f"{prefix}0", options))
         first_calls = (ITEM_CALL.format(key=key, number=0), GROUP_CALL.format(key=key, number=0))
         has_begun = any(keys.CHILD + call in self._records for call in first_calls)
-        # parallel groups have all got their items in the first pass
+        # Parallel groups all start in the first pass, so their inputs already hold the items.
         second_group = GROUP_CALL.format(key=key, number=1)
         is_handed_over = at_once > 1 and keys.CHILD + second_group in self._records
         if not has_begun:
@@ -124,7 +124,7 @@ class Patterns:
     def _stored_items(self, key: str, items: list[object]) -> list[object]:
         """Returns copies of the items, or refuses one before any child starts.
 
-        The size limit holds for each, not for all.
+        The size limit applies to each item, not to the whole list.
 
             await run.children("part", store, parts)  # each part fits, and the list does not
 
@@ -132,7 +132,8 @@ class Patterns:
         """
         as_stored = self._records.as_stored
         with suppress(TooLarge):
-            # far quicker than one by one; a list comes back as a list
+            # Encoding the whole list is far quicker than one item at a time. The cast holds because
+            # a list is decoded as a list.
             return list(cast("list[object]", as_stored(key, items)))
         return [as_stored(f"{key} {number}", item) for number, item in enumerate(items)]
 
@@ -149,7 +150,8 @@ class Patterns:
                 f"run.reply() of workflow {self._workflow!r} was given {shortened(entry)}: it "
                 "takes an entry that run.receive() has returned since the last Again"
             )
-        self._replay.names.mark_awaited(keys.INPUT)  # where a call without a key is noted
+        # A call without a key, as this one, is tracked under `keys.INPUT` until it is awaited.
+        self._replay.names.mark_awaited(keys.INPUT)
         key = reply_key(entry.key)
         value = self._records.snapshot(key, as_sent(self._records.checkpointer, value))
         await self._steps.step(
@@ -187,7 +189,8 @@ class Patterns:
         """
         claim = self._records.claim
         store = tags_in(self._records.checkpointer if self._durable is None else self._durable)
-        if keys.TAGGED + key not in self._records:  # for a fork [RUN-FORK-OPTIONS]
+        # Record the old values, which a fork needs. [RUN-FORK-OPTIONS]
+        if keys.TAGGED + key not in self._records:
             before = await claim.insist(key, partial(store.tags_of, self._workflow))
             await self._records.note(keys.TAGGED + key, {one: before.get(one) for one in changes})
         await claim.insist(key, partial(store.tag, claim.holder, changes))
@@ -195,4 +198,4 @@ class Patterns:
 
 
 def _ignore_result(_: object) -> None:
-    """The parser of a step of the engine whose record the workflow does not get."""
+    """Discards the result of one of the engine's own steps, in place of a parser."""

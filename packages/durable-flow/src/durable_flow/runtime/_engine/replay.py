@@ -64,8 +64,8 @@ class Replay[E = Never]:
     ) -> None:
         self.calls = calls
         self.records: Final = records
-        # Of a tool, which may switch some rules off. Only `Steps` needs its type argument, which
-        # would keep a `Replay[E]` from counting as a `Replay`.
+        # The interceptor comes from a test tool, and may switch some rules off. The cast drops its
+        # type argument, which only `Steps` needs, so that a `Replay[E]` still counts as a `Replay`.
         self.interceptor = cast("StepInterceptor[Never] | None", interceptor)
         ends_sleeps = interceptor is None or not interceptor.sleeps_by_clock
         is_recorded_first = interceptor is None or interceptor.records_as_worker
@@ -113,7 +113,8 @@ class Replay[E = Never]:
             self.cancellation,
             self.called,
             self.ahead,
-            # without the records of caught exceptions, a replay runs such steps amid its history
+            # If caught exceptions are not recorded, a replay has to rerun their steps while
+            # recorded calls lie ahead. So no call is held for that.
             is_past_history=not records_caught,
         )
         self.missed: MissedCalls = MissedCalls(
@@ -154,14 +155,19 @@ class Replay[E = Never]:
         calls.lane.completions.call_when_unordered(self._refuse_as_completed)
 
     def _refuse_as_completed(self, line: str) -> None:
-        """Fails the pass, unless it has to get past that line. [RUN-AS-COMPLETED-REFUSED]"""
+        """Fails the pass for an `asyncio.as_completed` whose order would be random.
+
+        It only warns if the workflow has to get past that line, to reach recorded calls or its
+        cleanup. [RUN-AS-COMPLETED-REFUSED]
+        """
         if self.calls.state.is_over:
             return
         problem = (
             f"asyncio.as_completed in {line} would take its awaitables in a random order. Pass it "
             "a list of tasks, as in [asyncio.create_task(one) for one in coroutines]"
         )
-        was_passed = not self.order.log.known.issubset(self.called)  # by an earlier release
+        # A stored order with unreached calls shows that an earlier release ran past this line.
+        was_passed = not self.order.log.known.issubset(self.called)
         is_before_cleanup = self.cancellation.is_noticed and not self.cancellation.is_delivered
         if was_passed or is_before_cleanup:
             self.calls.lane.habits.warn(line, f"{self.workflow}: {problem}")
@@ -171,7 +177,7 @@ class Replay[E = Never]:
     # What the workflow calls, and which errors it gets
 
     def track_error(self, error: Exception, causes: Mapping[str, Exception]) -> None:
-        """Tells the parts that a call raises an error, caused by these steps' exceptions."""
+        """Notes that a call raises `error`. `causes` has the exceptions of its steps, by key."""
         for key in self.failures.track_error(error, causes):
             self.names.free(key)
         for key, cause in causes.items():
@@ -181,12 +187,12 @@ class Replay[E = Never]:
                 self.followers.add_failure(key)
 
     def track_step_failed(self, key: str) -> None:
-        """Tells the parts that a step or a child raises `StepFailed` in the workflow."""
+        """Notes that a step or a child raises `StepFailed` in the workflow."""
         self.followers.add_failure(key)
         self.collected.add_failure(key)
 
     def track_effect(self, key: str, function: object = None) -> None:
-        """Tells the parts that a reserved name is a step's or a child's. [RUN-RETRY-FOLLOWED]"""
+        """Notes that the name just reserved is that of a step or a child. [RUN-RETRY-FOLLOWED]"""
         if self.abandoned.calls and key != self.names.last_repeated:
             self.abandoned.add_effect(key, function)
         if self.calls.state.has_returned:
@@ -194,7 +200,7 @@ class Replay[E = Never]:
         thread = self.failures.thread
         self.followers.add_effect(key, function, None if thread is None else thread[0])
 
-    # The record, or the work
+    # Returning a call's record, or doing its work
 
     async def call[T, *Ts](
         self,
@@ -206,7 +212,7 @@ class Replay[E = Never]:
         is_wait: bool = False,
         is_protectable: bool = False,
     ) -> T:
-        """Makes a call whose result is under `record`: `reserve`, then `resolve` in order."""
+        """Reserves a call's name, and returns its parsed `record`. Runs `work` if it has none."""
         identity = cast("tuple[object, ...]", args)[:2]  # type checkers cannot slice `*Ts`
         await self.names.before_reserve(key, identity)
         route = self.names.reserve(key, identity, is_protectable=is_protectable)
@@ -237,7 +243,7 @@ class Replay[E = Never]:
     def look_up(self, key: str, record: str) -> object:
         """Returns a call's record, or `NOTHING`. Raises a recorded failure."""
         records = self.records
-        # a failure outranks a value
+        # A recorded failure takes precedence over a recorded value.
         if records.has_failures and (failure := records.failure_of(key)) is not None:
             raise self.revivable.error_from(key, records[failure])
         stored = records.get(record, NOTHING)
@@ -278,7 +284,7 @@ class Replay[E = Never]:
         return value
 
     async def wait_at_gate(self, key: str) -> None:
-        """Makes a call of a cancelled workflow wait; see `cancellation`."""
+        """Makes a call of a cancelled workflow wait, and then raise `Cancelled` or continue."""
         try:
             await self.execute(key, key, self.cancellation.gate.wait)
         except Cancelled:
@@ -312,12 +318,12 @@ class Replay[E = Never]:
     async def with_ticket[T](
         self, ticket: Ticket | None, key: str, work: Coroutine[object, object, T]
     ) -> T:
-        """As `in_order`, for a call that has its ticket.
+        """Like `in_order`, for a call that has already got its `ticket` from `Order.open`.
 
             await asyncio.gather(notify(run), run.step("ship", ship, retry=RETRY))  # "ship" fails
 
-        While "ship" is parked, a call of `notify` clears `just_failed`. This method restores the
-        set, or `revive` would give "ship" no new attempts.
+        While the failure of "ship" waits for its turn to be raised, a call of `notify` clears
+        `just_failed`. This method restores the set, or `revive` would give "ship" no new attempts.
         Test: `test_a_step_is_revived_although_a_sibling_made_a_call_while_it_was_parked`.
         """
         order, sagas = self.order, self.calls.sagas
@@ -338,7 +344,7 @@ class Replay[E = Never]:
                 if not order.may_return(ticket):
                     just_failed = set(
                         self.revivable.just_failed
-                    )  # calls of other branches clear it
+                    )  # keep a copy, since calls of other branches clear the set meanwhile
                     await order.finish(ticket, error)
                     self.revivable.add(*just_failed)
                 if sagas is not None and sagas.handle_error(key, error):
@@ -348,7 +354,7 @@ class Replay[E = Never]:
                 await order.finish(ticket)
             return value
         except asyncio.CancelledError:
-            work.close()  # in case it has not begun
+            work.close()  # in case the coroutine has not started
             self.names.free(key, has_failed=False)
             self._report_cancelled(ticket)
             await order.finish_cancelled(ticket)

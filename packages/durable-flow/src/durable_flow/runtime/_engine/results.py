@@ -13,14 +13,15 @@ from durable_flow.runtime.history._children import why_not_stored
 
 @contextmanager
 def reading_result(replay: Replay, stored: object) -> Generator[None]:
-    """Fails the pass if a result or a reply is refused for a part that would be lost.
+    """Fails the pass if another workflow's result cannot be read without losing a part of it.
 
         try:
             await run.child("pay", pay, 1)  # has paid, and has returned a subclass
         except Exception:
             await run.step("refund", refund)  # must not follow from an annotation
 
-    A cancelled workflow gets the error, because it must be able to reach its cleanup.
+    The workflow cannot catch this `NotParsed`, or it might take it for a failure. A cancelled
+    workflow does get the error, because it must be able to reach its cleanup.
     Test: `test_a_caller_cannot_take_the_refusal_for_a_failure`.
     """
     try:
@@ -34,7 +35,10 @@ def reading_result(replay: Replay, stored: object) -> Generator[None]:
 
 
 def read_child_result[T](replay: Replay, key: str, returns: Parser[T], stored: object) -> T:
-    """Parses a child's result. A job may have finished without one, which no type can read."""
+    """Parses a child's result.
+
+    A job may have finished without storing its result. Only `object` or `Any` accepts that.
+    """
     with reading_result(replay, stored):
         if (reason := why_not_stored(stored)) is not None and returns not in (object, ANY):
             reason = f"the job has finished, but its result is not stored: {reason}"

@@ -1,4 +1,4 @@
-"""Changes the recorded order for a step that has failed there, and runs again in this pass."""
+"""Changes the recorded order for a step that failed in an earlier pass, and now runs again."""
 
 from collections.abc import Collection
 from functools import partial
@@ -12,14 +12,16 @@ from durable_flow.runtime.history._order import KEEPS_POSITION
 
 
 def let_overtake(replay: Replay, key: str, steps: Collection[str]) -> None:
-    """Lets recorded calls overtake a call whose steps have failed there. [RUN-ORDER-RETRIED]
+    """Lets the calls recorded after a call's failure return before its retry does.
 
-    `steps` has the key, or the names of the steps of an `each`.
+    `steps` has the key, or the names of the steps of an `each`. [RUN-ORDER-RETRIED]
     """
     records = replay.records
     if key in records or not replay.order.expects_return(key):
         return
-    is_retried = replay.failures.will_retry is not None  # or the failure may have been handled
+    # If nothing retries the workflow, as under `resume`, the workflow may have handled the failure,
+    # so the order has to stay.
+    is_retried = replay.failures.will_retry is not None
     if not is_retried or keys.CANCELLED in records or KEEPS_POSITION + key in records:
         return
     unfinished = [step for step in steps if step not in records]
@@ -28,7 +30,7 @@ def let_overtake(replay: Replay, key: str, steps: Collection[str]) -> None:
 
 
 async def record_positions(replay: Replay) -> None:
-    """Records where the overtaken steps return in the next pass, after `PositionNeeded`."""
+    """Records where the retried steps return in the next pass, after `PositionNeeded`."""
     records, overtaking = replay.records, replay.order.overtaking
     calls = [ticket.key for ticket in overtaking.overtaken]
     if overtaking.unreached and not await has_followed(records, calls[0], overtaking.unreached):

@@ -16,28 +16,31 @@ from durable_flow.runtime._engine.branches import Branch, branch, ticks
 
 
 class Reuse:
-    """Why the names of one pass were freed.
+    """Tracks why the names of calls were freed in one pass, to judge whether a repeat is a retry.
 
     Attributes:
-        freed: How many times a name was freed. After each, a workflow may repeat what it did.
+        freed: How many times a name was freed. After each time, a workflow may repeat earlier
+            calls.
     """
 
     def __init__(self) -> None:
         self.freed: int = 0
-        self._waits: set[str] = set()  # see `mark_wait`
-        self._freed_at: list[int] = []  # in `ticks`
-        self._after_failure = 0  # `freed` after the last call that has failed
-        self._after_work = 0  # and after the last interrupted call that was no wait
+        self._waits: set[str] = set()  # the names of the waits for a signal or a message
+        self._freed_at: list[int] = []  # when each name was freed, in `ticks`
+        self._after_failure = 0  # the value of `freed` after the last failed call
+        # The value of `freed` after the last interrupted call that was not a wait.
+        self._after_work = 0
         self._last = ""  # the name that was freed last
         self._repeated: set[str] = set()  # the names that were called again
-        self._reactions: set[str] = set()  # the calls that only its `except` block has made
+        # The calls that were made only while handling the error of a freed call.
+        self._reactions: set[str] = set()
 
     def mark_wait(self, key: str) -> None:
         """Marks a name as that of a call that waits for a signal or a message."""
         self._waits.add(key)
 
     def freed_before_round(self, key: str, freed_then: int, then: Branch | None) -> int:
-        """Returns `freed` as of the round of a loop to which an earlier call belongs.
+        """Returns the value of `freed` in the round of a loop to which an earlier call belongs.
 
             await asyncio.gather(book_flight(run), book_hotel(run))  # in a retry loop
 
@@ -45,9 +48,11 @@ class Reuse:
         the round that has created its task, so the next round's task may repeat it.
         Test: `test_every_pass_leaves_the_loop_alike`.
 
-        So may the creator itself. Test: `test_the_creator_of_the_tasks_may_repeat_their_calls`.
+        So may the creator itself.
+        Test: `test_the_creator_of_the_tasks_may_repeat_their_calls`.
 
-        A task that nobody has repeated from its first call on only runs beside the failure.
+        But if a task's first call was not repeated, the task is not part of the loop. It only runs
+        beside the failure, and no other task may repeat its calls.
         Test: `test_an_unrelated_failure_lets_no_two_tasks_share_a_name`.
         """
         now = branch.get(None)
@@ -89,14 +94,15 @@ class Reuse:
             self._reactions.add(key)
 
     def is_retry(self, key: str, freed_then: int) -> bool:
-        """Returns whether an ended call is repeated on the way to work that has not succeeded."""
+        """Returns whether an ended call is repeated by a loop that retries some unfinished work."""
         if self._after_failure > freed_then:
-            return not (key in self._waits and key in self._reactions)  # a step may be a fallback
+            # Refuse only a wait in the failure's `except` block. A step there may be a fallback.
+            return not (key in self._waits and key in self._reactions)
         is_on_the_way = key not in self._waits and key not in self._reactions
         return is_on_the_way and self._after_work > freed_then
 
     def advice(self, key: str, line: str) -> str:
-        """Returns what `DuplicateStep` says of a call that is no retry."""
+        """Returns the advice in `DuplicateStep` for a repeated call that is not a retry."""
         remedy = "give each call its own name, in a loop with the index"
         if key in self._waits:
             remedy = (

@@ -22,11 +22,12 @@ from durable_flow.runtime.history._refusals import Refusal
 
 
 class Revivable:
-    """The calls that have failed in one pass, for the case that the workflow fails with them.
+    """Tracks the failed calls of one pass, to give them new attempts if they fail the workflow.
 
     Attributes:
         just_failed: The calls that have failed permanently since the workflow's last call.
-        looks: When each call that waits for a revived child asks for it again. [RUN-REVIVED-LOOK]
+        looks: When each call that waits for a revived child next checks for its end.
+            [RUN-REVIVED-LOOK]
     """
 
     def __init__(
@@ -38,8 +39,10 @@ class Revivable:
         self._followers = followers
         self.just_failed: set[str] = set()
         self.looks: dict[str, datetime] = {}
-        self._replaced: frozenset[str] = frozenset()  # see `exclude`
-        self._interrupted: set[str] = set()  # see `mark_interrupted`
+        # The failed calls of `run.children` that are not revived: see `exclude`.
+        self._replaced: frozenset[str] = frozenset()
+        # The steps with `count_lost` whose last call was cancelled.
+        self._interrupted: set[str] = set()
 
     # While the pass runs
 
@@ -48,7 +51,7 @@ class Revivable:
         self.just_failed.update(calls)
 
     def error_from(self, key: str, record: object) -> Exception:
-        """Returns the exception for a recorded failure, and adds the call if that is permanent."""
+        """Returns the exception for a recorded failure. A permanent one goes into `just_failed`."""
         if (caught := self._failures.replayed(key, record)) is not None:
             return caught
         self.just_failed.add(key)
@@ -59,11 +62,11 @@ class Revivable:
         self.just_failed.clear()
 
     def exclude(self, call: str) -> None:
-        """Leaves out a failed call of a running `run.children`, whose slots others may have now."""
+        """Keeps a failed call of `run.children` from being revived, as others may use its slots."""
         self._replaced |= {call}
 
     def include(self, calls: Iterable[str]) -> None:
-        """Takes back `exclude`."""
+        """Undoes `exclude`."""
         self._replaced = self._replaced.difference(calls)
 
     def mark_interrupted(self, step: str) -> None:
@@ -71,21 +74,21 @@ class Revivable:
         self._interrupted.add(step)
 
     def unmark_interrupted(self, step: str) -> None:
-        """Takes back `mark_interrupted`, because the step has ended with an error."""
+        """Undoes `mark_interrupted`, because the step has ended with an error."""
         self._interrupted.discard(step)
 
     def plan_look(self, call: str, at: datetime) -> None:
-        """Sets when a call asks for its revived child again."""
+        """Sets when a call next checks whether its revived child has ended."""
         self.looks[call] = at
 
     def cancel_look(self, call: str) -> None:
-        """Takes back `plan_look`."""
+        """Undoes `plan_look`."""
         self.looks.pop(call, None)
 
     # When the workflow fails
 
     def refusal_of(self, error: BaseException | None) -> Refusal | None:
-        """Returns why a retry must not repeat what has ended the function, if it must not."""
+        """Returns why a retry must not repeat the calls that failed the workflow, or `None`."""
         if error is None:
             return None
         return find_refusal(self._records, self._followers, error)
@@ -124,7 +127,8 @@ class Revivable:
     def _left_behind(self, error: BaseException | None) -> set[str]:
         """Returns the failed calls of an error after which the workflow has only slept or waited.
 
-        A cancellation has to replay the way to those waits, so only `revive` resets these calls.
+        A cancellation has to replay these failures to reach those waits. So their attempts are
+        reset only by `revive`.
         Test: `test_a_retry_runs_a_call_that_no_step_has_followed`.
         """
         if error is None or keys.CANCEL in self._records:

@@ -1,7 +1,8 @@
 """Implements `patched`, and finds how far another version of a workflow has got.
 
 A limit: if a worker is killed in the step after a wait, no record says that the workflow has read
-the answer. A patch before that wait is then `True`. A signal counts as soon as read.
+the value that was supplied to the wait. A patch before that wait is then `True`. A value sent with
+`signal` counts as soon as it is read.
 
 Clauses: [RUN-PATCHED] [RUN-REPLAY]
 """
@@ -32,14 +33,15 @@ class Patches:
         self._counts: dict[str, int] = {}  # how often each patch was asked for
 
     async def is_patched(self, name: str) -> bool:
-        """Returns the recorded answer, decided the first time."""
+        """Returns whether a patch applies. The first call decides that, and records it."""
         replay = self._replay
         replay.calls.check_caller()
         keys.check_name(name, "the name of a patch", workflow=replay.workflow)
         replay.names.mark_awaited(name)
         record = keys.PATCH + name
         count = self._counts[name] = self._counts.get(name, 0) + 1
-        key = record if count == 1 else f"{record} {count}"  # the order needs a key for each call
+        # The recorded order needs a distinct key for each call.
+        key = record if count == 1 else f"{record} {count}"
         result = replay.resolve(key, record, Route.DIRECT, bool, self._decide, record)
         return await replay.in_order(key, result, [record])
 
@@ -50,10 +52,12 @@ class Patches:
                 await run.step("score", rate)
             await run.step("charge", charge)  # recorded
 
-        If the patch waited at the gate, the replay would not reach "charge", which the cleanup has
-        to undo. Test: `test_behind_a_patch_a_step_with_a_result_hides_nothing`.
+        If the cancellation held the patch back, the replay would not reach "charge", which the
+        cleanup has to undo.
+        Test: `test_behind_a_patch_a_step_with_a_result_hides_nothing`.
 
-        In a cleanup the patch is protected, or a cancellation that it notices would skip the rest.
+        In a cleanup, the patch does not raise `Cancelled` for a cancellation that it notices. That
+        would skip the rest of the cleanup.
         Test: `test_a_patch_that_notices_the_cancellation_skips_no_cleanup`.
         """
         replay = self._replay
@@ -69,8 +73,8 @@ class Patches:
 async def unreached_calls(records: Records, reached: Collection[str]) -> list[str]:
     """Returns the calls that an earlier pass has recorded, and this pass has not reached.
 
-    An answer shows nothing of the kind until a pass notes the read, because an answer may come
-    early.
+    The value for a wait counts only once a pass has recorded that it read the value, because the
+    value may arrive before the workflow gets to the wait.
 
         if await run.patched("check"):  # true for a new workflow, even if "packed" is answered
             await run.step("check", check)

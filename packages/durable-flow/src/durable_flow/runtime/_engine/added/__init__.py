@@ -1,6 +1,7 @@
 """Keeps a step that a deploy has added from leading a replay away from the history.
 
-A call is *added* if a replay makes it, but a deploy has introduced it.
+A call is *added* if a deploy has introduced it, so that a replay makes it although the earlier
+passes did not.
 
 | module | job |
 | --- | --- |

@@ -13,8 +13,9 @@ A stored history may have a step that was added without a patch, and so was reco
     history    charge, ship           new code    charge, audit, check, ship
     then       charge, ship, audit                               ^ `ship` still lies ahead
 
-For a cancellation, which may undo, a step therefore passes only what the same pass has recorded:
-see `find_calls`. For new work that would stop each workflow that is long past a renamed step.
+A cancellation may undo work, so it uses a stricter rule: a step shows only that the replay is past
+the earlier records of the same pass. See `find_calls`. Applied to new work, that rule would stop
+each workflow that is long past a renamed step.
 """
 
 import asyncio
@@ -36,8 +37,11 @@ from durable_flow.runtime.history._records import without_backlog
 from durable_flow.runtime.history._revivals import NEW_ROUND
 
 _OF_WAITS = (keys.SLEEP, keys.UNTIL, keys.READ, keys.ANSWERED)
-_OF_LIBRARY = "durable:"  # as the decisions of a saga, which looks for them itself
-_OF_OPERATOR = (FORCED, GIVE_UP, keys.UNSEEN)  # who has chosen to leave the recorded path
+# The prefix of the library's own calls, such as a saga's decisions. A saga checks itself that its
+# replay reaches them.
+_OF_LIBRARY = "durable:"
+# The records of an operator's decision to let the workflow leave its recorded path.
+_OF_OPERATOR = (FORCED, GIVE_UP, keys.UNSEEN)
 _UNKNOWN_PASS = -1
 
 
@@ -67,16 +71,19 @@ class HistoryAhead:
         self._calls = calls
         self._records = records
         self._order = order
-        self._unreached: dict[str, str] | None = None  # the calls, by the keys of their records
+        # The recorded calls that this pass has not made, by the keys of their records.
+        self._unreached: dict[str, str] | None = None
         self._writers: Mapping[str, int | None] = {}
-        self._writers_token: int | None = None  # a kept pass has another one in each turn
+        # The fencing token under which `_writers` was loaded. A cached pass gets a new token in
+        # each turn.
+        self._writers_token: int | None = None
         self._reach: Reach | None = None
 
     def reach(self, called: Collection[str]) -> Reach | None:
-        """Returns where the replay is, or `None` if nothing can lie ahead any more."""
+        """Returns how far the replay has got, or `None` if it has made all recorded calls."""
         if not self._find_unreached(called):
             return None
-        # a fan-out whose steps all fail shares one
+        # Reuse the last `Reach` if no call was made since, as when all steps of a fan-out fail.
         if self._reach is None or self._reach.calls != len(called):
             self._reach = Reach(len(called), frozenset(self._order.parking.by_key))
         return self._reach
@@ -90,7 +97,7 @@ class HistoryAhead:
         return self._unreached
 
     async def _find(self, reach: Reach, called: Collection[str]) -> set[str]:
-        """Returns the calls that lay beyond a reach and are still unreached."""
+        """Returns the recorded calls that were ahead of the replay at `reach`, and still are."""
         if self._find_unreached(called):
             await self._load_writers()
         unreached = self._unreached = {
@@ -112,7 +119,8 @@ class HistoryAhead:
         return found
 
     async def _load_writers(self) -> None:
-        async with self._loading:  # or each of many parallel calls would read the whole history
+        # Without the lock, each of many parallel calls would read the whole history.
+        async with self._loading:
             token = self._records.claim.holder.token
             if self._writers_token != token:
                 self._writers = await load_writers(self._records)
@@ -123,7 +131,7 @@ class HistoryAhead:
         return asyncio.Lock()
 
     async def find_result(self, results: Iterable[Result]) -> str | None:
-        """Returns the call of the first result that is no answer and no supplied value."""
+        """Returns the call of the first of `results` that a pass wrote, and not a client."""
         for result in results:
             await self._load_writers()
             if not self.is_answer(result.key):
@@ -133,16 +141,18 @@ class HistoryAhead:
     def results_ahead(
         self, called: Collection[str], passes_nothing: Callable[[str], bool], *, is_cleanup: bool
     ) -> Iterator[Result]:
-        """Yields what may lie ahead, with the answers among it. [RUN-HISTORY-AHEAD]
+        """Yields the records that the replay may still have to reach. [RUN-HISTORY-AHEAD]
 
-        The search begins at the newest record, where unchanged code ends it at once. For the
-        cleanup of a cancellation, `missed` judges the records from before it.
+        They may include signals, which the caller has to filter out. The search runs from the
+        newest record backwards, so it ends immediately if the code has not changed. With
+        `is_cleanup` it stops at `cancelled:`, because `MissedCalls` checks the older records.
         """
         calls = self._calls
         for key in reversed(list(self._records.without_backlog())):
             if key.startswith(_OF_OPERATOR) or (is_cleanup and key == keys.CANCELLED):
                 break
-            if key in called:  # in data format 1 that may be a name such as "child:1"
+            # In data format 1, a step's own name may look like a prefixed key, such as "child:1".
+            if key in called:
                 call = key
             elif keys.is_reserved(call := keys.call_of(key).removeprefix(keys.ANSWERED)):
                 continue
@@ -156,7 +166,7 @@ class HistoryAhead:
                 yield Result(key, call)
 
     def results_of_other_kind(self, call: str) -> list[Result]:
-        """Returns what is recorded under the name of a call that has found no result of its own.
+        """Returns the records that another kind of call has left under the name of `call`.
 
             await run.child("charge", payment, 1)  # was a step, and would charge again
 
@@ -180,11 +190,15 @@ class HistoryAhead:
             return False
         if records.get(IN_HANDLER + call) or keys.TAGGED + call in records:
             return False
-        is_rejected = key == call and self._was_rejected(call)  # and repeated under a new name
+        # A step whose result was rejected is repeated under a new name, so a replay need not reach
+        # it.
+        is_rejected = key == call and self._was_rejected(call)
         return not is_rejected and not self._was_skipped(call)
 
     def _was_rejected(self, step: str) -> bool:
-        """Tells a rejection from a revival, which has the same record but precedes the result.
+        """Returns whether a library has rejected the result of a step.
+
+        A revival writes the same kind of record, but before the result and not after it.
 
         Test: `test_a_step_that_was_revived_lies_ahead_too`.
         """
@@ -193,30 +207,35 @@ class HistoryAhead:
         return bool(rounds) and not rounds.isdisjoint(records.after(step))
 
     def _was_skipped(self, call: str) -> bool:
-        """Returns whether an earlier pass has found a parallel call removed, and gone on."""
+        """Returns whether an earlier pass has skipped a parallel call that a deploy removed."""
         skipped = self._order.log.skipped_before
         return call in skipped or keys.EACH + call.rpartition(" ")[0] in skipped
 
     async def find_calls(self, called: Collection[str], reach: Reach | None = None) -> list[str]:
-        """Returns the names of the recorded calls that lie ahead of a reach, or of the replay."""
+        """Returns the recorded calls that are ahead of the replay, now or as of `reach`."""
         if (reach := reach or self.reach(called)) is None:
             return []
         ahead = await self._find(reach, called)
-        ahead.update(self._order.log.skipped)  # other branches have got past these
+        # The recorded order has skipped these calls, so they count even if other branches are past
+        # them.
+        ahead.update(self._order.log.skipped)
         return [call for call in self.unreached(called) if call in ahead]
 
     def unreached(self, called: Collection[str]) -> list[str]:
-        """Returns all calls that a pass has recorded and this one has not made."""
+        """Returns the calls that an earlier pass has recorded and this pass has not made."""
         return list(dict.fromkeys(self._find_unreached(called).values()))
 
     def _passes_all_before(self, key: str) -> bool:
-        """Returns whether a record is that of a wait, or says that a step was revived."""
+        """Returns whether reaching a record shows that the replay is past all earlier records.
+
+        That holds for the record of a wait, and for one that says that a step was revived.
+        """
         if key.startswith(keys.AGAIN):
             return self._records[key] == NEW_ROUND
         return key.startswith(_OF_WAITS) or self.is_answer(key)
 
     def is_answer(self, key: str) -> bool:
-        """Returns whether a record is the answer of a wait, after a search."""
+        """Returns whether a record is the signal for a wait. `_load_writers` must have run."""
         records = self._records
         if keys.is_reserved(key):
             return False
@@ -234,10 +253,11 @@ def calls_in(records: history.History) -> dict[str, str]:
 
 
 async def load_writers(records: Records) -> dict[str, int | None]:
-    """Returns the tokens of the passes that wrote the records, and leaves out a client's answers.
+    """Returns the fencing token of each record's writer, leaving out the signals of clients.
 
-    Only `history` tells an answer from a step: an answer has no token. Neither has anything that a
-    fork copied, so a fork lists the answers among its copies under `keys.FORK`.
+    Only the store's `history` can tell a signal from a step's result: a signal has no token. A
+    record that a fork has copied has none either, so a fork lists the signals among its copies
+    under `keys.FORK`.
     """
     load_history = partial(records.checkpointer.history, records.workflow)
     stored = await records.claim.insist(None, load_history)

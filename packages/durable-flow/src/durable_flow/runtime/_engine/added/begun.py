@@ -3,7 +3,8 @@
     await run.step("log", log)  # recorded, and a deploy has removed it
     await run.awaiting("packed", bool)  # the workflow has paused here
 
-"log" lies ahead of each replay. But the workflow has been at "packed" before, so it is past "log".
+No replay reaches the record of "log". But the workflow has waited at "packed" before, so that wait
+is not new work, and may continue.
 Test: `test_a_removed_step_before_a_call_that_has_begun_is_harmless`.
 
 [RUN-HISTORY-BEGUN] A call is not new if it has a record of an attempt, a deadline or a marker, or
@@ -37,11 +38,12 @@ _MAKE_CALLS = frozenset(["step", "each", "transact", "tell"])
 
 
 class BegunCalls:
-    """Reads the store's listing at most once."""
+    """Knows which calls an earlier pass has begun. It asks the store's catalog at most once."""
 
     def __init__(self, records: Records) -> None:
         self._records = records
-        self._outer_steps: set[str] = set()  # those that may make calls themselves
+        # The steps whose functions may make calls of their own.
+        self._outer_steps: set[str] = set()
         self._listed: Listed | None = None
         self._is_loaded = False
 
@@ -50,7 +52,9 @@ class BegunCalls:
         return asyncio.Lock()
 
     def check_for_inner_calls(self, key: str, function: object, args: Collection[object]) -> None:
-        """Finds out whether a step may have made the calls that seem to lie ahead of it.
+        """Notes whether a step's function may make calls of its own.
+
+        The records of those calls would look like calls that the replay has yet to reach:
 
             await run.step("checkout", checkout, run)  # has crashed after its own step "charge"
 
@@ -64,7 +68,7 @@ class BegunCalls:
             self._outer_steps.add(key)
 
     async def has(self, call: str, called: Collection[str], catalog: Catalog | None) -> bool:
-        """Returns whether an earlier pass has begun a call. `called` are the calls of this one."""
+        """Returns whether an earlier pass has begun `call`. `called` has this pass's calls."""
         if call in self._with_records:
             return True
         listed = None if catalog is None else await self._look_up(catalog)
@@ -93,12 +97,13 @@ class BegunCalls:
         return {call for key in searched for call in self._calls_behind(key)}
 
     def _calls_behind(self, key: str) -> Iterator[str]:
-        """Yields the calls of which a record shows that they have begun."""
+        """Yields the calls that have begun according to the record under `key`."""
         if key.startswith(keys.BEGAN):
             yield from (cut_off.step for cut_off in read_interruptions(key, self._records[key]))
         elif key.startswith((keys.ATTEMPT, keys.CHECKPOINT, keys.BACKGROUND, UNANSWERED)):
             yield key.split(":", 3)[-1]
-        elif key.startswith((BEGUN, AWAITS)):  # of a saga's `finish` or `finish_on`
+        # These are the records of a saga's `finish` or `finish_on`.
+        elif key.startswith((BEGUN, AWAITS)):
             yield key.removeprefix(BEGUN).removeprefix(AWAITS)
         elif key.startswith(IN_HANDLER):
             yield key.removeprefix(IN_HANDLER)
@@ -107,6 +112,10 @@ class BegunCalls:
 
 
 def _is_between_steps(listed: Listed, called: Collection[str]) -> bool:
-    """Returns whether the history cannot end inside a step, because no workflow pauses in one."""
+    """Returns whether the workflow is known to have stopped between steps, and not inside one.
+
+    It has if its last attempt was held, or if it has paused at a wait that this pass has yet to
+    reach: no workflow pauses inside a step.
+    """
     waits = (wait.key for wait in listed.waiting if not keys.is_reserved(wait.key))
     return held_at(listed) is not None or any(key not in called for key in waits)

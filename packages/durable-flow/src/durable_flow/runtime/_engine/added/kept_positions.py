@@ -6,9 +6,11 @@
         await run.step("report", report)
     await book_if_first("south")
 
-A replay gets to "report" only if the step returns where it has failed, so `overtaking` cannot move
-it. If it succeeds there, its task goes on ahead of "book south", and would book too. So `required`
-makes the replay reach all that has followed the failure first. Tests: `test_order_retried.py`.
+A replay gets to "report" only if the step returns at the position in the order at which it had
+failed, so `overtaking` cannot move it later. But if the step succeeds there, its task continues
+ahead of "book south", and would book too. So `required` makes the replay first reach all calls that
+have followed the failure.
+Tests: `test_order_retried.py`.
 
 [RUN-ORDER-KEPT] Once a step has succeeded at the position of its failure, the workflow begins no
     other step or child, and does not return, until a replay has reached all calls that were
@@ -35,7 +37,10 @@ from durable_flow.runtime.history._order import (
 
 
 class RetriedTooLate(Nondeterministic):
-    """`key` is the retried call, and `reason` says what was about to happen."""
+    """The error of a replay that a successful retry has led away from its recorded calls.
+
+    `key` is the retried call, and `reason` says what was about to happen.
+    """
 
     _text = (
         "workflow {workflow!r} {reason}, which has run since {key!r} has failed in a background "
@@ -46,7 +51,10 @@ class RetriedTooLate(Nondeterministic):
 
 @dataclass(frozen=True, slots=True)
 class KeptPosition:
-    """A call that is retried where it has failed, its failed steps, and the calls that followed."""
+    """A retried call that keeps the position of its failure in the recorded order.
+
+    `steps` are its failed steps, and `followers` the calls that were recorded after the failure.
+    """
 
     call: str
     steps: list[str]
@@ -54,11 +62,14 @@ class KeptPosition:
 
 
 def unsettled_positions(records: Records) -> list[KeptPosition]:
-    """Returns the kept positions that neither a replay nor a forced retry has got past."""
+    """Returns the retried calls whose followers a replay still has to reach.
+
+    That ends once a replay has reached them, or an operator has forced a retry.
+    """
     failed: dict[str, list[str]] = {}
     for key in records.loaded_without_backlog:
         if key.startswith(KEEPS_POSITION):
-            # as `Replay` wrote it
+            # The cast holds because `record_positions` wrote this record.
             failed[key.removeprefix(KEEPS_POSITION)] = cast("list[str]", records[key])
         elif failed and key.startswith(FORCED):
             earlier = set(takewhile(key.__ne__, records.loaded_without_backlog))
@@ -71,7 +82,7 @@ def unsettled_positions(records: Records) -> list[KeptPosition]:
 
 
 def _followers_of(records: Records, call: str) -> list[str]:
-    """Returns the recorded calls that the order has named since a call's failure.
+    """Returns the recorded calls that come after a call's failure in the recorded order.
 
     The order names no call that a step function makes, and no replay has to reach such a call.
     Test: `test_twin_a_step_with_inner_steps_may_follow_the_failure`.
@@ -85,7 +96,7 @@ def _followers_of(records: Records, call: str) -> list[str]:
 async def has_followed(records: Records, call: str, others: Collection[str]) -> bool:
     """Returns whether a pass has recorded one of the other calls since a call's failure.
 
-    That rules out an early answer, and an earlier step that a deploy has removed.
+    A signal that came early does not count, nor does an earlier step that a deploy has removed.
     Test: `test_a_record_that_has_not_followed_the_failure_keeps_no_position`.
     """
     writers = await load_writers(records)
@@ -95,6 +106,6 @@ async def has_followed(records: Records, call: str, others: Collection[str]) -> 
 
 
 def _since_failure(records: Records, call: str) -> set[str]:
-    """Returns the keys from that record of the order on which has the failure of a call."""
+    """Returns the key of the order record that has a call's failure, and all later keys."""
     failure = record_of_return(records.loaded, call)
     return set(dropwhile(lambda key: key != failure, records.loaded_without_backlog))

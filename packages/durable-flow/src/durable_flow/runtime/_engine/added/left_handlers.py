@@ -25,7 +25,7 @@ from durable_flow.runtime.history._sagas import BLOCKED
 
 
 def marked_calls(records: Records) -> list[str]:
-    """Returns the calls of handlers that earlier passes have begun since the last forced retry.
+    """Returns the calls begun in the handlers of possible bugs, since the last forced retry.
 
     A call inside a step is left out, because no replay has to reach it.
     Test: `test_twin_a_handler_inside_a_step_function_survives_a_crash`.

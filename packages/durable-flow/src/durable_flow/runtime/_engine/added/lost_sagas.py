@@ -1,10 +1,11 @@
-"""Stops code without a `Saga` in a history whose saga is undone, as after a rollback.
+"""Stops code that has no `Saga` from continuing an undone saga, as after a rollback.
 
     await run.step("charge", charge)  # recorded in a block, whose undo has refunded it
     await run.step("ship", ship)
 
-Flow checks this from the first `Saga` on, and with `@workflow` from the first call. It never hears
-of a plain function that has lost its `Saga`.
+The saga code makes this check once the workflow enters a `Saga`, and under `@workflow` from the
+first call. It never runs for a plain function that has lost its `Saga`, so the engine checks that
+case.
 Test: `test_code_from_before_the_saga_neither_ships_nor_refunds`.
 
 [RUN-ADDED-LOST-SAGA] If a workflow that has entered no saga makes one of the first twenty calls of

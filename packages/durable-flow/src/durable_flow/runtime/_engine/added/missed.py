@@ -7,7 +7,7 @@
     except Cancelled:
         await run.step("refund", refund)
 
-"audit" would raise `Cancelled` before the `try`, and nothing would refund the charge. To skip
+"audit" would raise `Cancelled` before the `try`, and nothing would refund the charge. Skipping
 "audit" would be wrong too: if it took a fee, the cleanup would refund a fee that nobody has paid.
 Test: `test_a_cancellation_that_would_miss_a_recorded_call_is_refused`.
 
@@ -49,8 +49,9 @@ from durable_flow.runtime.history._cancellation import (
 )
 from durable_flow.runtime.history._sagas import AWAITS, BLOCKED, TIMED_OUT
 
-_MOST_UNSEEN = 100  # calls that the log and the history name
-# A saga looks for its own records, and holds its undos if the replay does not get to them.
+_MOST_UNSEEN = 100  # the most missed calls that the log and the history name
+# The calls of sagas are left out. A saga checks its own records, and holds its undos back if the
+# replay does not reach them.
 # Test: `test_a_deploy_that_hides_a_begun_finish_holds_the_undos`.
 _OF_SAGAS = ("durable:", BLOCKED)
 
@@ -83,19 +84,25 @@ class MissedCalls:
         self._followers = followers
         self._required = required
         self._called = called
-        self._new_call: str | None = None  # the first on the way to the chosen one
-        self._unchecked: Reach | None = None  # where the replay was when `Cancelled` came
+        # The first call that may raise `Cancelled` although another call was chosen for that, as
+        # after a deploy.
+        self._new_call: str | None = None
+        # How far the replay had got when `Cancelled` was raised, until `check_cleanup` has checked
+        # that.
+        self._unchecked: Reach | None = None
         self._is_cleanup_begun = False
 
     # Before a call is chosen to raise `Cancelled`
 
     async def check_before_choice(self, waits: Collection[Wait]) -> None:
-        """Checks a pass that suspends."""
+        """Raises if a suspending pass would choose its `Cancelled` before some recorded calls."""
         if not history.is_cancellation_pending(self._records) or keys.UNSEEN in self._records:
             return
         cancellation = self._cancellation
         spared = cancellation.cleanups.protected.keys() | cancellation.shields.survey.awaited
-        if not any(wait.key in spared for wait in waits):  # or the replay goes on behind that call
+        # If a protected call is waiting, the replay continues after it and may yet reach the
+        # recorded calls.
+        if not any(wait.key in spared for wait in waits):
             ahead = await self._ahead.find_calls(self._called)
             left = self._required.unreached_in_handlers()
             await self._refuse([*dict.fromkeys(ahead + left + self.deciding_signals())])
@@ -120,7 +127,7 @@ class MissedCalls:
         arrivals = {wait, *(signal.entry for signal in records.signals.for_wait(records, wait))}
         return not arrivals.isdisjoint(takewhile(keys.CANCEL.__ne__, records))
 
-    # A deploy after the choice
+    # A deploy after a call was chosen to raise `Cancelled`
 
     def watch_new_call(self, key: str) -> None:
         """Remembers a call that may get `Cancelled` in place of the chosen one, or beside it."""
@@ -138,17 +145,17 @@ class MissedCalls:
             self._unchecked = self._ahead.reach(self._called)
 
     def _before_choice(self, calls: list[str]) -> list[str]:
-        """Returns those of some calls that have a record from before the choice."""
+        """Returns those of `calls` that have a record older than `cancelled:`."""
         earlier = dict.fromkeys(takewhile(keys.CANCELLED.__ne__, self._records))
         return list(filter(set(calls_in(earlier).values()).__contains__, calls))
 
     @property
     def is_unchecked(self) -> bool:
-        """Whether `check_cleanup` has to come before the pass records anything."""
+        """Whether `check_cleanup` has to run before the pass records anything."""
         return self._unchecked is not None
 
     async def check_cleanup(self) -> None:
-        """Checks that `Cancelled` has come behind the calls that were recorded before the choice.
+        """Raises if `Cancelled` came before the replay had made all calls older than `cancelled:`.
 
             try:
                 await run.step("fee", take_fee)  # added while "refund" waits for its retry
@@ -210,7 +217,8 @@ class MissedCalls:
             finally:
                 await run.awaiting("drained", bool)
 
-        A wait has no record, so only input for which nothing has waited shows such a cleanup.
+        An open wait has no record. So the only sign of such a cleanup is a signal or a message that
+        no call of this pass has waited for.
         Test: `test_a_deploy_does_not_end_a_waiting_cleanup`. [RUN-ADDED-CLEANUP]
         """
         point = history.cancellation_point(self._records)
@@ -224,7 +232,9 @@ class MissedCalls:
         return [point.call] if has_input and not has_waited else []
 
     def _is_of_branch(self, record: str) -> bool:
-        """Returns `False` for an answer, and for a step that a step function may have called.
+        """Returns whether a record is of a call that a replay can be expected to make.
+
+        That leaves out a signal, and a step that a step function may have called:
 
             async def drain():  # the function of a step in the cleanup
                 await run.step("stop", stop)
@@ -235,10 +245,10 @@ class MissedCalls:
         is_ordered = keys.is_reserved(record) or record in self._order.log.known
         return is_ordered and not self._ahead.is_answer(record)
 
-    # The refusal
+    # Refusing the cancellation
 
     async def _refuse(self, missed: list[str]) -> None:
-        """Raises if there are missed calls, unless one of them is given up."""
+        """Raises if `missed` has calls, unless `cancel(give_up=)` has named one of them."""
         records, workflow = self._records, self._records.workflow
         missed = [call for call in missed if not call.startswith(_OF_SAGAS)]
         missed = missed and self._without_patched_attempts(missed)
@@ -263,7 +273,8 @@ class MissedCalls:
     def _is_given_up(self, missed: list[str]) -> bool:
         """Returns whether an operator has chosen to run the cleanup without these calls.
 
-        The step that holds the undos of a saga stands for the signals that its error names.
+        Giving up the step that blocks a saga's undos also gives up the signals that its error
+        names.
         Test: flow's `test_one_give_up_runs_the_undos_that_a_hidden_signal_holds`.
         """
         calls = set(given_up(self._records))
@@ -272,7 +283,7 @@ class MissedCalls:
         return not calls.isdisjoint(missed)
 
     def _without_patched_attempts(self, calls: list[str]) -> list[str]:
-        """Leaves out the steps that have only failed, if a patch has been decided since.
+        """Leaves out the steps with only failed attempts, if a `run.patched` was recorded since.
 
             if await run.patched("audit"):  # was missing when "audit" was added, and failed
                 await run.step("audit", audit)

@@ -49,17 +49,22 @@ from durable_flow.runtime._engine.suspension import Call, Calls
 from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._order import POSITION_FITS
 
-_LEASES = 2  # that a held call waits; the pass itself waits one for a branch outside the run
-_LONGEST_CAUSE = 1_000  # characters, so that a reason keeps its remedy
+# A held call waits for this many lease durations. The pass itself waits for one, if a branch awaits
+# something other than a `run` call.
+_LEASES = 2
+# The most characters of an error that a failure's reason quotes, so that its advice is not cut off.
+_LONGEST_CAUSE = 1_000
 
 
 class RequiredCalls:
-    """Marks the calls of handlers in one pass, and holds new work until the replay is complete.
+    """Holds new work back until the replay has made the recorded calls that it has to reach.
+
+    It also records which calls in exception handlers later replays have to reach.
 
     Attributes:
         held: The calls that wait, by the required call that they wait for.
         is_past_history: Whether the replay has reached or passed every recorded result.
-        paused_in: The store that knows the waits of the last pause.
+        paused_in: The store whose catalog lists what the workflow waited for when it last paused.
     """
 
     paused_in: object = None
@@ -86,21 +91,25 @@ class RequiredCalls:
         self._called = called
         self._ahead = ahead
         self.held: dict[str, list[Call]] = {}
-        self._freed: set[str] = set()  # see `allow_other_kind`
+        # The names that were freed in this pass, and so may be used by another kind of call.
+        self._freed: set[str] = set()
         self.is_past_history = is_past_history
-        self._unadmitted: dict[str, None] = {}  # held or being judged, or cancelled meanwhile
-        self._of_other_kind: list[Result] = []  # not judged yet, and perhaps only answers
+        # The calls that are held or being checked, or that were cancelled during that.
+        self._unadmitted: dict[str, None] = {}
+        # The unchecked records that another kind of call may have left under a name in use. They
+        # may turn out to be signals.
+        self._of_other_kind: list[Result] = []
 
     @cached_property
     def begun(self) -> BegunCalls:
-        """The calls that are not new."""
+        """Knows which calls an earlier pass has begun, although they have no result."""
         return BegunCalls(self._records)
 
     def look_up_pauses_in(self, store: object) -> None:
-        """Sets the store that knows the waits of the last pause."""
+        """Sets the store whose catalog lists what the workflow waited for when it last paused."""
         self.paused_in = store
 
-    # A call begins
+    # When a call begins
 
     @property
     def is_ordinary_turn(self) -> bool:
@@ -119,7 +128,7 @@ class RequiredCalls:
             finally:
                 await run.step("release", release)  # the next pass runs "ship" first
 
-        So no replay has to reach "release". [RUN-CAUGHT-CLEANUP]
+        In this case "release" is marked as a call that no replay has to reach. [RUN-CAUGHT-CLEANUP]
         Test: `test_twin_resume_repeats_a_step_whose_cleanup_has_run`.
         """
         if call.made_in is not self._calls.mark:
@@ -139,7 +148,10 @@ class RequiredCalls:
             await self._mark(call, is_exempt=False)
 
     async def admit(self, call: Call) -> None:
-        """Returns once any other call may write a record, which would pass what lies ahead."""
+        """Returns once a call other than a step or a child may write its record.
+
+        Written too early, that record would make the unreached calls seem removed.
+        """
         if call.made_in is self._calls.mark:
             await self._refuse_other_kind(call)
             await self._admit_new(call)
@@ -149,14 +161,17 @@ class RequiredCalls:
         self._freed.add(key)
 
     async def _refuse_other_kind(self, call: Call) -> None:
-        """Ends the pass if a step has become a child under its name, or the like."""
+        """Ends the pass if a name was recorded for another kind of call, as a step now a child."""
         if call.key not in self._freed:
             self._of_other_kind += self._ahead.results_of_other_kind(call.key)
         if self._of_other_kind:
             await self._judge_kinds()
 
     async def _judge_kinds(self) -> None:
-        """Judges the calls of all branches, so that none goes on while the store is read."""
+        """Ends the pass if one of `_of_other_kind` is the result of a step or a child.
+
+        It checks the records of all branches, so that no branch continues while the store is read.
+        """
         if name := await self._ahead.find_result(self._of_other_kind):
             action = f"begin another kind of call named {name!r}"
             self._order.abort(HistoryLeft(self._records.workflow, name, action))
@@ -172,7 +187,7 @@ class RequiredCalls:
         del self._unadmitted[call.key]
 
     async def admit_wait(self, call: Call) -> None:
-        """Is `admit` for a wait that has no record while it is open. [RUN-HISTORY-BEGUN]"""
+        """Like `admit`, for a wait that has no record while it is open. [RUN-HISTORY-BEGUN]"""
         if (self._marked or not self.is_past_history) and self._catalog is not None:
             await self.admit(call)
 
@@ -204,7 +219,9 @@ class RequiredCalls:
             await self._mark(call, is_exempt=True)
 
     async def mark_report(self, call: Call) -> None:
-        """Records that no replay has to reach a `tell` in a handler, in a step or amid the history.
+        """Records that no replay has to reach a `tell`, if a later replay may not make it.
+
+        That applies in a handler, inside a step, and while recorded calls lie ahead:
 
             await run.tell("told", "hello")  # added, and then rolled back
             await run.step("charge", charge)  # recorded
@@ -217,19 +234,26 @@ class RequiredCalls:
             await self._mark(call, is_exempt=True)
 
     async def _mark(self, call: Call, *, is_exempt: bool) -> None:
-        """Records whether replays have to reach a call. That must not precede the call's order."""
+        """Records whether later replays have to reach a call, after recording the order so far."""
         if IN_HANDLER + call.key not in self._records:
             await self._wait_for_order()
             await self._records.note(IN_HANDLER + call.key, is_exempt)
             self._calls.state.raise_if_over()
 
     def _keeps_position(self, call: Call) -> bool:
-        """A step that is retried at its position is not held, because the replay waits for it."""
+        """Returns whether the recorded order expects a call to return, as for a retried step.
+
+        Such a call is never held, because the replay waits for it.
+        """
         return self._order.expects_return(self._calls.ordered_as(call.key))
 
     async def _admit(self, call: Call, find_follower: Callable[[str], str | None]) -> None:
-        """Records the order only once the call may begin, or a rollback would find it changed."""
-        await self._order.release_parked()  # which may yet cancel the call
+        """Holds a call until the replay has reached all required calls, then records the order.
+
+        If the order were recorded earlier, the old code would find it changed after a rollback.
+        """
+        # The workflow may react to the released calls by cancelling this one.
+        await self._order.release_parked()
         self._calls.state.raise_if_over()
         while required := find_follower(call.key) or await self.find_ahead(call.key):
             await self._hold_or_refuse(call, required)
@@ -241,7 +265,7 @@ class RequiredCalls:
         self._calls.state.raise_if_over()
 
     async def _hold(self, call: Call, required: str) -> bool:
-        """Waits for another branch to make a call, and returns whether the replay is getting on.
+        """Waits for another branch to make the `required` call. Returns whether there is progress.
 
         A branch that polls keeps the pass from suspending, so the wait has a limit.
         Test: `test_a_branch_that_polls_does_not_put_off_the_refusal`.
@@ -257,7 +281,7 @@ class RequiredCalls:
         return is_retrying or self._is_reached(required)
 
     def wake_held(self) -> None:
-        """Wakes the calls that have waited for the one that the workflow has just made.
+        """Wakes the held calls whose required call the workflow has just made.
 
         A call that the workflow makes only as the suspension passes through does not count.
         Test: `test_a_retried_task_does_not_book_after_the_workflow_has_polled_it`.
@@ -268,7 +292,7 @@ class RequiredCalls:
                     call.go_on()
 
     async def check_end(self, error: BaseException | None) -> None:
-        """Raises if a pass ends without a call that it must reach. `error` is the function's."""
+        """Raises if a pass ends without a required call. `error` is the workflow function's."""
         if self._calls.state.suspended:
             self._check_suspension()
         elif self._calls.state.has_returned:
@@ -282,14 +306,17 @@ class RequiredCalls:
         self._calls.state.raise_if_over()
 
     async def _settle_positions(self) -> None:
-        """Records that a replay has got past a retry, which then binds no later version of code."""
+        """Records that a replay has reached all calls that followed a retried step's failure.
+
+        Later versions of the code then no longer have to reach those calls.
+        """
         settled = [kept for kept in self._kept if all(step in self._records for step in kept.steps)]
         self._kept[:] = filterfalse(settled.__contains__, self._kept)
         for kept in settled:
             await self._records.note(POSITION_FITS + kept.call, None)
             self._calls.state.raise_if_over()
 
-    # The pass ends
+    # When the pass ends
 
     async def _check_return(self) -> None:
         """Raises if the workflow function has returned without a required call."""
@@ -304,7 +331,10 @@ class RequiredCalls:
             raise self._refuse("return", required)
 
     async def _check_failure(self, error: Exception) -> None:
-        """Raises if an error would fail the workflow before its history. [RUN-HISTORY-FAILURE]"""
+        """Raises if an error would fail the workflow permanently while recorded calls lie ahead.
+
+        Clauses: [RUN-HISTORY-FAILURE]
+        """
         if self.is_past_history or not self.is_ordinary_turn:
             return
         is_permanent = self._failures.final_steps or not self._failures.is_retried(error)
@@ -318,24 +348,28 @@ class RequiredCalls:
             raise refusal
 
     def _refuse_held(self) -> Exception | None:
-        """Returns the error if a call is held. The order asks too, before it skips a result.
+        """Returns the error for a held call, if any. `Order` also asks before it skips a result.
 
             await asyncio.gather(run.step("charge card", charge), pack(run))  # was "charge"
 
-        After a recorded skip, the steps of `pack` would pass "charge".
+        If `Order` recorded that it skips "charge", the steps of `pack` would run, and "charge"
+        would count as removed.
         Test: `test_a_renamed_step_is_held_although_its_neighbour_has_work`.
         """
         for required, calls in self.held.items():
             return self._refuse(f"begin {calls[0].key!r}", required)
         return None
 
-    # What is required
+    # Which calls the replay has to reach
 
     async def _find_required(self, new_call: str) -> str | None:
         return self._find_in_handler(new_call) or await self.find_ahead(new_call)
 
     async def find_ahead(self, new_call: str | None = None) -> str | None:
-        """Returns a recorded step or child that lies ahead, unless the call is not new."""
+        """Returns a recorded step or child that the replay has yet to reach, if any.
+
+        Returns `None` if an earlier pass has already begun `new_call`.
+        """
         if self.is_past_history:
             return None
         ahead = await self._ahead.find_result(self._results_ahead(self._followers.passes_nothing))
@@ -343,12 +377,12 @@ class RequiredCalls:
         if ahead is None:
             return None
         is_begun = new_call and await self.begun.has(new_call, self._called, self._catalog)
-        if self._is_reached(ahead):  # by another branch, while the store was read
+        if self._is_reached(ahead):  # Another branch has made that call while the store was read.
             return await self.find_ahead(new_call)
         return None if is_begun else ahead
 
     async def find_left_out(self) -> str | None:
-        """Returns a recorded step or child that the replay has not made, even if it is passed."""
+        """Returns a recorded step or child that the replay has not made, even one it is past."""
         return await self._ahead.find_result(self._results_ahead(lambda _: True))
 
     def _results_ahead(self, passes_nothing: Callable[[str], bool]) -> Iterator[Result]:
@@ -386,34 +420,36 @@ class RequiredCalls:
         return call in self._called or call in self._calls.each_of
 
     def unreached_in_handlers(self) -> list[str]:
-        """Returns the calls of handlers that the replay has not made so far."""
+        """Returns the recorded calls in the handlers of bugs that the replay has not made yet."""
         self._marked[:] = filterfalse(self._is_reached, self._marked)
         return self._marked
 
     def _find_in_handler(self, new_call: str | None) -> str | None:
-        """Returns a call of a handler that has to precede a new call, or the return for `None`.
+        """Returns a recorded call in a bug's handler that the replay must make before `new_call`.
 
-        A handler may replace one of its own steps. Test: `test_twin_a_retry_completes_the_handler`.
+        `None` for `new_call` stands for the workflow's return. A new call inside such a handler
+        need not wait, so that a handler may replace one of its own steps.
+        Test: `test_twin_a_retry_completes_the_handler`.
         """
         if not self._marked or new_call in self._followers.of_bugs or not self.is_ordinary_turn:
             return None
         return next(iter(self.unreached_in_handlers()), None)
 
     def _find_follower(self, new_call: str | None) -> str | None:
-        """Is `_find_in_handler`, but also returns a call that has followed a kept position."""
+        """Like `_find_in_handler`, but also finds a call that followed a retried step's failure."""
         followers = (call for kept in self._succeeded() for call in kept.followers)
         unreached = filterfalse(self._is_reached, followers)
         return self._find_in_handler(new_call) or next(unreached, None)
 
     def _succeeded(self) -> list[KeptPosition]:
-        """Returns the kept positions at which the replay no longer gets the same failures."""
+        """Returns the `KeptPosition` of each retried call in which a failed step has succeeded."""
         return [kept for kept in self._kept if any(step in self._records for step in kept.steps)]
 
     def _refuse(self, action: str, left: str) -> Exception:
-        """Returns the error of a pass that has left a required call."""
+        """Returns the error of a pass that was about to do `action` without having made `left`."""
         for kept in self._succeeded():
             if left in kept.followers:
-                self._followers.mark_left(left)  # which makes the error final
+                self._followers.mark_left(left)  # this makes the failure permanent
                 reason = f"was about to {action} without having reached {left!r}"
                 return RetriedTooLate(self._records.workflow, kept.call, reason)
         return HistoryLeft(self._records.workflow, self._first_ahead(left), action)

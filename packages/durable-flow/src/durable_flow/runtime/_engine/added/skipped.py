@@ -1,4 +1,4 @@
-"""Reads `life:skipped`: the added steps that a stored cleanup has been run without.
+"""Reads the stored record `life:skipped`: added steps that a cancelled workflow has skipped.
 
 No pass writes that record. A replay has to skip the same steps, to get to the chosen call.
 Test: `test_a_stored_cleanup_skips_the_same_steps`.

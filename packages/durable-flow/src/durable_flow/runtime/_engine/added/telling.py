@@ -1,4 +1,4 @@
-"""A deploy has added a `run.tell` before calls that have published already.
+"""Special case: a deploy has added a `run.tell` before calls that have already published.
 
     await run.tell("state: placed", "placed")  # added
     await run.step("ship", ship)  # recorded
@@ -33,12 +33,12 @@ from durable_flow.runtime._functions.step_contexts import internal_step
 from durable_flow.runtime._functions.streams import step_of_entry, tell
 from durable_flow.runtime._operations.store_calls import streams_of
 
-_PAGE = 1_000  # entries
+_PAGE = 1_000  # the stream entries that one read fetches
 
 
 @dataclass(frozen=True, slots=True)
 class _Withheld:
-    """An entry, and the calls ahead that have published."""
+    """An unpublished stream entry. `newer` has the unreached calls that have published."""
 
     key: str
     value: object
@@ -76,7 +76,9 @@ class Telling:
         )
 
     async def _find_newer(self) -> frozenset[str]:
-        """Returns the calls ahead that have published. The stream is read only if any lies ahead.
+        """Returns the recorded calls ahead of the replay that have published to the stream.
+
+        The stream is read only if the replay has recorded calls ahead of it.
 
             await run.step("charge", charge)  # recorded
             await run.tell("state: paid", "paid")  # added
@@ -134,7 +136,8 @@ class Telling:
         """
         stream = self._records.stream
         stream.before_add = None
-        with suppress(IndexError):  # the thread of a step may empty the queue too
+        # A step's thread may empty the queue at the same time, so do not test its length first.
+        with suppress(IndexError):
             while True:
                 entry = self._withheld.popleft()
                 if not any(call in self._called for call in entry.newer):

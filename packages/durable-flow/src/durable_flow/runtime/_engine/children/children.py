@@ -65,8 +65,9 @@ from durable_flow.runtime.history._children import (
 from durable_flow.runtime.history._context import with_context
 from durable_flow.runtime.history.starts import StartNote, start_note
 
-_IN_CLEANUP = object()  # in place of an end: the id is not free yet
-_RECHECK = timedelta(seconds=2)  # for such an id
+# Returned in place of a child's end while an earlier child with the same id is still cleaning up.
+_IN_CLEANUP = object()
+_RECHECK = timedelta(seconds=2)  # how long to wait before checking such an id again
 
 
 class Children:
@@ -88,10 +89,15 @@ class Children:
         self._durable = durable
         self._around_worker = around_worker
         self._deletion = DeletionReader(replay.records)
-        self._unrecorded: set[str] = set()  # the children that may have an input, and no record
-        self._returning: set[str] = set()  # the calls with `is_failure_returned`
-        self._lost: dict[str, Start] = {}  # the starts to repeat, by the names of the calls
-        self._refusals: dict[str, Sequence[NotEncodable]] = {}  # by the names of the calls
+        # The children whose start may have reached the store, but has no record in this workflow
+        # yet.
+        self._unrecorded: set[str] = set()
+        # The calls whose `StepFailed` the caller turns into a result.
+        self._returning: set[str] = set()
+        # The starts that an operator has asked to repeat, by the names of the calls.
+        self._lost: dict[str, Start] = {}
+        # The errors from encoding each child's input, by the names of the calls.
+        self._refusals: dict[str, Sequence[NotEncodable]] = {}
 
     async def call[T](
         self,
@@ -110,7 +116,8 @@ class Children:
 
         Without `returns` the result is the stored form, with the metadata. An empty `queue` is the
         parent's. `is_failure_returned` says that the caller turns `StepFailed` into a result.
-        `refusals` are those of the input, which count only if the child is yet to be started.
+        `refusals` are the errors from encoding the input. They are raised only if the child has yet
+        to be started.
         """
         keys.check_workflow(child)
         if returns is not None:
@@ -138,7 +145,7 @@ class Children:
                 self._replay.track_step_failed(key)
             raise
         except asyncio.CancelledError:
-            # the end of a pass cancels calls too, and does not count as an interruption
+            # The end of a pass also cancels calls. `is_interrupted` leaves that case out.
             if cancellable and ticket is not None and ticket.is_interrupted:
                 self._dropped.add(key, child)
             raise
@@ -158,7 +165,8 @@ class Children:
         record = records.child_end_key(key) or keys.ENDED + child
         if keys.CHILD + key not in records or record not in records:
             await replay.execute(key, record, self._start_and_wait, start)
-            replay.cancellation.notice()  # it may have come together with the end
+            # A cancellation may have been loaded together with the child's end.
+            replay.cancellation.notice()
             if replay.cancellation.is_noticed and replay.cancellation.gate.must_wait(key):
                 await replay.wait_at_gate(key)
         is_being_deleted = keys.DELETING in records and keys.CANCEL not in records
@@ -168,7 +176,8 @@ class Children:
         if history.child_failure_kind(end) == "Failed":
             if history.attempt_count(records, key):  # this workflow was revived
                 if self._end_since_revival(key) is None:
-                    durable = cast("Durable", self._durable)  # without one, no child was started
+                    # The cast holds because a pass without a `Durable` cannot have started a child.
+                    durable = cast("Durable", self._durable)
                     revived = RevivedCall(replay, self._listening, durable, key, child)
                     await replay.execute(key, key, revived.execute)
                 end = self._end_since_revival(key)
@@ -235,13 +244,14 @@ class Children:
             self._replay.late_shields.forget(call)
 
     async def start_lost(self, waiting: Iterable[str]) -> None:
-        """Repeats the requested starts of the calls at which the pass suspends. [RUN-CHILD-LOST]
+        """Starts again the lost children that the pass waits for, at an operator's request.
 
             hotel = asyncio.create_task(run.child("hotel", "hotel/1", returns=str))  # is lost
             await run.awaiting("changed my mind", bool)
             hotel.cancel()
 
-        A replay also makes the calls that it is about to cancel, so no call starts its own child.
+        This runs when the pass suspends, and not in the call itself, because a replay also makes
+        the calls that it is about to cancel. [RUN-CHILD-LOST]
         Test: `test_a_call_that_was_dropped_meanwhile_starts_nothing`.
         """
         interceptor = self._replay.interceptor
@@ -253,19 +263,26 @@ class Children:
             if end is _IN_CLEANUP:
                 continue
             await self._records.note(repeated_start_key(self._records, key), None)
-            if end is not None:  # no report will follow
+            if end is not None:  # The child has already ended, and will not wake this workflow.
                 wake = partial(wake_parent, cast("Durable", self._durable), self._workflow)
                 await self._records.claim.insist(key, wake)
 
     def _is_premature(self, call: Call, record: str) -> bool:
-        """Returns whether a child's end is a failure that has to wait. [RUN-CHILD-SIBLINGS]"""
+        """Returns whether a child's failure has to wait for sibling branches that still work.
+
+        Clauses: [RUN-CHILD-SIBLINGS]
+        """
         if call.key in self._returning or not history.child_failure_kind(self._records[record]):
             return False
         return has_working_siblings(self._replay.calls, call.task)
 
     def _with_notes(self, start: Start) -> Start:
-        """Adds the context, and the holds above the running task's child. [RUN-HOLD-CHILDREN]"""
-        of_call = cast("dict[str, object]", start.note or {})  # from `checked_options`
+        """Adds the context, and each `run.hold` around the call, to the note of a child's start.
+
+        Clauses: [RUN-HOLD-CHILDREN]
+        """
+        # The cast holds because `checked_options` built the note.
+        of_call = cast("dict[str, object]", start.note or {})
         note = of_call | self._marker_of_holds()
         chosen = context_within(self._around_worker, start.workflow)
         context = self._records.context if chosen is None else chosen
@@ -277,19 +294,20 @@ class Children:
         return note_for_child(self._workflow, self._records, around)
 
     async def _announce_start(self, key: str, start: Start) -> None:
-        """Checks the call, and notes the child for the end of this workflow. [RUN-CHILD-ORPHAN]
+        """Checks the call, and records the child's id before the start. [RUN-CHILD-ORPHAN]
 
             await run.child("ship", "shipment/1", returns=str)  # the worker dies as it starts this
 
         The workflow may end without making that call again. Nothing else would then name the child,
-        which would keep running. Test: `test_a_child_whose_start_met_a_crash_ends`.
+        which would keep running.
+        Test: `test_a_child_whose_start_met_a_crash_ends`.
         """
         child = start.workflow
         records = self._records
         if keys.ENDED + child in records:
             self._check_unused(key, child)
             return
-        # a refused input leaves no record of the child
+        # Check the input first, so that one that cannot be stored leaves no record of the child.
         if self._refusals[key] and keys.STARTING + child not in records:
             raise self._refusals[key][0]
         plain_form_in(records.checkpointer, child, keys.INPUT, start.value)
@@ -297,12 +315,13 @@ class Children:
             await records.note(keys.STARTING + child, key)
 
     async def _start_to_completion(self, key: str, start: Start) -> object:
-        """Is `_start_and_record`, and raises a cancellation of the call only afterwards.
+        """Runs `_start_and_record` to its end, even if the call's task is cancelled meanwhile.
 
             shipping = asyncio.create_task(run.child("ship", "shipment/1", returns=str))
             shipping.cancel()  # later, while the store is starting the child
 
-        The store may carry out a cancelled request after this workflow has looked for its children.
+        `CancelledError` is raised afterwards. Otherwise the store might still start the child after
+        this workflow has ended and cancelled the children that it could find.
         Test: `test_a_child_whose_call_is_cancelled_while_it_starts_ends`.
         """
         task = asyncio.create_task(self._start_and_record(key, start))
@@ -311,7 +330,9 @@ class Children:
                 await until_done(task, partial(self._replay.order.interrupt, key))
             except asyncio.CancelledError:
                 if task.cancelled() or not isinstance(task.exception(), Fenced):
-                    raise  # otherwise the claim was lost, and that error is more important
+                    # If the claim was lost, `task.result()` raises that instead, as the more
+                    # important error.
+                    raise
             return task.result()
         finally:
             del task  # avoids a reference cycle: task, exception, this frame
@@ -326,7 +347,8 @@ class Children:
                 check = partial(self._cancel_if_deleted, key, start.workflow)
                 await self._records.claim.insist(key, check)
         except Fenced as lost:
-            if lost.reason is None:  # otherwise the store is unavailable
+            # Without a reason, the claim was lost. With one, the store is unavailable.
+            if lost.reason is None:
                 with suppress(Exception):
                     await self._cancel_if_orphaned(key, start.workflow)
             raise
@@ -364,7 +386,8 @@ class Children:
         current = await self._durable.checkpointer.load(self._workflow)
         if await self._is_set_back_before(child, current):
             if child in self._unrecorded and await is_disowned(self._durable, child):
-                await self._durable.delete(child)  # or the repeated call would refuse it
+                # Delete the child, or the replayed call would refuse its id as already used.
+                await self._durable.delete(child)
             return
         if child in self._unrecorded and await is_disowned(self._durable, child):
             await cancel_child(self._durable, child, PARENT_ENDED)
@@ -375,18 +398,20 @@ class Children:
             await cancel_if_started(self._durable, child, link, PARENT_ENDED)
 
     async def _is_set_back_before(self, child: str, current: Mapping[str, object]) -> bool:
-        """Returns whether the workflow has yet to come to the start of a child once more.
+        """Returns whether the store has lost this call's records, so that a replay repeats it.
 
             await run.child("ship", "shipment/1", returns=str)  # a failover loses this call's note
 
-        The replay would get a cancelled child. Test: `test_a_child_whose_start_meets_a_loss_runs`.
+        The child must then not be cancelled, or the replay would get a cancelled child.
+        Test: `test_a_child_whose_start_meets_a_loss_runs`.
         """
         records = self._records
         if keys.STARTING + child in current or keys.OUTCOME in current or keys.CANCEL in current:
             return False
-        if current.get(keys.LIFE) != records.life:  # no other iteration can take this child
+        # Another iteration or run of the workflow cannot adopt this child.
+        if current.get(keys.LIFE) != records.life:
             return False
-        # a new workflow with this id has an input from after the claim
+        # If the input is newer than this claim, the id now belongs to a new workflow.
         written = (await records.checkpointer.history(self._workflow)).get(keys.INPUT)
         return written is not None and written.at < records.claim.holder.at
 
@@ -400,7 +425,7 @@ class Children:
         """
         child = start.workflow
         records = self._records
-        # An earlier pass may have started it, and died before it could record that.
+        # An earlier pass may have started the child, and crashed before it could record that.
         end = records.get(keys.ENDED + child)
         if history.child_failure_kind(end) == "Deleted":
             return end
@@ -430,7 +455,7 @@ class Children:
                 )
 
     async def _start(self, key: str, start: Start) -> object:
-        """Starts a child, and returns the end, or `None` before the end. Idempotent.
+        """Starts a child, and returns its end, or `None` if it has not ended. Idempotent.
 
         The child's first record says who waits for the child, so each pass of the child knows. A
         mistake in the call is returned as `Misconfigured`, not raised, to avoid confusion with an
@@ -438,7 +463,7 @@ class Children:
 
             return Again(await run.input(int) + 1)  # in the child, before the parent has its record
 
-        A repeated start finds another input then, and must not take that for a mistake.
+        A repeated start then finds a different input, and must not take that for a mistake.
         Test: `test_child_may_begin_anew_before_its_parent_recorded_that_it_was_started`.
         """
         durable = self._durable
@@ -460,14 +485,15 @@ class Children:
         linked = first_by_value(durable, link, await checkpointer.supply(child, keys.PARENT, link))
         child_records = await checkpointer.load(child)
         is_old_child = is_left_over(child_records) and history.parent_of(child_records) == parent
-        if is_old_child:  # of an earlier workflow with this id
+        if is_old_child:  # the child of an earlier workflow with this id
             if keys.OUTCOME not in child_records:
                 if not isinstance(await durable.result(child), Failed):
                     return _IN_CLEANUP
             elif _was_cut_short(child_records):
                 await self._make_room(durable, child)
                 return await self._start(key, start)
-        # without any record, the link has been lost or deleted just now
+        # If the child has no records at all, the link written above was just lost or deleted, which
+        # is no sign of another parent.
         is_child_of_this_call = linked.first and (
             not child_records or starting_link(child, child_records) == link
         )
@@ -488,7 +514,7 @@ class Children:
         is_same = first_by_value(durable, start.value, written).first or (
             thresholds.is_group(child) and differ_only_in_queue(durable, start.value, written.value)
         )
-        # an input that has a token comes from the child's own `Again`
+        # An input with a fencing token was written by the child's own `Again`, so it may differ.
         if not is_same and (await checkpointer.history(child))[keys.INPUT].token is None:
             return Misconfigured(
                 f"{key!r} of workflow {parent!r} starts {child!r}, which was started before with "
@@ -515,10 +541,12 @@ class Children:
             await durable.delete(child)
 
     async def _give_new_keys(self, checkpointer: Checkpointer, child: str) -> None:
-        """Writes what makes the idempotency keys of a child differ from those of the old one.
+        """Gives a child a new `LIFE`, so that its idempotency keys differ from the old child's.
 
-        No store guards `supply`. A failover that loses the first one also loses the note, which
-        fences the pass, or else it comes before the note, and the second goes to the new primary.
+        The value is supplied twice, with a fenced note in between, because no store protects
+        `supply` against a failover. If a failover loses the first write, either it also loses the
+        note, which fences this pass, or it precedes the note, and the second write goes to the new
+        primary.
         Test: `test_what_one_workflow_hands_to_another_survives_a_rollback`.
         """
         life = self._records[keys.REPLACED + child]
@@ -530,7 +558,8 @@ class Children:
     async def _write_input(self, durable: Durable, start: Start) -> Recorded:
         """Starts a child in its queue, with the priority of this workflow. [RUN-START-AHEAD]"""
         ahead = start_note(self._records).ahead
-        given = cast("dict[str, object]", start.note or {})  # from `_with_notes`
+        # The cast holds because `_with_notes` built the note.
+        given = cast("dict[str, object]", start.note or {})
         # the cast keeps pyright from narrowing `durable` to a mere `Starter`
         has_options = bool(ahead or given) and prefers(
             cast("object", durable), Starter, to="arrive"
@@ -555,15 +584,17 @@ class Children:
 
 
 def _with_link(durable: Durable, start: Start, link: object) -> Start:
-    """Copies the link into the note, where a store may lose the first. [RUN-CHILD-LINK]
+    """Copies the link to the parent into the start's note, if the store may lose writes.
 
         await run.child("ship", "shipment/1", returns=str)  # a failover between link and input
 
-    A replay would refuse the child. Test: `test_a_child_whose_link_is_lost_keeps_its_parent`.
+    Without the copy, a replay would refuse the child as not its own. [RUN-CHILD-LINK]
+    Test: `test_a_child_whose_link_is_lost_keeps_its_parent`.
     """
     if not offers(durable.checkpointer, Footed) or not starts_only_once(durable):
         return start
-    given = cast("dict[str, object]", start.note or {})  # from `_with_notes`
+    # The cast holds because `_with_notes` built the note.
+    given = cast("dict[str, object]", start.note or {})
     return replace(start, note=given | {LINK: {start.workflow: link}})
 
 

@@ -1,4 +1,4 @@
-"""Tells a pass that starts children whether `delete` is at work on its workflow."""
+"""Tells a pass that starts children whether its own workflow is being deleted."""
 
 import asyncio
 from collections.abc import Collection
@@ -10,14 +10,17 @@ from durable_flow.runtime._engine.records.records import Records
 
 
 def forbids_starts(stored: history.History | Collection[str]) -> bool:
-    """Returns whether `delete` is at work. After an interrupted call, `cancel` overrules it."""
+    """Returns whether the workflow is being deleted, and so may start no child.
+
+    A later `cancel` overrules a `delete` that was interrupted.
+    """
     if keys.DELETING not in stored:
         return False
     return [key for key in stored if key in (keys.DELETING, keys.CANCEL)][-1] == keys.DELETING
 
 
 class DeletionReader:
-    """Reads the marker of `delete`, at a cost that does not grow with the history.
+    """Checks whether `delete` has begun, at a cost that does not grow with the history.
 
     Test: `test_children_that_start_together_share_a_read`, and
     `test_a_store_without_excerpts_reads_little_for_each_child`.
@@ -26,17 +29,18 @@ class DeletionReader:
     def __init__(self, records: Records) -> None:
         self._records = records
         self._skip = len(records.loaded)
-        self._later: dict[str, None] = {}  # the keys after the skipped ones, in the store's order
+        # The keys that were stored after the first `_skip` records, in the store's order.
+        self._later: dict[str, None] = {}
         self._reading = asyncio.Lock()
         self._last_written = ""
         self._calls = 0
-        self._answered = 0  # the calls from before the last read
+        self._answered = 0  # How many calls of `keys_after` had been made when the last read began.
         self._answer: Collection[str] | None = None
 
     async def keys_after(self, written: str) -> Collection[str] | None:
-        """Returns the keys for `forbids_starts`, as they were at some moment after a write.
+        """Returns the keys that `forbids_starts` needs, read after the record `written` was stored.
 
-        Returns `None` if the workflow has lost what this pass wrote. Calls that wait share a read.
+        Returns `None` if that record is gone from the store. Concurrent callers share one read.
         """
         self._last_written = written
         number = self._calls = self._calls + 1
@@ -53,7 +57,7 @@ class DeletionReader:
         if (excerpts := excerpts_of(checkpointer)) is not None:
             found = await excerpts.excerpt(workflow, (keys.DELETING, keys.CANCEL, written))
         else:
-            # The last known record is read again, because a deletion leaves nothing newer to see.
+            # Read the last known record again. If even that is gone, the workflow was deleted.
             skip = self._skip + max(len(self._later) - 1, 0)
             if not (newer := await checkpointer.load(workflow, skip=skip)):
                 return None

@@ -33,7 +33,9 @@ from durable_flow.runtime._operations.family import cancel_child, cancel_if_star
 from durable_flow.runtime.history._revived_children import is_following
 
 _REASON = "the task that awaited it was cancelled"
-_POLL = 0.02  # seconds until the first look at a drop that is not settled
+# The seconds until the first recheck of a child that cannot be cancelled yet. The pause then
+# doubles.
+_POLL = 0.02
 _LONGEST_POLL = 0.5
 
 
@@ -46,11 +48,11 @@ def check_cancellable(key: str, cancellable: object) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _Drop:
-    """The cancellation of one call.
+    """A child to cancel, because the workflow has cancelled the task of its call.
 
     Attributes:
-        causes: The steps from whose unrecorded exceptions the drop may have followed.
-        changes: How many changes of the order have to be recorded for a replay to repeat the drop.
+        causes: The steps whose unrecorded exceptions may have led to cancelling the task.
+        changes: How many changes of the order must be recorded for a replay to cancel the task too.
     """
 
     child: str
@@ -59,12 +61,14 @@ class _Drop:
 
 
 class DroppedChildren:
-    """The dropped children of one pass that have yet to be cancelled, by the names of the calls."""
+    """Cancels the children with `cancellable=True` whose tasks the workflow has cancelled."""
 
     def __init__(self, replay: Replay, durable: Durable | None) -> None:
         self._replay = replay
         self._durable = durable
-        self._context = contextvars.copy_context()  # the task is no branch of the workflow
+        # The background task runs in this context, so that it does not count as a branch of the
+        # workflow.
+        self._context = contextvars.copy_context()
         self._task: asyncio.Task[None] | None = None
         self.pending: dict[str, _Drop] = {}
 
@@ -112,13 +116,14 @@ class DroppedChildren:
         pause = _POLL
         while self.pending and not self._replay.calls.state.is_over:
             if self._goes_on():
-                with suppress(Exception, Fenced):  # the end of the pass meets it too
+                # If the error persists, the end of the pass raises it.
+                with suppress(Exception, Fenced):
                     await self.cancel_settled()
             await sleep(pause)
             pause = min(2 * pause, _LONGEST_POLL)
 
     def _goes_on(self) -> bool:
-        """Returns whether the workflow has reacted to the drops, and is not about to be retried.
+        """Returns whether the workflow is continuing normally, and is not about to be retried.
 
             async with asyncio.TaskGroup() as group:
                 group.create_task(run.child("hotel", ..., cancellable=True))
@@ -138,22 +143,25 @@ class DroppedChildren:
         return True
 
     def _may_cause_retry(self, error: BaseException) -> bool:
-        """Judges an exception of the workflow's own code. Those of steps are in `_Drop.causes`."""
+        """Returns whether an exception of the workflow's own code may lead to a retry.
+
+        The exceptions of steps are tracked in `_Drop.causes` instead.
+        """
         if not isinstance(error, Exception) or isinstance(error, Cancelled):
             return False
         return not failed_steps_in(error) and self._replay.failures.is_retried(error)
 
     def stop(self) -> asyncio.Task[None] | None:
-        """Cancels the work in the background, and returns its task."""
+        """Cancels the background task, if any, and returns it."""
         task, self._task = self._task, None
         if task is not None:
             task.cancel()
         return task
 
-    # Also when the pass suspends or fails
+    # Cancelling the children, also when the pass suspends or fails
 
     async def cancel_settled(self) -> None:
-        """Cancels the children whose calls every later pass cancels too."""
+        """Cancels the children whose tasks every later pass is sure to cancel too."""
         if self._replay.order.log.is_replaying:
             return
         drops = self.pending.items()
@@ -165,11 +173,13 @@ class DroppedChildren:
             hotel.cancel()  # it has lost a race
             await run.step("hostel", book_hostel)  # raises at once, on every attempt
 
-        This drop has not followed from the failure, and so does not wait for the retry.
+        Cancelling the task has not followed from the failure, so the child is cancelled without
+        waiting for the retry.
         Test: `test_a_later_failure_does_not_keep_the_child`.
         """
         failures = self._replay.failures
-        if failures.will_retry is None:  # whoever runs the passes may try again
+        # Without a worker's retry policy, the caller may run the workflow again after any error.
+        if failures.will_retry is None:
             return
         if failures.final_steps or not failures.will_retry(error):
             await self._cancel(list(self.pending))
@@ -202,10 +212,10 @@ class DroppedChildren:
         return is_revived or is_following(records, key) or keys.ENDED + child not in records
 
     async def _send(self, key: str, child: str) -> None:
-        assert self._durable is not None  # see `add`
+        assert self._durable is not None  # `add` ignores all children otherwise
         records = self._replay.records
         with records.crossing():
             if keys.CHILD + key in records:
                 await cancel_child(self._durable, child, _REASON, is_final=False)
-            else:  # a crash has interrupted its start
+            else:  # a crash has interrupted the child's start
                 await cancel_if_started(self._durable, child, records.parent_record(key), _REASON)

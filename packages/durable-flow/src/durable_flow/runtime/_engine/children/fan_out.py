@@ -1,4 +1,4 @@
-"""Many children, a few at a time.
+"""Implements `Run.children`: runs many children, a limited number at a time.
 
 Each ending child wakes the parent, which replays: with all children under one parent the cost would
 be quadratic. So a parent has a bounded number of children, and hands further items to *groups*. A
@@ -31,7 +31,8 @@ from durable_flow.runtime._engine.results import read_child_result
 from durable_flow.runtime.history._child_ids import GROUP_CALL, ITEM_CALL
 
 _MOST_CHILDREN = 50
-# Where children run one after the other, small groups cost no concurrency, and replay less.
+# The size and the number of groups to aim for with `at_once=1`. Small groups cost no concurrency
+# there, and replay less.
 _IN_SEQUENCE = 10
 
 
@@ -67,7 +68,7 @@ class Batch:
         if self.at_once == 1:
             size = max(_IN_SEQUENCE, ceil(count / _IN_SEQUENCE))
             return [(slice(first, first + size), 1) for first in range(0, count, size)]
-        # every group takes items from all over the list, so that the first ones begin first
+        # Each group takes every nth item, so that the items begin roughly in the list's order.
         at_once = min(self.at_once, count)
         groups = _count_groups(count, at_once)
         return [
@@ -76,7 +77,7 @@ class Batch:
         ]
 
     def slots_by_call(self) -> dict[str, int]:
-        """Returns the names of the batch's calls, and with how many slots each begins."""
+        """Returns the names of the batch's calls, each with its initial share of `at_once`."""
         key = self.settings["key"]
         of_groups = {
             GROUP_CALL.format(key=key, number=self.numbers[positions][0]): at_once
@@ -85,7 +86,7 @@ class Batch:
         return of_groups or {ITEM_CALL.format(key=key, number=number): 1 for number in self.numbers}
 
     def is_revived_in(self, records: History) -> bool:
-        """Returns whether a group with these records runs failed children again."""
+        """Returns whether the group with these records was revived, to rerun failed children."""
         return any(history.attempt_count(records, call) for call in self.slots_by_call())
 
     def as_input(self) -> list[object]:
@@ -101,12 +102,13 @@ class Batch:
             "tuple[dict[str, object], list[int], list[object], int]", stored
         )
         pair = split_head(head)
-        settings, options = cast("tuple[_Settings, ChildOptions | None]", pair)  # as written above
+        # The cast holds because `as_input` wrote the head.
+        settings, options = cast("tuple[_Settings, ChildOptions | None]", pair)
         return cls(settings, range(*numbers), items, at_once, options)
 
 
 class FanOut:
-    """Runs the children of a batch in one workflow. An *end* is as in an `ended:` record."""
+    """Runs the children of a batch. A child's *end* is the value of its `ended:` record."""
 
     def __init__(
         self,
@@ -126,7 +128,8 @@ class FanOut:
         self._batch = batch
         self._key = batch.settings["key"]
         self._ends: list[object] = [None] * len(batch.items)
-        self._failures: dict[int, StepFailed] = {}  # of calls, by the position of their first item
+        # The failures of children and groups, by the position of their first item.
+        self._failures: dict[int, StepFailed] = {}
 
     async def results(self, returns: Parser[object]) -> list[object]:
         """Returns the result or the `StepFailed` of each item."""
@@ -168,11 +171,12 @@ class FanOut:
             await _run_all([self._run_groups(waiting) for _ in range(min(slots, len(groups)))])
         is_cut_off = self._replay.calls.state.is_over
         unfinished = len(self._failures) + self._ends.count(None)
-        has_room = not groups and unfinished <= slots  # for the failed children beside all others
+        # Whether the failed children could run again beside all unfinished ones, within `at_once`.
+        has_room = not groups and unfinished <= slots
         if has_room or not is_cut_off:
             self._replay.revivable.include(failed.key for failed in self._failures.values())
         if self._failures and not self._batch.settings["return_failures"]:
-            # so that reviving this workflow revives them
+            # Register every failure, so that reviving this workflow revives all failed children.
             for failed in self._failures.values():
                 self._replay.revivable.add(failed.key)
                 self._replay.track_step_failed(failed.key)
@@ -180,7 +184,7 @@ class FanOut:
         return self._ends
 
     async def _run_items(self, positions: Iterator[int]) -> None:
-        """Runs one child after the other. Several of these share the positions."""
+        """Runs one child at a time. Parallel calls of this method share the iterator."""
         batch = self._batch
         for position in positions:
             number = batch.numbers[position]
@@ -203,7 +207,7 @@ class FanOut:
                 self._ends[position] = {"value": value}
 
     async def _run_groups(self, groups: Iterator[tuple[slice, int]]) -> None:
-        """Runs one group after the other. Several of these share the groups."""
+        """Runs one group at a time. Parallel calls of this method share the iterator."""
         for positions, at_once in groups:
             await self._run_group(positions, at_once)
 
@@ -225,11 +229,11 @@ class FanOut:
             self._ends[positions] = ends
 
     def _add_failure(self, positions: slice, failed: StepFailed) -> None:
-        """Adds a failed call, which a revival leaves alone while other calls may have its slots.
+        """Notes a failed child or group. It is not revived while others may be using its slots.
 
             await asyncio.gather(run.children(...), audit(run))  # `audit` fails the workflow
 
-        The call would run again while others use its slots.
+        If it were revived, more than `at_once` children could run at a time.
         Test: `test_a_group_is_not_revived_while_others_use_its_slots`.
         """
         self._replay.revivable.exclude(failed.key)
@@ -249,10 +253,11 @@ def describe_batch(
 
 
 def _count_groups(items: int, at_once: int) -> int:
-    """Returns among how many parallel groups to divide items.
+    """Returns how many parallel groups to divide the items among.
 
-    The groups get equally many, so the smallest share of `at_once` sets the pace: the share should
-    divide evenly. Secondly, the number should be near to what makes further groups unnecessary.
+    Each group gets the same number of items, so the group with the smallest share of `at_once` sets
+    the pace. The count should therefore divide `at_once` evenly. Among such counts, this prefers
+    the one nearest to giving each group `_MOST_CHILDREN` items.
     """
     needed = ceil(items / _MOST_CHILDREN)
     possible = range(2, min(at_once, _MOST_CHILDREN) + 1)

@@ -4,12 +4,13 @@
 
 Three groups begin with one slot each. Two run out of items, and the first gets their slots.
 
-An idle slot goes to a group below, or else to the group above. The topmost groups give to each
-other, so the caller's history has no trace of it. A group below another keeps its last slot, which
-goes up with its end.
+A *slot* is the right to run one child. A group gives an idle slot to one of its subgroups, or else
+to its parent group. The topmost groups give to each other, so the caller's history has no trace of
+it. A subgroup keeps its last slot, which returns to its parent when it ends.
 
-This is no call of the group's function. It follows from the records alone, at the end of a turn, so
-it may be repeated at any point. A worker that knows nothing of it only leaves slots unused.
+The handover is not part of the group's workflow function. It is computed from the records alone, at
+the end of a turn, so it may be repeated at any point. A worker that knows nothing of it only leaves
+slots unused.
 
 [RUN-CHILDREN-STUCK] A child that retries or waits uses one slot of `at_once`, and holds up no other
     item: no slot stays idle while an item has yet to start. A slot is handed over at most once,
@@ -43,13 +44,15 @@ async def hand_on_idle_slots(durable: Durable, records: Records) -> None:
     if parent is None or keys.INPUT not in records or keys.CANCEL in records:
         return
     batch = Batch.from_input(records[keys.INPUT])
-    is_only_slot = batch.numbers.step == 1  # parallel groups take every nth item
+    # Parallel groups take every nth item. A step of 1 means that the groups run in sequence, with a
+    # single slot.
+    is_only_slot = batch.numbers.step == 1
     if not is_only_slot and not batch.is_revived_in(records.loaded):
         await _Giver(durable, records, batch, parent).hand_on()
 
 
 class _Giver:
-    """One group, at the end of a turn."""
+    """Hands the idle slots of one group of children to other groups, at the end of a turn."""
 
     def __init__(self, durable: Durable, records: Records, batch: Batch, parent: str) -> None:
         self._durable = durable
@@ -66,7 +69,8 @@ class _Giver:
     async def hand_on(self) -> None:
         """Offers the idle slots until none is left, or nobody wants them."""
         records = self._records
-        # such a call gets its slot in the next pass, for which the gift has woken the group
+        # A call that has not started needs a slot itself. It gets one in the next pass, which the
+        # arrival of that slot has made due.
         has_unstarted = any(keys.CHILD + call not in records for call in self._unfinished)
         if has_unstarted or ledger.UNWANTED in records:
             return
@@ -82,7 +86,11 @@ class _Giver:
             await self._offer(*receiver)
 
     def _count_idle(self) -> int:
-        """A call has taken its slots along, and its end has brought one back."""
+        """Returns how many of the group's slots are neither in use nor given away.
+
+        A call uses all slots that it began with. Its end frees one: a subgroup hands back any
+        others itself.
+        """
         records = self._records
         held = self._batch.at_once + ledger.count_received(records) - ledger.count_given(records)
         ended = len(self._calls) - len(self._unfinished)
@@ -91,14 +99,17 @@ class _Giver:
         return held - in_use - goes_with_end
 
     async def _close(self) -> None:
-        """Refuses further gifts. One that wins the key instead is among the records afterwards."""
+        """Makes the group refuse further slots from others.
+
+        If a gift of slots is written to the key first, it is kept, and the next key is tried.
+        """
         while (key := ledger.next_gift_key(self._records)) is not None:
             await self._records.note(key, None)
 
-    # The receiver: its id, and the key for the gift
+    # Finding a receiver. Each search returns a group's id, and the key to write the slots to.
 
     async def _find_below(self) -> tuple[str, str] | None:
-        """Looks among the group's own children, and closes it if none needs a slot."""
+        """Returns a subgroup that needs slots. If none does, this group stops accepting slots."""
         if ledger.next_gift_key(self._records) is None:
             return None
         children = [child_of(self._records, call) for call in self._unfinished]
@@ -116,7 +127,7 @@ class _Giver:
         return self._parent, ledger.RETURNED + self._offer_id(self._next_offer())
 
     def _was_refused_by_parent(self) -> bool:
-        """That happens only if the parent has ended before this group."""
+        """Returns whether the parent has refused slots, which it does only once it has ended."""
         return any(
             offer["to"] == self._parent and ledger.is_refused(self._records, number)
             for number, offer in ledger.offers_in(self._records).items()
@@ -134,7 +145,10 @@ class _Giver:
         return siblings
 
     async def _find_open(self, groups: list[str]) -> tuple[str, str] | None:
-        """Returns the first group that takes gifts. Those before an earlier receiver are closed."""
+        """Returns the first of `groups` that accepts slots, and the key to write them to.
+
+        The groups before an earlier receiver are skipped, because they have stopped accepting.
+        """
         receivers = {offer["to"] for offer in ledger.offers_in(self._records).values()}
         first = max((at for at, group in enumerate(groups) if group in receivers), default=0)
         for group in groups[first:]:
@@ -144,7 +158,9 @@ class _Giver:
         return None
 
     async def _has_input(self, group: str) -> bool:
-        """A gift would wake a group whose start was interrupted, and that would end without items.
+        """Returns whether a group has its input, and so may be given slots.
+
+        Slots would wake a group whose start was interrupted, and it would end without items.
 
         An input may be large, so this is asked last, and once for each receiver.
         Test: `test_a_group_whose_start_was_interrupted_gets_no_slot`.
@@ -152,7 +168,7 @@ class _Giver:
         return keys.INPUT in await load_at_least(self._durable.checkpointer, group, [keys.INPUT])
 
     async def _read_gift_key(self, group: str) -> str | None:
-        """Returns the key for a gift to another group, or `None` if that has no use for one."""
+        """Returns the key under which another group accepts slots, or `None` if it needs none."""
         known: dict[str, object] = {}
         while True:
             first = count_numbered(known, ledger.GIFT) + 1
@@ -171,7 +187,10 @@ class _Giver:
         return f"{self._records.workflow}/{number}"
 
     async def _offer(self, receiver: str, key: str) -> None:
-        """Notes the offer first, so that after a crash the slots go to nobody else."""
+        """Gives the idle slots to a group.
+
+        The offer is recorded first, so that after a crash the slots go to no other group.
+        """
         number = self._next_offer()
         offer = ledger.Offer(to=receiver, key=key, slots=self._count_idle())
         await self._records.note(f"{ledger.OFFER}{number}", offer)
@@ -182,7 +201,10 @@ class _Giver:
         await self._records.note(f"{ledger.ANSWER}{number}", await self._give(offer, gift))
 
     async def _give(self, offer: ledger.Offer, gift: ledger.Gift) -> bool:
-        """Returns whether the receiver has the gift, or may have had it before it was purged."""
+        """Writes the slots to the receiver, and returns whether it has accepted them.
+
+        That also counts as true if the receiver was purged, since it may have had them.
+        """
         receiver, key = offer["to"], offer["key"]
         try:
             with self._records.crossing():

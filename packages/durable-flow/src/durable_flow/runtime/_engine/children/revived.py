@@ -68,11 +68,12 @@ from durable_flow.runtime.history._revived_children import (
 _SOONEST_LOOK = timedelta(seconds=1)
 _LATEST_LOOK_IF_BUSY = timedelta(minutes=1)
 _LATEST_LOOK = timedelta(hours=1)
-_BY_CRASH = datetime.fromtimestamp(0, UTC)  # the time of a revival that nobody has asked for
+# The time used for a revival that a crash has caused, and no operator. It precedes every failure.
+_BY_CRASH = datetime.fromtimestamp(0, UTC)
 
 
 class RevivedCall:
-    """One call of `Run.child` in a workflow that was revived after the child's failure."""
+    """Runs one call of `Run.child` in a workflow that was revived after the child's failure."""
 
     def __init__(
         self, replay: Replay, listening: Listening, durable: Durable, key: str, child: str
@@ -106,10 +107,10 @@ class RevivedCall:
     # The child's end
 
     async def _look(self) -> Finished[object] | Failed | None:
-        """Returns the child's end as the store has it, and notes when to look again.
+        """Returns the child's end from the store, or else may schedule the next check.
 
-        A child that is in a turn can end without another report. Its state is read before its
-        result, so that an end between the two reads is not missed.
+        A child that a worker is running can end without waking the parent again. Its state is read
+        before its result, so that an end between the two reads is not missed.
         """
         durable = self._durable
         self._replay.revivable.cancel_look(self._key)
@@ -131,12 +132,18 @@ class RevivedCall:
         return None
 
     async def _reports_here(self) -> bool:
-        """Returns false for a workflow that somebody has started under a deleted child's id."""
+        """Returns whether the child still has this workflow as its parent.
+
+        It does not if the child was deleted, and somebody has started a workflow with its id.
+        """
         records = await load_at_least(self._durable.checkpointer, self._child, [keys.PARENT])
         return history.parent_of(records) == self._replay.workflow
 
     def _look_again(self, *activity: datetime | None) -> None:
-        """Notes the next look. As a deadline of the wait, it would count in the order of a race."""
+        """Schedules the next check of the child, sooner if the child was recently active.
+
+        The time is not made the deadline of the wait, because that would affect who wins a race.
+        """
         now = self._records.claim.now()
         quiet_for = now - max(filter(None, activity), default=now)
         waited = now - (waiting_since(self._records, self._key) or now)
@@ -156,13 +163,14 @@ class RevivedCall:
             attempt = history.Attempt(failure.kind, failure.message, 2, None)
             await self._records.record_attempt(self._key, attempt, None, details_in(end))
 
-    # The revival
+    # Reviving the child
 
     async def _pass_revival_on(self, failed: Failed | None) -> Failed | None:
-        """Revives the child if it has failed, and returns the failure if that stands instead.
+        """Revives the child if it has failed. Returns the failure if the child is not revived.
 
-        The attempt is recorded last, or a crash would use the revival up. Test:
-        `test_twin_a_revival_outlasts_a_parent_that_stops_before_it_revives_its_child`.
+        The attempt is recorded last, so that a crash before the child is revived does not use up
+        the parent's revival.
+        Test: `test_twin_a_revival_outlasts_a_parent_that_stops_before_it_revives_its_child`.
         """
         records = self._records
         marker = target_key(records, self._key)
@@ -171,7 +179,8 @@ class RevivedCall:
             await records.note(marker, Target(failure=failure, at=records.claim.now().isoformat()))
         if failed is None or failed.cancelled:
             return failed
-        target = cast("Target", records[marker])  # as noted above
+        # The cast holds because the lines above write this record.
+        target = cast("Target", records[marker])
         if not await self._insist(self._revive, target["failure"]):
             return failed
         attempt = history.Attempt("Failed", failed.reason, 1, records.claim.now())
@@ -179,7 +188,7 @@ class RevivedCall:
         return None
 
     async def _find_target(self) -> str | None:
-        """Returns the id of the child's last failure, unless that has come after `revive`.
+        """Returns the id of the child's last failure, unless it came after the parent's `revive`.
 
             await revive(store, "payout/1")
             await revive(store, "payroll/1")  # the child fails again before this one has its turn
@@ -193,9 +202,10 @@ class RevivedCall:
         return None if is_later else failure
 
     async def _revived_at(self) -> datetime | None:
-        """Returns when somebody revived this workflow or one above it, or `None` if unknown.
+        """Returns when this workflow or an ancestor was revived, or `None` if that is unknown.
 
-        Neither a crash nor a second `cancel` leaves a request, nor does the store's own `revive`.
+        A crash, a second `cancel` and the store's own `revive` also run a failed workflow again,
+        but leave no record of a request.
         """
         records = self._records
         key = last_request(records)
@@ -214,19 +224,23 @@ class RevivedCall:
         return crash_key(self._records, self._key) in self._records
 
     async def _is_second_cancel(self) -> bool:
-        """A failure that has only waited does not count, because a cleanup has to be retried."""
+        """Returns whether this workflow runs again because of a `cancel` that counts as a revival.
+
+        It does not count if the child's failure has only waited for other branches, because a
+        cleanup has to be retried then.
+        """
         if keys.CANCEL not in self._records:
             return False
         return await why_needs_revive(self._records.checkpointer, self._child) != "waited"
 
     async def _history_of(self, workflow: str) -> Mapping[str, Written]:
-        """Returns no records if this worker cannot decode them all."""
+        """Returns a workflow's history, or nothing if this worker cannot decode all of it."""
         with suppress(NotParsed):
             return await self._durable.checkpointer.history(workflow)
         return {}
 
     async def _revive(self, target: object) -> bool:
-        """Revives the failed child and returns true, unless that takes another `revive`."""
+        """Revives the failed child. Returns false if the child needs another `revive` instead."""
         revived_at = await self._revived_at()
         try:
             records = await self._durable.checkpointer.load(self._child)
@@ -234,7 +248,8 @@ class RevivedCall:
             is_kept = revived_at == _BY_CRASH
         else:
             is_later_failure = last_failure_id(records) != target
-            if is_later_failure and self._has_crashed():  # that pass may have revived the child
+            # The pass that crashed may have revived the child already.
+            if is_later_failure and self._has_crashed():
                 revived_at = _BY_CRASH
             is_kept = not records or (is_later_failure and _needs_own_revival(records, revived_at))
         if is_kept:
@@ -252,10 +267,14 @@ def _needs_own_revival(child: Mapping[str, object], revived_at: datetime | None)
 
 
 def _is_gone(child: Mapping[str, Written]) -> bool:
-    """On a split store, a revival that crosses the deletion can leave records without a start."""
+    """Returns whether a child was deleted or purged.
+
+    It may still have some records: on a split store, a revival that races with the deletion can
+    leave records without a start.
+    """
     return keys.PARENT not in child and keys.INPUT not in child
 
 
 def _may_be_in_turn(child: Listed) -> bool:
-    """A worker whose lease has expired may still end the child."""
+    """Returns whether a worker may be running the child, even one whose lease has expired."""
     return child.state == "running" or child.lapses > 0

@@ -1,4 +1,4 @@
-"""Keeps a child's failure from overtaking the steps that the failure would leave behind or cancel.
+"""Delays a child's failure until the steps running beside it in a `gather` or group have ended.
 
     try:
         await asyncio.gather(run.step("book", book), run.child("pay", ...))  # "pay" fails first
@@ -29,7 +29,7 @@ from durable_flow.runtime._introspection.unwinding import classes_handled
 
 
 def has_working_siblings(calls: Calls, task: Task) -> bool:
-    """Returns whether `StepFailed` in a task would get ahead of the work of other branches."""
+    """Returns whether `StepFailed` in a task would leave behind or cancel branches that work."""
     waiting = {call.task for call in calls.all_waits()}
     siblings = _siblings_of(calls, task) - waiting
     is_between_calls = bool(siblings) and not calls.lane.is_quiet
@@ -48,12 +48,17 @@ def _siblings_of(calls: Calls, failing: Task) -> set[Task]:
         if (task := _next_to_raise(task, branches)) is not None:
             is_in_group = not way.isdisjoint(members_of_groups(task))
             siblings |= _tasks_below(task) if is_in_group else tasks_awaited_by(task)
-    # the owner of a task group may be in a step of its own
+    # Leave out the tasks that the error propagates through, unless they are in a call: the owner of
+    # a task group may be in a step of its own.
     return siblings - way.difference(calls.callers) - {failing}
 
 
 def _handles_failure(task: Task) -> bool:
-    """Judges the `except` blocks of a task. One that catches groups too may be around a group."""
+    """Returns whether an `except` block in a task would handle `StepFailed`.
+
+    In a task with a task group, a block that also catches `ExceptionGroup` does not count, since it
+    may be around the group.
+    """
     classes = [one for frame in waiting_frames(task) for one in classes_handled(frame)]
     if members_of_groups(task):
         classes = [one for one in classes if not issubclass(ExceptionGroup, one)]
@@ -61,7 +66,7 @@ def _handles_failure(task: Task) -> bool:
 
 
 def _next_to_raise(task: Task, branches: Collection[Task]) -> Task | None:
-    """Returns the branch to which an error of a task passes, if any."""
+    """Returns the branch to which an error of a task propagates, if any."""
     for branch in branches:
         if task in members_of_groups(branch):
             return branch

@@ -23,7 +23,8 @@ async def record_ended_children(records: Records) -> None:
     """Stores the missing `child:` record of each child that has reported its end."""
     if not records.may_have_children:
         return
-    # A call from before a delivered cancellation has to meet the cancellation as it did then.
+    # Consider only the children started after `cancelled:`. An earlier call has to replay the
+    # cancellation as it first happened.
     candidates = records.after(keys.CANCELLED) if keys.CANCELLED in records else records
     for child in sorted(noted_children(candidates)):
         key = starting_call(records, child)
@@ -33,7 +34,7 @@ async def record_ended_children(records: Records) -> None:
 
 
 async def _is_child_of(records: Records, key: str, child: str) -> bool:
-    """Returns whether no other call has started a child. A purged child names no call.
+    """Returns whether the call `key` started a child. That is assumed if the child was purged.
 
         await run.child("ship", "shipment/1", returns=str)  # as in the iteration before `Again`
 

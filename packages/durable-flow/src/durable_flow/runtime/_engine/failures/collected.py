@@ -39,15 +39,16 @@ from durable_flow.runtime._failure_report import list_names
 from durable_flow.runtime._introspection.tasks import tasks_awaited_by
 from durable_flow.runtime.history._revivals import HAS_WAITED
 
-_MOST_NAMES = 10  # in a line of the log
+_MOST_NAMES = 10  # the most call names in one log line
 
 
 class CollectedFailures:
-    """Follows the calls of one pass that have raised `StepFailed`.
+    """Tracks the calls of one pass that have raised `StepFailed`.
 
     Attributes:
-        failed: Each such call, until its branch makes another call. Most passes have none.
-        is_raised_early: Whether the function has raised one only because the pass has suspended.
+        failed: The keys of these calls, each until its branch makes another call. Usually empty.
+        is_raised_early: Whether the workflow function has raised such a failure only because the
+            suspension has ended the other branches.
     """
 
     def __init__(self, calls: Calls, records: Records) -> None:
@@ -56,9 +57,13 @@ class CollectedFailures:
         self.failed: dict[str, None] = {}
         self._of_branch: dict[Branch | None, list[str]] = {}
         self.is_raised_early: bool = False
-        self._before_delivery: set[str] = set()  # the failed calls, unless one fails afterwards
-        self._awaited: list[Wait] = []  # by the function, when the pass suspended
-        self._is_cancelling_tasks = False  # likewise
+        # The calls that failed before `Cancelled` was raised. Any failure after that empties the
+        # set.
+        self._before_delivery: set[str] = set()
+        # What the workflow function was waiting for when the pass suspended.
+        self._awaited: list[Wait] = []
+        # Whether a task that the function awaited was being cancelled when the pass suspended.
+        self._is_cancelling_tasks = False
 
     # Whether the workflow has acted on a failure
 
@@ -77,15 +82,16 @@ class CollectedFailures:
 
     def drop_handled(self) -> None:
         """Drops the failures that the running task has handled, as it makes another call."""
-        if isinstance(handled := sys.exception(), StepFailed):  # it may have awaited the branch
+        # The failure may come from another branch, which this task has awaited.
+        if isinstance(handled := sys.exception(), StepFailed):
             self.failed.pop(handled.key, None)
         for key in self._of_branch.pop(branch.get(None), ()):
             self.failed.pop(key, None)
 
-    # Whether the failure waits
+    # Whether the workflow waits for its other branches before it fails
 
     def _remember_waits(self, waits: Mapping[Call, Wait]) -> None:
-        """Remembers what the function waits for, while its tasks still show that.
+        """Remembers what the workflow function waits for, before the suspension ends its tasks.
 
             asyncio.create_task(remind_daily(run))
             await asyncio.gather(send(run), run.awaiting("received", bool), return_exceptions=True)
@@ -111,11 +117,11 @@ class CollectedFailures:
 
     @property
     def has_waited(self) -> bool:
-        """Whether a failure of this workflow has let other branches go on."""
+        """Whether the workflow has ever put off a failure, to wait for its other branches."""
         return HAS_WAITED in self._records
 
     def hides_cancellation(self, error: BaseException) -> bool:
-        """Returns whether an error is only a failure that was waiting when `Cancelled` came.
+        """Returns whether `error` has only failures that were put off before `Cancelled` came.
 
             await asyncio.gather(ship_or_apologize(run), rent(run), return_exceptions=True)
 
@@ -129,7 +135,7 @@ class CollectedFailures:
         )
 
     async def report_wait(self, error: BaseException) -> None:
-        """Records and logs, once, that a failure waits."""
+        """Records and logs, once, that the workflow waits for other branches before it fails."""
         if not self.has_waited:
             await self._records.note(HAS_WAITED, None)
             log.warning(

@@ -24,11 +24,12 @@ from durable_flow.runtime._introspection.blocks import (
 from durable_flow.runtime._introspection.futures import error_in, has_failed_sibling
 from durable_flow.runtime._introspection.tasks import Task, handled_exceptions
 
-_MOST_REFUSALS = 200  # in one pass; see `Failures._refuse`
+# The most calls of a postponed cleanup that raise in one pass. `Failures._refuse` says why.
+_MOST_REFUSALS = 200
 
 
 class Failures:
-    """The exceptions other than `StepFailed` that steps have raised in the workflow, in one pass.
+    """Tracks the exceptions, other than `StepFailed`, that steps raise into the workflow in a pass.
 
     Attributes:
         unrecorded: Keeps the exceptions until recorded.
@@ -55,12 +56,17 @@ class Failures:
         self._records = records
         self.unrecorded = unrecorded
         self.errors: dict[str, Exception] = self.unrecorded.errors
-        # the calls of bystanders that have not begun, and whether the exception has woken them
+        # The new calls of branches that have not seen an unrecorded exception, each with whether
+        # the failing task has woken that branch. `before_work` decides if they may begin.
         self._undecided: dict[str, bool] = {}
-        self._left_unread: Exception | None = None  # as the last call was refused
+        # An exception that no branch had read when a call was last postponed. The workflow is
+        # retried for it.
+        self._left_unread: Exception | None = None
         self.is_postponing: bool = False
         self._postponed_calls = 0
-        self._refused: set[str] = set()  # the names of those that have raised the exception
+        # The calls of a postponed cleanup that have raised the propagating exception instead of
+        # running.
+        self._refused: set[str] = set()
         self._postponed: PostponedCleanup | None = None
         self.will_retry = will_retry
         self.is_enabled = is_enabled
@@ -80,31 +86,33 @@ class Failures:
         self.will_retry = will_retry
 
     def follow_thread(self, handling: tuple[BaseException, list[BlockKind]] | None) -> None:
-        """Sets the exception that the thread of a `def` workflow handles, and its blocks."""
+        """Sets the exception that a `def` workflow's thread handles, and the blocks it is in."""
         self.thread = handling
 
     def mark_thread_running(self) -> None:
-        """Makes other branches wait while an exception may be passing through the thread."""
+        """Makes other branches wait while an exception may propagate in the workflow's thread."""
         if self.errors:
             self._thread_at_rest.clear()
 
     def mark_thread_waiting(self) -> None:
-        """Takes back `mark_thread_running`."""
+        """Undoes `mark_thread_running`."""
         self._thread_at_rest.set()
 
     def limit_final_steps(self, steps: list[str]) -> None:
-        """Leaves only some of `final_steps` for `revive` to run again."""
+        """Narrows `final_steps`, the steps that `revive` runs again, to `steps`."""
         self.final_steps = steps
 
-    # A step raises
+    # When a step raises
 
     def replayed(self, key: str, record: object) -> Exception | None:
-        """Returns the exception of a record, if the workflow had caught the exception."""
+        """Rebuilds the exception in a record. Returns `None` unless the workflow had caught it."""
         caught = read_caught(record)
         return None if caught is None else replayed(self._records.workflow, key, caught)
 
     def take_repeated(self, key: str) -> object:
-        """Returns the record of a step's next exception if it has no position in the order.
+        """Takes the record of a step's next exception, if the workflow then repeated the step.
+
+        Such an exception has no position in the recorded order, so a replay raises it immediately:
 
             for _ in range(3):
                 with suppress(ConnectionError):
@@ -113,21 +121,22 @@ class Failures:
 
         Test: `test_all_attempts_of_a_loop_are_replayed_before_its_fallback`.
 
-        A `TaskGroup` gets one exception in each round, so a task that it is about to cancel takes
-        none. Test: `test_a_replay_has_no_round_left_if_several_steps_have_used_them_up`.
+        In a loop, a `TaskGroup` gets one exception in each round. So this returns `None` in a task
+        that the group is about to cancel.
+        Test: `test_a_replay_has_no_round_left_if_several_steps_have_used_them_up`.
         """
         if not self.has_repeated(key) or has_failed_sibling(self._calls.current_task()):
             return None
         return self._records[self._records.caught.upcoming(self._records, key).popleft()]
 
     def has_repeated(self, key: str) -> bool:
-        """Returns whether a step's next recorded exception is one after which it was repeated."""
+        """Returns whether the workflow repeated a step after its next recorded exception."""
         upcoming = self._records.caught.upcoming(self._records, key)
         caught = read_caught(self._records[upcoming[0]]) if upcoming else None
         return caught is not None and caught.is_repeated and key not in self._calls.each_of
 
     def track_error(self, error: Exception, causes: Mapping[str, Exception]) -> list[str]:
-        """Keeps the error that a call raises, and returns the steps that have replayed theirs.
+        """Notes that a call raises `error`. Returns the steps whose exceptions were replayed.
 
         `causes` are the exceptions of the call's steps: an `each` may have several.
         """
@@ -135,7 +144,7 @@ class Failures:
         is_in_workflow = scope.get() is self._calls.mark and not self._calls.state.is_over
         may_record = self.is_enabled and is_in_workflow
         for key, cause in causes.items():
-            if key in self._refused:  # a step of an `each`, which has not run
+            if key in self._refused:  # This step of a `run.each` was postponed, and has not run.
                 continue
             if upcoming := self._records.caught.upcoming(self._records, key):
                 caught = read_caught(self._records[upcoming.popleft()])
@@ -156,7 +165,9 @@ class Failures:
     # The workflow's next call
 
     def check_call(self, key: str, called: Collection[str]) -> None:
-        """Decides what a call means for the unrecorded exceptions. Raises if the call is refused.
+        """Decides whether a new call requires the unrecorded exceptions of steps to be recorded.
+
+        A call in a postponed cleanup raises the propagating exception instead.
 
             while True:
                 with suppress(ConnectionError):
@@ -164,7 +175,8 @@ class Failures:
                     return await run.step("ship", ship)  # raises once
 
         The second call of "pack" only returns the record, so the exception of "ship" needs no
-        record. Test: `test_a_loop_that_repeats_an_earlier_step_too_records_no_exception`.
+        record.
+        Test: `test_a_loop_that_repeats_an_earlier_step_too_records_no_exception`.
         """
         is_in_workflow = scope.get() is self._calls.mark and not self._calls.state.is_over
         if not is_in_workflow or key == keys.INPUT:
@@ -190,7 +202,7 @@ class Failures:
             self._undecided[key] = any(map(self._has_woken_its_creator, steps))
 
     def _has_woken_its_creator(self, step: str) -> bool:
-        """Returns whether the caller has created the task of a step, and runs because it raised.
+        """Returns whether the caller created a failed step's task, and was woken by the failure.
 
             await asyncio.wait([asyncio.create_task(ship())])  # nobody reads its exception
             if not shipped:
@@ -203,14 +215,16 @@ class Failures:
         return is_creator and raised.cause == self._calls.lane.causes
 
     def _is_bystander(self, step: str) -> bool:
-        """Returns whether the caller has neither got nor handles the exception of a step."""
+        """Returns whether the running task has neither received nor is handling a step's error."""
         if self.unrecorded.raised[step].task is self._calls.current_task():
             return False
         handled, _ = self._handled()
         return handled is None or step not in steps_behind(handled, self.errors)
 
     async def _decide_when_quiet(self, *, is_woken: bool) -> None:
-        """Decides for the call of a bystander, once the exceptions have gone as far as they go.
+        """Decides whether the call of a branch that has not seen an exception follows from it.
+
+        It first waits until the exception has propagated as far as it will.
 
             async def one(name):
                 async with lock:
@@ -222,9 +236,9 @@ class Failures:
         function. That call does not follow from the exception, and must not prevent the retry.
         Test: `test_a_sibling_that_gets_the_lock_of_a_failing_branch_records_nothing`.
 
-        In a `def` workflow the exception still has to pass through the thread. The lane holds the
-        sibling meanwhile, but not once a shutdown has cancelled the main task. The sibling would
-        then end, and run its `finally`, beside the thread.
+        In a `def` workflow the exception still has to pass through the thread. The pass's `Lane`
+        holds the sibling back meanwhile, but not once a shutdown has cancelled the main task. The
+        sibling would then end, and run its `finally`, beside the thread.
         Test: `test_a_sibling_waits_for_the_thread_to_unwind_also_at_a_shutdown`.
         """
         await self._calls.lane.until_quiet()
@@ -248,7 +262,7 @@ class Failures:
             self.unrecorded.make_due(steps, is_for_cleanup=is_cleanup or bool(unread))
 
     def _unread_in_view(self) -> list[Exception]:
-        """Returns the exceptions that nobody has read, and of which others may know anyway."""
+        """Returns the exceptions that no branch has read, but that may have had visible effects."""
         if self.unrecorded.is_left_to_cancellation:
             return []
         in_view = {step: self.errors[step] for step in self.unrecorded.steps_in_view()}
@@ -256,11 +270,14 @@ class Failures:
         return [error for error in self._unread.errors(callers) if steps_behind(error, in_view)]
 
     def _unread_to_retry(self) -> Exception | None:
-        """Returns an exception for which the workflow is retried first. [RUN-CAUGHT-UNREAD]"""
+        """Returns an unread exception for which the workflow is retried before any new call runs.
+
+        Clauses: [RUN-CAUGHT-UNREAD]
+        """
         return next(filter(self.is_retried, self._unread_in_view()), None)
 
     def _may_postpone_cleanup(self) -> bool:
-        """Returns whether another pass will make the failed step again, or cancel it."""
+        """Returns whether a later pass will retry the failed step, or raise `Cancelled` in it."""
         passing = self._passing()
         error = passing if isinstance(passing, Exception) else next(reversed(self.errors.values()))
         return self.is_retried(error) or self.unrecorded.is_left_to_cancellation
@@ -281,20 +298,21 @@ class Failures:
 
         `_refuse` only keeps "release" from running. Unless the pass remembers the refusal, "refund"
         runs and "release" is lost. So "refund" waits, `settle` records the exception, and the next
-        pass runs both. Test: `test_cleanup_runs_if_the_exception_is_caught_further_out`.
+        pass runs both.
+        Test: `test_cleanup_runs_if_the_exception_is_caught_further_out`.
 
-        Postponing also serves an exception that nobody has read, where there is no cleanup: see
-        `unread`.
+        A call is also postponed, outside any cleanup, after an exception that no branch has read:
+        see the module `unread`.
         """
         if not self.is_postponing:
             self.is_postponing = True
-            self._calls.never_keep()  # the next pass has to replay
+            self._calls.never_keep()  # the next pass has to replay, so do not cache this one
             for step in self.errors:
                 self.unrecorded.keep_position(step)
         self._postponed_calls += 1
 
     def _refuse(self, key: str) -> None:
-        """Raises the passing exception in a call of a cleanup that is postponed.
+        """Raises the propagating exception in a call of a postponed cleanup, which does not run.
 
             try:
                 await run.step("ship", ship)  # raises once
@@ -304,7 +322,8 @@ class Failures:
         Test: `test_cleanup_waits_for_the_retry`.
 
         A cleanup that repeats "release" until success would spin. So after `_MOST_REFUSALS` the
-        call waits. Test: `test_a_loop_in_a_postponed_cleanup_is_not_refused_forever`.
+        call waits.
+        Test: `test_a_loop_in_a_postponed_cleanup_is_not_refused_forever`.
         """
         self._postpone()
         if self._postponed_calls <= _MOST_REFUSALS:
@@ -312,10 +331,13 @@ class Failures:
             self._refused.add(key)
             raise self._passing()
 
-    # Where the workflow is
+    # Which blocks the workflow is in
 
     def _handled(self) -> tuple[BaseException | None, list[BlockKind]]:
-        """Returns the exception that the caller handles, a step's first, and the blocks around."""
+        """Returns the exception that the caller is handling, and the blocks that it is in.
+
+        If the caller handles several, the exception of a step is preferred.
+        """
         task = self._calls.current_task()
         blocks = blocks_around_caller(task)
         exceptions = handled_exceptions(task) if blocks else []
@@ -326,7 +348,7 @@ class Failures:
         return handled or self.thread[0], [*blocks, *self.thread[1]]
 
     def _passing(self) -> BaseException:
-        """Returns the exception that passes through a cleanup, as far as the caller shows it."""
+        """Returns the exception that the caller is handling, or else the latest one of a step."""
         handled, _ = self._handled()
         return next(reversed(self.errors.values())) if handled is None else handled
 
@@ -348,7 +370,8 @@ class Failures:
         """
         handled, blocks = self._handled()
         if handled is not None:
-            # as when a `TaskGroup` cancels the siblings of the task that has failed
+            # The caller may be cancelled because of the failure, as when a `TaskGroup` cancels the
+            # siblings of a failed task.
             is_side_effect = isinstance(handled, (asyncio.CancelledError, GeneratorExit))
             if is_side_effect or steps_behind(handled, self.errors):
                 return blocks[0] is BlockKind.CLEANUP
@@ -401,14 +424,16 @@ class Failures:
         return ending is not None and bool(steps_behind(ending, {step: self.errors[step]}))
 
     def _log_delayed_retries(self) -> None:
-        """Logs the steps that have waited for a lease duration, because the pass does not end.
+        """Warns of failed background steps whose retry has been delayed for a lease duration.
+
+        Such a step is retried only in the next pass, and here the pass does not end:
 
             reminder = asyncio.create_task(run.step("remind", remind))  # raises
             while not await run.step(f"poll {next(numbers)}", poll):
                 await asyncio.sleep(10)
 
-        To end the pass instead would break an `asyncio.timeout` around the loop.
-        See `test_a_workflow_that_never_waits_logs_it`.
+        Ending the pass instead would break an `asyncio.timeout` around the loop. See
+        `test_a_workflow_that_never_waits_logs_it`.
         """
         claim = self._records.claim
         for step, raised in self.unrecorded.raised.items():
@@ -437,21 +462,24 @@ class Failures:
             reminder = asyncio.create_task(run.step("remind", remind))  # raises once
             await run.awaiting("approved", bool)
 
-        Otherwise "remind" would not run again before the answer comes.
+        Otherwise "remind" would not run again before the signal comes.
         Test: `test_it_is_logged_and_retried`.
         """
         if self.will_retry is not None:
             self._left_in_background = {step: self.errors[step] for step in self.unread_at_end()}
 
     def take_left_in_background(self) -> dict[str, Exception]:
-        """Returns what `leave_in_background` has kept, once: tracebacks refer to this object."""
+        """Returns the exceptions that `leave_in_background` has kept, and drops them.
+
+        Their tracebacks refer to this object, so keeping them would make a reference cycle.
+        """
         left, self._left_in_background = self._left_in_background, {}
         return left
 
     # The end of the pass
 
     async def settle(self, error: BaseException | None, *, is_suspended: bool) -> tuple[Wait, ...]:
-        """Records what is due when the workflow function has ended, with or without its own error.
+        """Records the exceptions that need a record, once the workflow function has ended.
 
         Returns a wait that makes the next pass due now, if the next pass has to run a postponed
         cleanup. Raises an exception that nobody has read, if the workflow is to be retried for the
@@ -505,14 +533,17 @@ class Failures:
 
     @property
     def advice(self) -> str:
-        """The addition to the reason of a workflow that only `final_steps` keep from a retry."""
+        """The advice for the reason of a failure that is final because the workflow caught it.
+
+        It is empty unless an `except` block has caused the record of one of `final_steps`.
+        """
         caught = [step for step in self.final_steps if step not in self.unrecorded.for_cleanup]
         if not caught:
             return ""
         return advice_on_caught(caught[0])
 
     def close(self) -> None:
-        """Lets go of the tasks and frames of a pass that is over."""
+        """Drops the references to tasks and frames when the pass is over."""
         self.unrecorded.clear()
         if self._postponed is not None:
             self._postponed.close()

@@ -6,8 +6,9 @@
         await run.step("refund", refund)  # a retry must not ship after this
         raise
 
-Nothing tells a refund from a harmless step, and a branch can learn of a failure in any way. So each
-later step or child counts, in whichever branch. Tests: `test_refused_retries.py`.
+The engine cannot tell a refund from a harmless step, and a branch can learn of a failure in any
+way. So each later step or child counts, in whichever branch.
+Tests: `test_refused_retries.py`.
 
 [RUN-RETRY-FOLLOWED] A retry of a failed workflow runs a failed call again only if no branch has
     made a step or a child since the workflow got that failure. Otherwise the retry replays the
@@ -34,7 +35,7 @@ _UNDOES_NOTHING = "_durable_undoes_nothing"
 
 
 def undoes_nothing[F](function: F) -> F:
-    """Marks a step function of the engine that only reports, and so is no follower."""
+    """Marks a step function of the engine that only reports, and so compensates for nothing."""
     setattr(function, _UNDOES_NOTHING, True)
     return function
 
@@ -45,31 +46,42 @@ def only_reports(function: object) -> bool:
 
 
 def is_repeatable(records: Records, call: str) -> bool:
-    """Returns whether a new round would withdraw a call's failure. A declared one is a result."""
+    """Returns whether a retry of the workflow could run a failed call again.
+
+    A failure that the step declares in `failures=` counts as a result, and is never repeated.
+    """
     return history.exhausted_key(records, call) is not None or has_failed_child(records, call)
 
 
 class Followers:
-    """The failures that the workflow has got in one pass, and what it has made since.
+    """Tracks the failures that the workflow has got in one pass, and the calls made after them.
+
+    The *follower* of a failure is the first step or child that the workflow calls after it.
 
     Attributes:
-        of_bugs: The calls in the handlers of exceptions that a deploy can take away.
-        aside: The calls that a replay may make without those before them: in the handler of the
-            workflow's own exception, or a `tag` or `tell` in any handler.
-        left: A call that has followed a failure, if this pass has ended without it.
+        of_bugs: The calls made while handling an exception that may be a bug, which a deploy can
+            fix.
+        aside: The calls that a replay may reach while it skips earlier ones: those in the handler
+            of an exception that the workflow raised itself, and a `tag` or `tell` in any handler.
+        left: A call that an earlier pass made after a failure, if this pass ended without it.
     """
 
     def __init__(self, calls: Calls, records: Records) -> None:
         self._calls = calls
         self._records = records
-        self._unfollowed: dict[str, None] = {}  # the failed calls, in order
-        self._followed: dict[str, str] = {}  # the other failed calls, each with its first follower
+        # The failed calls that no step or child has followed yet, oldest first.
+        self._unfollowed: dict[str, None] = {}
+        # The other failed calls, each with the first step or child that followed it.
+        self._followed: dict[str, str] = {}
         self.of_bugs: set[str] = set()
-        self._after_tasks: set[str] = set()  # the first calls after tasks that bugs have ended
+        # Each first step or child after a task has ended with what may be a bug.
+        self._after_tasks: set[str] = set()
         self.aside: set[str] = set()
         self._reports: set[str] = set()  # the calls of `tag` and `tell`
         self.left: str | None = None
-        self._searched_at = -1  # the cause of the lane at which task groups were last searched
+        # The value of `lane.causes`, a count of events, when the task groups were last searched for
+        # errors.
+        self._searched_at = -1
 
     # While the pass runs
 
@@ -79,11 +91,15 @@ class Followers:
         self._unfollowed[key] = None
 
     def add_effect(self, key: str, function: object, in_thread: BaseException | None) -> None:
-        """Adds a step or a child. `in_thread` is the exception that a `def` workflow handles."""
+        """Notes that the workflow calls a step or a child, which may follow from a failure.
+
+        `in_thread` is the exception that the thread of a `def` workflow is handling, if any.
+        """
         handled = self._calls.lane.handled_exception() or in_thread
         place = branch.get(None)
         follows_bug = place is not None and place.follows_bug
-        if getattr(function, _UNDOES_NOTHING, False) is True:  # saves a call in each step
+        # This is `only_reports(function)`, inlined because it runs for every step.
+        if getattr(function, _UNDOES_NOTHING, False) is True:
             self._reports.add(key)
             if handled is not None or follows_bug:
                 self.aside.add(key)
@@ -102,11 +118,14 @@ class Followers:
             self.aside.add(key)
 
     def follows_bug(self, key: str) -> bool:
-        """Returns whether a call needs the marker of a handler. [RUN-RETRY-HANDLER]"""
+        """Returns whether a call follows a possible bug, so that every replay has to reach it.
+
+        Clauses: [RUN-RETRY-HANDLER]
+        """
         return key in self.of_bugs or key in self._after_tasks
 
     def passes_nothing(self, key: str) -> bool:
-        """Returns whether the end of a call says nothing of the calls recorded before it.
+        """Returns whether a replay can reach a call without passing those recorded before it.
 
             try:
                 check(order)  # added, and raises
@@ -119,8 +138,9 @@ class Followers:
         return key in self.aside or key in self._reports
 
     def add_follower(self, key: str) -> None:
-        """Adds a call that follows all failures so far. An `each` is one call, with all items."""
-        self._unfollowed.pop(key, None)  # a repetition compensates for nothing
+        """Notes that a call follows all failures so far. A whole `run.each` is one call."""
+        # Repeating the failed call itself does not compensate for it.
+        self._unfollowed.pop(key, None)
         self._followed.update(dict.fromkeys(self._unfollowed, key))
         self._unfollowed.clear()
 
@@ -136,7 +156,8 @@ class Followers:
         if not isinstance(handled, asyncio.CancelledError):
             return () if handled is None else origins_of(handled, set())
         lane = self._calls.lane
-        if self._searched_at == lane.causes:  # once is enough for the many tasks of a group
+        # Search only once for each event, since a group may cancel many tasks together.
+        if self._searched_at == lane.causes:
             return ()
         self._searched_at = lane.causes
         errors: list[BaseException] = []
@@ -148,9 +169,10 @@ class Followers:
     # When the workflow fails
 
     def of_call(self, key: str) -> str | None:
-        """Returns the first follower of a call's failure, if any.
+        """Returns the first step or child that the workflow called after a call's failure, if any.
 
-        A deploy may have removed the handler since, so a recorded refusal counts too.
+        A deploy may have removed that step since. So this also reads the record of an earlier
+        refusal to retry the call.
         Test: `test_a_deploy_that_removes_the_refund_does_not_end_the_refusal`.
         """
         if key in self._followed:
@@ -159,17 +181,17 @@ class Followers:
         return refusal.follower if refusal is not None and key in refusal.calls else None
 
     def mark_left(self, follower: str) -> None:
-        """Marks a call that has followed a failure, and that this pass has ended without."""
+        """Notes that this pass ends without reaching a call that had followed a failure."""
         self.left = follower
 
     def is_refused(self, key: str) -> bool:
-        """Returns whether only a follower keeps a retry from withdrawing a recorded failure."""
+        """Returns whether a retry must not rerun a failed call, as a step or child followed it."""
         return is_repeatable(self._records, key) and self.of_call(key) is not None
 
     def unrefused(self, calls: Iterable[str]) -> list[str]:
-        """Returns the calls that are not `is_refused`."""
+        """Returns those of `calls` for which `is_refused` is false."""
         return [key for key in calls if not self.is_refused(key)]
 
     def followed_by(self, follower: str) -> list[str]:
-        """Returns the calls whose failures have a step or a child as their first follower."""
+        """Returns the failed calls after which `follower` was the first step or child."""
         return [key for key, first in self._followed.items() if first == follower]

@@ -1,4 +1,4 @@
-"""Special case: a branch waits for code behind a call of a postponed cleanup. [RUN-CAUGHT-CLEANUP]
+"""Special case: a branch waits for cleanup code that will not run in this pass.
 
     try:
         await run.step("ship", ship)  # raises once
@@ -6,21 +6,25 @@
         queue.put_nowait("release")  # for a task whose step is refused, so that it ends
         await queue.join()
 
-The calls of such a cleanup raise the exception that is passing through, so the code after the calls
-does not run. A branch that waits for a sign of that code, at a queue, an event or a future, gets
-the exception there. Test: `test_a_cleanup_does_not_wait_for_a_task_that_was_held_back`.
+The cleanup is postponed until after the retry. Its calls raise the propagating exception, so the
+code after them does not run. A branch that waits for that code, at a queue, an event or a future,
+would hang, and so gets the exception there. [RUN-CAUGHT-CLEANUP]
+Test: `test_a_cleanup_does_not_wait_for_a_task_that_was_held_back`.
 """
 
 from durable_flow.runtime._engine.suspension import Calls
 from durable_flow.runtime._introspection.tasks import awaited_by, waits_for_peer
 
-_PATIENCE = 1.0  # seconds for plain cleanup, which may wait for the application in the same way
+# The seconds before such a wait is ended. Ordinary cleanup code may also wait on a queue or an
+# event, for the application, and gets this long to finish.
+_PATIENCE = 1.0
 
 
 class PostponedCleanup:
-    """Watches a pass from the first refused call until the pass is over.
+    """Raises the exception in the branches that hang once a cleanup has been postponed.
 
-    The pass is over in any case: the workflow is retried, or the next pass runs the cleanup.
+    That loses no work, because the pass is repeated in any case: the workflow is retried, or the
+    next pass runs the cleanup.
     """
 
     def __init__(self, calls: Calls, error: BaseException) -> None:

@@ -1,4 +1,4 @@
-"""Decides what a retry may repeat, as a workflow fails permanently. `followers` has the rules."""
+"""Decides what a retry may repeat when a workflow fails permanently. See `followers`."""
 
 from functools import partial
 
@@ -13,9 +13,10 @@ from durable_flow.runtime.history._refusals import Refusal
 
 
 def find_refusal(records: Records, followers: Followers, error: BaseException) -> Refusal | None:
-    """Returns why a retry must not repeat what has ended the workflow function, if it must not."""
+    """Returns why a retry must not repeat the calls that have failed the workflow, or `None`."""
     if any(map(why_retry_is_futile, origins_of(error, set()))):
-        return Refusal((), "", may_force=False, is_futile=False)  # the saga has its own records
+        # The error comes from a saga, which keeps its own records of what was undone.
+        return Refusal((), "", may_force=False, is_futile=False)
     refusal = partial(Refusal, is_in_cleanup=keys.CANCELLED in records)
     failed = failed_steps_in(error)
     repeatable = [call for call in failed if is_repeatable(records, call)]
@@ -23,14 +24,15 @@ def find_refusal(records: Records, followers: Followers, error: BaseException) -
     if not first:
         return None if followers.left is None else refusal((), followers.left)  # [RUN-ORDER-KEPT]
     follower = next(iter(first.values()))
-    # as the other items of an `each`, of which the workflow has got only one failure
+    # Also refuse the other failed calls with the same follower, such as the other items of a
+    # `run.each`, which raises only one failure.
     beside = [call for call in followers.followed_by(follower) if is_repeatable(records, call)]
     is_futile = len(first) == len(failed) and all(map(_is_deliberate, leaves(error)))
     return refusal(tuple(dict.fromkeys([*first, *beside])), follower, is_futile=is_futile)
 
 
 def _is_deliberate(error: BaseException) -> bool:
-    """Returns false for what may be a bug in the handler of a failure.
+    """Returns whether an error is a call's failure or `GiveUp`, and so no bug in a handler.
 
         except ConnectionError:
             await run.step("refund", refund)

@@ -26,13 +26,17 @@ from durable_flow.runtime._introspection.futures import (
 )
 from durable_flow.runtime._introspection.tasks import Task, errors_in_task_groups
 
-# Callbacks that only drop a task that has ended. They tell no more than `task.done()` does.
+# Done callbacks that only remove a task from a collection. They reveal no more of its failure than
+# `task.done()` does.
 # Test: `test_a_task_that_only_leaves_its_collection_holds_back_nothing`.
 _BOOKKEEPING = frozenset({"set.discard", "set.remove", "list.remove"})
 
 
 class Unread:
-    """The tasks and futures in which an exception may come to lie. The lane forgets ended tasks."""
+    """Tracks the tasks and futures that may hold an exception which no branch has read.
+
+    `Lane` cannot be asked for them, because it forgets a task once it has ended.
+    """
 
     def __init__(self, lane: Lane) -> None:
         self._lane = lane
@@ -40,7 +44,8 @@ class Unread:
 
     def follow(self, task: Task) -> None:
         """Notes where an exception of a task may end up."""
-        if task not in self._futures:  # otherwise those that created it are known too
+        # If the task is tracked already, so are the tasks that created it.
+        if task not in self._futures:
             self._futures.update([task, *self._lane.branches()])
         self._futures.update(futures_around(task))
 
@@ -56,10 +61,10 @@ class Unread:
 
 
 class Visibility:
-    """Knows whether an error that is raised in the running task can have shown itself to others.
+    """Knows whether other branches may have noticed an error of the running task.
 
-    A `finally` may give other branches a sign, and so does an `asyncio.wait` on waking. `gather`
-    waits for all tasks.
+    They may notice it through the effects of a `finally` block, or because an `asyncio.wait` wakes
+    up. A `gather` does not count, because it waits for all tasks.
 
     Attributes:
         was_awaited: Whether a branch or a callback was waiting for the end of the task.
@@ -79,7 +84,7 @@ class Visibility:
 
     @property
     def is_unseen(self) -> bool:
-        """Whether the error lies in the task, and only asking the task reveals the error.
+        """Whether the error has ended the task, and can be noticed only by asking that task.
 
             asyncio.create_task(run.step("ship", ship))  # raises
             await run.step("mail", mail)

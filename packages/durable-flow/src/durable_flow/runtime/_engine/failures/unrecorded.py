@@ -1,4 +1,4 @@
-"""Keeps the unrecorded exceptions of steps, and writes those that `failures` makes due.
+"""Keeps the unrecorded exceptions of steps, and records them when `Failures` decides to.
 
 Clauses: [RUN-CAUGHT]
 """
@@ -23,8 +23,8 @@ from durable_flow.runtime._introspection.tasks import Task
 class Raised:
     """The exceptions of one step since its last record, and the task that got the last one.
 
-    `path` is the path of the task's branch, and `cause` the number of what the lane had let in
-    last. `at` is the moment, by the claim's monotonic clock.
+    `path` is the path of the task's branch. `cause` is the value of `Lane.causes`, a count of
+    events, when the last exception was raised. `at` is that time, by the claim's monotonic clock.
     """
 
     caught: list[Caught]
@@ -36,11 +36,10 @@ class Raised:
 
 
 class Unrecorded:
-    """The exceptions of one pass, by step, on their way from the workflow into the history.
+    """Holds the exceptions that steps have raised in one pass, until they are recorded.
 
-    Args:
-        protected: The steps that run in spite of a cancellation. [RUN-CANCEL-CLEANUP]
-        admitted: The calls that do so because of a shield. [RUN-CANCEL-SHIELD]
+    Args:     protected: The steps that run in spite of a cancellation. [RUN-CANCEL-CLEANUP]
+    admitted: The calls that run in spite of a cancellation because of a shield. [RUN-CANCEL-SHIELD]
 
     Attributes:
         errors: The last exception of each step, while unrecorded.
@@ -48,7 +47,8 @@ class Unrecorded:
         repeating: The failed steps that the workflow has called again.
         due: The steps whose exceptions are to be recorded before the next work.
         recorded: The last recorded exception of each step.
-        for_cleanup: The steps whose record no `except` block has called for.
+        for_cleanup: The steps whose exceptions were recorded for a cleanup such as `finally`, and
+            not because an `except` block has acted on them.
     """
 
     def __init__(
@@ -67,8 +67,11 @@ class Unrecorded:
         self.due: dict[str, None] = {}
         self.recorded: dict[str, Exception] = {}
         self.for_cleanup: set[str] = set()
-        self._overcome: dict[str, list[Caught]] = {}  # by the steps that have succeeded after all
-        self._first_positions: dict[str, int] = {}  # among a step's `again:` records, in a write
+        # The unrecorded exceptions of the steps that have succeeded on a repetition, by step.
+        self._overcome: dict[str, list[Caught]] = {}
+        # For each step whose exceptions are being written, the number of the first `again:` record
+        # of that write.
+        self._first_positions: dict[str, int] = {}
         self._protected = protected
         self._admitted = admitted
 
@@ -120,7 +123,7 @@ class Unrecorded:
         return True
 
     def end_repetition(self, step: str) -> None:
-        """Takes back the repetition of a step, which has failed again or was cancelled."""
+        """Notes that the repetition of a step has failed too, or was cancelled."""
         self.repeating.discard(step)
 
     def add_recorded(self, step: str, error: Exception, is_for_cleanup: bool) -> None:
@@ -138,8 +141,8 @@ class Unrecorded:
     def steps_in_view(self) -> list[str]:
         """Returns the steps whose unrecorded exceptions the workflow may act on.
 
-        The workflow cannot act while an exception lies in a task that has ended, and nobody has
-        looked at the exception.
+        That leaves out an exception that has ended a task, as long as no branch can have noticed
+        it.
         """
         for step in [step for step in self.repeating if step in self._records]:
             self._overcome[step] = self.raised[step].caught
@@ -210,7 +213,9 @@ class Unrecorded:
         Test: `test_an_exception_that_the_store_refuses_is_recorded_in_short`.
         """
         records = self._records
-        if step not in self._first_positions:  # a write that was cancelled may have arrived
+        # Reuse the numbers of an earlier, cancelled write, since its records may have reached the
+        # store.
+        if step not in self._first_positions:
             self._first_positions[step] = history.attempt_count(records, step) + 1
         records.caught.skip_own(step)
         for position, caught in enumerate(exceptions, self._first_positions[step]):
@@ -222,11 +227,11 @@ class Unrecorded:
         del self._first_positions[step]
 
     def ended_tasks(self) -> list[Task]:
-        """Returns the tasks that have ended, and that this object keeps."""
+        """Returns the ended tasks to which this object still refers."""
         return [raised.task for raised in self.raised.values() if raised.task.done()]
 
     def clear(self) -> None:
-        """Lets go of the tasks and frames of a pass that is over."""
+        """Drops the references to tasks and frames when the pass is over."""
         self.errors.clear()
         self.raised.clear()
         self.recorded.clear()

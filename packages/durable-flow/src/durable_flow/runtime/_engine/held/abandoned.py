@@ -1,11 +1,12 @@
-"""Holds a workflow that would act while a child goes on whose call it has cancelled.
+"""Holds a workflow that cancels a child's task, and starts new work while the child runs.
 
     hotel = asyncio.create_task(run.child("hotel", "hotel/1", returns=str))
     await run.sleep("patience", HOUR)
     hotel.cancel()
     await run.step("hostel", book_hostel)  # the hotel may confirm too
 
-Such a child is *abandoned*. Nothing tells a fallback from a reminder, so the call has to say.
+Such a child is *abandoned*. The engine cannot tell whether the new work replaces the child or only
+accompanies it, so the child's call has to say that with `cancellable=`.
 Tests: `test_abandoned_children.py`.
 
 [RUN-CHILD-ABANDONED] If a workflow cancels the task of a child whose call has no `cancellable=`, no
@@ -35,10 +36,10 @@ class _Child:
 
 
 class AbandonedChildren:
-    """The children of one pass that are abandoned, or may yet be.
+    """Tracks the children that keep running, or may, after the workflow cancels their tasks.
 
-    A task learns of its `cancel()` only after the canceller has made its next call. So moments are
-    compared by the lane's count of causes, which is the same for both.
+    A task learns of its `cancel()` only after the task that cancelled it has made its next call. So
+    this class compares times by `Lane.causes`, a count of events that is the same for both.
 
     Attributes:
         calls: The calls without `cancellable=` that have not returned, by the ids of the children.
@@ -51,9 +52,13 @@ class AbandonedChildren:
         self._order = order
         self._held = held
         self.calls: dict[str, _Child] = {}
-        self._called_in: dict[str, int] = {}  # the causes of the new calls beside those children
+        # The value of `Lane.causes` at each new step or child that was called beside those
+        # children.
+        self._called_in: dict[str, int] = {}
         self._has_children = False
-        self._let_through_in = -1  # the cause of the last one that the history is past
+        # The value of `Lane.causes` at the last such call that a stored history shows as begun.
+        # Children that were abandoned before then hold nothing back.
+        self._let_through_in = -1
 
     def watch(self, child: str, ticket: Ticket) -> None:
         """Notes the call of a child that has no `cancellable=`."""
@@ -71,9 +76,11 @@ class AbandonedChildren:
             self.forget(str(self._records.get(keys.CHILD + key)))
 
     def mark_function_failed(self) -> None:
-        """Marks that the function has failed, and the engine cancels its branches to clean up.
+        """Forgets all children, because the workflow function has failed.
 
-        That abandons no child. Test: `test_twin_a_child_beside_the_failure_keeps_running`.
+        The engine then cancels the branches so that they clean up, which does not count as
+        abandoning a child.
+        Test: `test_twin_a_child_beside_the_failure_keeps_running`.
         """
         self.calls.clear()
 
@@ -86,8 +93,9 @@ class AbandonedChildren:
     async def admit(self, call: Call) -> None:
         """Returns once a step or a child would not begin beside an abandoned child.
 
-        A call from before the cancellation was meant to run beside the child, and keeps its
-        retries. The end of the workflow cancels its children, so a cleanup after the return begins.
+        A call from before the child's task was cancelled was meant to run beside the child, and
+        keeps its retries. The end of the workflow cancels its children, so a cleanup after the
+        return begins.
         Tests: `test_twin_a_step_of_another_branch_keeps_its_retries`,
         `test_twin_a_loser_cleans_up_after_the_return`.
         """
@@ -95,15 +103,19 @@ class AbandonedChildren:
             return
         self._has_children = self._has_children or self._records.may_have_children
         if self._has_children and not self._lane.is_quiet:
-            await self._order.settle()  # lets a `cancel()` reach the child's call
+            await self._order.settle()  # let a pending `task.cancel()` reach the child's call
             self._state.raise_if_over()
         while not self._state.has_returned and (child := self._abandoned_by(called_in)):
             error = ChildAbandoned(self._records.workflow, child.ticket.key, call.key)
             await self._held.hold(call, error)
 
     def _abandoned_by(self, cause: int) -> _Child | None:
-        """Returns a child that was abandoned by then, unless the history has gone on without it."""
-        if not self._order.has_interrupted_call:  # or each child of a wide call would search all
+        """Returns a child that was abandoned no later than the event number `cause`, if any.
+
+        A child does not count if the history has already continued without it.
+        """
+        # Without this shortcut, each child of a wide fan-out would search through all the others.
+        if not self._order.has_interrupted_call:
             return None
         for child in self.calls.values():
             cancelled_in = child.ticket.interrupted_in

@@ -3,7 +3,8 @@
     asyncio.create_task(buy_from(run, "slow"))  # gets its quote after the return, and orders too
     return await buy_from(run, "fast")
 
-Such a call is *late*. Nothing tells the loser of a race from a mail that is left to a task.
+Such a call is *late*. The engine cannot tell whether it is a mistake, as from the loser of a race,
+or intended, as a mail that a background task sends.
 Tests: `test_late_steps.py`.
 
 [RUN-STEP-LATE] A step or a child that a branch calls after the workflow function has returned does
@@ -28,10 +29,10 @@ from durable_flow.runtime._introspection.tasks import tasks_awaited_by
 
 
 class LateCalls:
-    """The late calls of one pass.
+    """Holds the steps and children that are called after the workflow function has returned.
 
     Attributes:
-        lines: Where each is made, by its name.
+        lines: The source line of each such call, by its name.
     """
 
     def __init__(self, calls: Calls, records: Records, held: HeldCalls) -> None:
@@ -43,7 +44,9 @@ class LateCalls:
         self._in_time: set[str] = set()
 
     def exempt_items(self, first_items: Iterable[str]) -> None:
-        """Exempts the items that begin with their `each`. A replay may call them after the return.
+        """Keeps the first items of a `run.each` from counting as called after the return.
+
+        They begin together with the `each`, although a replay may call them only after the return.
 
         Test: `test_twin_a_branch_that_begins_no_new_work_lets_the_workflow_finish`.
         """
@@ -55,14 +58,15 @@ class LateCalls:
         is_exempt = self._is_past_one or key in self._in_time
         if is_exempt or self._calls.state.is_over or self._is_in_cleanup():
             return
-        # the items of an `each` have no order, so a replay may come late to one that was in time
+        # An item of a `run.each` does not show that the history is past a late call. Items have no
+        # recorded order, so a replay may be late for one that was originally in time.
         if key not in self._calls.each_of and self._held.was_let_through(key, function):
             self._is_past_one = True
         else:
             self.lines[key] = line
 
     async def admit(self, call: Call) -> None:
-        """Never returns if a call is late."""
+        """Holds a call until the pass ends, if it was made after the workflow function returned."""
         while (line := self.lines.get(call.key)) is not None:
             await self._held.hold(call, LateStep(self._workflow, call.key, line))
 

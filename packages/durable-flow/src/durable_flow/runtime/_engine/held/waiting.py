@@ -1,8 +1,8 @@
-"""Keeps held calls waiting, and fails the pass once its other branches have come to rest.
+"""Keeps held calls waiting, and fails the pass once its other branches wait too.
 
     await asyncio.gather(run.step("upload", upload), book_elsewhere(run))  # the second is held
 
-To end the pass at once would interrupt "upload", again at each retry.
+Ending the pass immediately would interrupt "upload", and would do so again at each retry.
 Test: `test_a_running_step_ends_before_the_workflow_is_held`.
 """
 
@@ -22,10 +22,10 @@ from durable_flow.runtime.hooks._policies import FlowPolicy
 
 
 class HeldCalls:
-    """The calls that one pass holds.
+    """Keeps the calls waiting that a pass does not let begin, each with the error to fail with.
 
     Attributes:
-        policies: Those of the steps that are not ordinary.
+        policies: The policies of special steps, such as a saga's undos, by key.
     """
 
     def __init__(self, calls: Calls, records: Records, order: Order) -> None:
@@ -36,7 +36,7 @@ class HeldCalls:
         self._errors: dict[Call, Held] = {}
 
     def use_policies(self, policies: Mapping[str, FlowPolicy]) -> None:
-        """Sets the table that has the policies of the steps that are not ordinary."""
+        """Sets the policies of special steps, such as a saga's undos, by key."""
         self.policies = policies
 
     async def hold(self, call: Call, error: Held) -> None:
@@ -45,7 +45,8 @@ class HeldCalls:
             with suppress(TimeoutError):
                 await asyncio.wait_for(run.step("hostel", book_hostel), 60)  # is held for longer
 
-        The workflow must not go on without the call, so its cancellation ends the pass too.
+        The workflow must not go on without the call, so cancelling the call's task also ends the
+        pass.
         Test: `test_a_timeout_does_not_skip_a_held_step`.
         """
         self._errors[call] = error
@@ -71,9 +72,10 @@ class HeldCalls:
             raise next(iter(self._errors.values()))
 
     def was_let_through(self, key: str, function: object) -> bool:
-        """Returns whether the caller's step or child has begun, although it is one to be held.
+        """Returns whether the history shows that a call has begun which would now be held.
 
-        Only a release that held no calls can have stored that. Its workflows have to go on.
+        Only a release that held no calls can have stored such a history, and those workflows have
+        to continue.
         Test: `test_a_workflow_that_is_stored_past_its_fallback_goes_on`.
         """
         is_inner = scope.get() is not self._calls.mark

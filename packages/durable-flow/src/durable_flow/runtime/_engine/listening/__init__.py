@@ -1,4 +1,4 @@
-"""Lets a running pass hear of others' records for the workflow, which no store announces.
+"""Lets a running pass notice the records that others write to its workflow, by polling.
 
 `Listening` wakes the waits of one pass, and a worker's `Watch` decides when each pass polls. The
 special cases are in `timers` and `revived`.

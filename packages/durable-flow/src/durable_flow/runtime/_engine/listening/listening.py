@@ -30,7 +30,9 @@ from durable_flow.runtime._engine.listening.watch import Watch, interval_for, sh
 from durable_flow.runtime._engine.replay import Replay
 from durable_flow.runtime._engine.suspension import Call, Outside
 
-_HELD_UP = 0.5  # seconds; `Calls` repeats `listen` more often than that
+# The seconds for which one call of `Listening.listen` keeps the pass polling. `Calls` repeats the
+# call more often than that.
+_HELD_UP = 0.5
 
 
 class _Awaited(NamedTuple):
@@ -44,7 +46,9 @@ class _Awaited(NamedTuple):
 
 
 class Listening:
-    """Polls the store for one pass, and wakes the calls. The `Listener` of the pass's calls.
+    """Polls the store for one pass, and wakes the calls whose records have arrived.
+
+    It implements the protocol `Listener`, for `Calls`.
 
     Attributes:
         may_overtake: Whether a wait was woken since `check_overtaking` last warned.
@@ -54,19 +58,22 @@ class Listening:
         self._replay = replay
         self._calls = replay.calls
         self._records = replay.records
-        self._context = contextvars.copy_context()  # the poll is no branch of the workflow
+        # Polls run in this context, so that they do not count as branches of the workflow.
+        self._context = contextvars.copy_context()
         self._waits: dict[Call, _Awaited] = {}
         self._revived: dict[Call, RevivedChild] = {}
-        self._heard_at = replay.records.claim.holder.at  # no earlier record has been overlooked
+        # All records that were stored before this time have been loaded.
+        self._heard_at = replay.records.claim.holder.at
         self._catching_up: asyncio.Lock | None = None
-        self._held_up_until = -math.inf  # see `listen`
+        # Until this time the pass polls even without an open wait: see `listen`.
+        self._held_up_until = -math.inf
         self._watch: Watch | None = None
         self._poll: asyncio.Task[None] | None = None
         self._timer_delay: TimerDelay | None = None
         self._on_cancel: Callable[[], None] | None = None
         self.may_overtake: bool = False
 
-    # For the calls
+    # Used by the calls
 
     async def wait(
         self,
@@ -81,18 +88,20 @@ class Listening:
     ) -> None:
         """Waits for a deadline, or until others have written a record.
 
-        A signal stands for the record of an answer. A wait for a message ends with the first one
-        after `record`. `sender` is the workflow whose end brings the record. `is_mistyped` says
-        whether the call would refuse the signals that are loaded, and `is_premature` whether the
-        loaded `record` must not end the wait yet. With `hears_first`, the pass knows on return of
-        a cancellation that was stored before the deadline.
+        A signal for the wait counts as `record`. A wait for a message ends with the first message
+        after `record`. `sender` is the workflow whose end causes the record, if any.
+
+        `is_mistyped` says whether the call would refuse the loaded signals for their type, and
+        `is_premature` whether the loaded `record` must not end the wait yet. With `hears_first`, a
+        cancellation that was stored before the deadline is loaded before this method returns.
         """
         if record is not None:
             self._waits[call] = _Awaited(wait, record, sender, is_premature, is_mistyped)
             self.begin()
         try:
             if record is not None and self.is_waiting and self._has_come(call):
-                return self._wake(call)  # another call has loaded it since this one looked
+                # Another call has loaded the record since this call checked for it.
+                return self._wake(call)
             was_due = wait.due is not None and wait.due <= self._records.claim.now()
             await self._calls.wait_for(call, wait)
             if wait.due is not None and not call.is_woken_early:
@@ -117,16 +126,20 @@ class Listening:
         self._replay.order.rank_by_arrival(call.key, call.key)
 
     def check_overtaking(self, key: str) -> None:
-        """Judges a step that is about to begin. [RUN-LISTEN-OVERTAKING]"""
+        """Warns if a step begins while a step of a failed `gather` still runs.
+
+        Clauses: [RUN-LISTEN-OVERTAKING]
+        """
         self.may_overtake = not report_overtaking(self._calls, self._replay.workflow, key)
 
     async def _expire(self, call: Call, due: datetime, *, was_due: bool, hears_first: bool) -> None:
-        """Lets what was stored before a deadline return before its call. [RUN-LISTEN-TIMER]
+        """Lets other waits return first whose records predate this deadline. [RUN-LISTEN-TIMER]
 
             paid = asyncio.create_task(run.awaiting("paid", bool))  # is signalled between two polls
             await asyncio.wait([paid, expired], return_when=asyncio.FIRST_COMPLETED)
 
-        If the call `was_due` on beginning, the rival may be in a task that has yet to run.
+        `was_due` says that the deadline had already passed when the call began. The competing wait
+        may then be in a task that has yet to run.
         Test: `test_what_was_stored_before_a_timer_was_due_wins`.
         """
         order = self._replay.order
@@ -156,10 +169,11 @@ class Listening:
             except Fenced as lost:
                 if lost.reason is None or not self._calls.executing_keys:
                     raise
-            await sleep(self._interval)  # a closed store refuses at once
+            # Pause, because a closed store fails immediately and this loop would spin.
+            await sleep(self._interval)
 
     def begin(self) -> None:
-        """Has the pass watched, for as long as the pass `is_listening`."""
+        """Registers the pass for polling, which lasts as long as `is_listening` is true."""
         if self.is_listening:
             self._find_watch().add(self, self._interval)
             if self._replay.interceptor is not None:
@@ -172,13 +186,14 @@ class Listening:
         self._on_cancel = stop_steps
 
     def stop_listening_for_cancel(self) -> None:
-        """Takes back `listen_for_cancel`."""
+        """Undoes `listen_for_cancel`."""
         self._on_cancel = None
 
     def _find_watch(self) -> Watch:
         self._watch = self._watch or self._context.get(shared_watch)
         if self._watch is None or self._watch.checkpointer is not self._records.checkpointer:
-            self._watch = self._context.copy().run(Watch, self._records.checkpointer)  # its own
+            # No worker's watch covers this checkpointer, so the pass gets a watch of its own.
+            self._watch = self._context.copy().run(Watch, self._records.checkpointer)
         return self._watch
 
     @property
@@ -186,7 +201,7 @@ class Listening:
         return interval_for(self._records.claim.alive)
 
     def delays(self, timer: Timer) -> bool:
-        """Returns whether a due timer of asyncio has to wait for the store's news."""
+        """Returns whether a due asyncio timer has to wait until the store has been polled."""
         order = self._replay.order
         parking = order.parking
         if order.log.is_replaying or self._calls.state.has_returned:
@@ -206,7 +221,10 @@ class Listening:
         return is_polling and not self._calls.state.is_over
 
     def listen(self) -> None:
-        """Listens for a while, since a branch outside the run keeps the pass from suspending."""
+        """Keeps polling for a short time, while the pass cannot suspend.
+
+        That is so while a branch awaits something other than a `run` call.
+        """
         self._held_up_until = self._calls.lane.true_time() + _HELD_UP
         self.begin()
 
@@ -218,7 +236,7 @@ class Listening:
             self._poll.cancel()
 
     def close(self) -> list[asyncio.Task[None]]:
-        """Leaves the watch, and returns the cancelled tasks that have to end with the pass."""
+        """Stops polling, and returns the polling tasks that have to end with the pass."""
         tasks = [] if self._poll is None else [self._poll]
         if self._timer_delay is not None:
             tasks += self._timer_delay.stop()
@@ -229,7 +247,7 @@ class Listening:
         return tasks
 
     def still_awaited(self, outside: Outside) -> Outside:
-        """Returns the branches outside that a cancellation has to wait for, if any.
+        """Returns the branches waiting outside a `run` call that a cancellation has to wait for.
 
             async def mail():
                 async with lock:  # another workflow has it for minutes
@@ -238,7 +256,8 @@ class Listening:
             await asyncio.gather(mail(), run.awaiting("paid", bool))
 
         `mail` is left out. Otherwise "paid" would not raise `Cancelled` until the other workflow
-        has released the lock. Test: `test_a_cancellation_is_delivered`.
+        has released the lock.
+        Test: `test_a_cancellation_is_delivered`.
         """
         cancellation = self._replay.cancellation
         order = self._replay.order.log
@@ -249,7 +268,9 @@ class Listening:
         is_replayed = all(key in cleanup for key in self._replay.names.unasked)
         if not is_replayed and not order.exists:
             return outside
-        # the order has each sleep that a recorded call follows, but not each handover of a lock
+        # A sleep that a recorded call follows is in the recorded order, so `Cancelled` need not
+        # wait for any other. The handover of a lock may not be, so a branch at a lock is left out
+        # only once the replay is complete.
         timers = self._calls.lane.timers.pending.values()
         spared = {timer.task for timer in timers if timer.wakes_its_task}
         spared.update(outside.at_shared if is_replayed else ())
@@ -259,11 +280,11 @@ class Listening:
             at_shared=[task for task in outside.at_shared if task not in spared],
         )
 
-    # For the watch
+    # Used by `Watch`
 
     @property
     def is_listening(self) -> bool:
-        """Whether news would change anything, now or once `Cancelled` has been raised."""
+        """Whether a new record could affect the pass, now or once `Cancelled` has been raised."""
         has_waits = bool(self._waits) and not self._calls.state.has_returned
         has_reason = has_waits or self._is_held_up or self.is_cancellable
         return has_reason and not self._calls.state.is_over
@@ -286,13 +307,13 @@ class Listening:
 
     @property
     def must_poll(self) -> bool:
-        """Whether the pass has a reason to poll that a search would not find."""
+        """Whether the pass has to poll for a reason that a search of the store would not find."""
         if self._replay.cancellation.is_noticed:
             return self.is_cancellable or bool(self._with_news())
         return self._records.is_overdue or bool(self._with_news())
 
     def signs(self) -> Iterator[tuple[str, str]]:
-        """Yields workflows and keys of records that suggest news, if they exist.
+        """Yields `(workflow, key)` for the records whose existence suggests that a poll is due.
 
         These are guesses: a child that fails has no outcome, and an inbox may skip numbers.
         """
@@ -310,13 +331,13 @@ class Listening:
             self._poll = asyncio.Task(self._hear_quietly(), context=self._context)
 
     async def _hear_quietly(self) -> None:
-        with suppress(Exception, Fenced):  # the heartbeat meets it too
+        with suppress(Exception, Fenced):  # The heartbeat reports an outage or a lost claim.
             await self._hear()
 
-    # News
+    # Loading new records
 
     async def _catch_up(self) -> None:
-        """Hears all that the store has now, since a timer is due."""
+        """Loads all that the store has for the waits right now, because a timer is due."""
         asked_at = self._records.claim.now()
         for call, revived in list(self._revived.items()):
             await self._records.claim.insist(call.key, revived.ask)
@@ -338,7 +359,8 @@ class Listening:
             veto = asyncio.create_task(run.awaiting("veto", bool))  # came during the last step
             go = asyncio.create_task(run.receive("go", str, after=None))  # came later, loads both
 
-        The read calls this, or "go" would win. Test: `test_the_earlier_of_two_events_wins_a_race`.
+        `run.receive` calls this after it has loaded the records, or "go" would win.
+        Test: `test_the_earlier_of_two_events_wins_a_race`.
         """
         if woken := self._with_news():
             positions = dict(zip(self._records.refreshed, count()))

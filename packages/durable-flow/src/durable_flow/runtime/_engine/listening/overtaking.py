@@ -1,4 +1,4 @@
-"""Warns of a compensation that overtakes a step, because a wait has ended beside the step.
+"""Warns of a compensation that begins while the step that it may undo is still running.
 
     try:
         await asyncio.gather(run.step("book", book), approval(run))  # raises after a rejection
@@ -20,7 +20,10 @@ from durable_flow.runtime._introspection.tasks import handled_exceptions, tasks_
 
 
 def report_overtaking(calls: Calls, workflow: str, key: str) -> bool:
-    """Looks at a step that the running task begins, and returns whether a warning was logged."""
+    """Warns if a step begins while a step of a failed `gather` still runs.
+
+    Returns whether it has logged the warning.
+    """
     handled = next(iter(handled_exceptions(calls.current_task())), None)
     if not isinstance(handled, Exception) or isinstance(handled, Cancelled):
         return False

@@ -24,9 +24,10 @@ class _Parent(Protocol):
 
 
 class RevivedChild:
-    """Asks whether one child has ended. Is `Watched`, and so takes turns like a pass."""
+    """Polls for the end of one revived child. `Watch` schedules it like a pass."""
 
-    is_listening: bool = True  # until the wait ends and removes it from the watch
+    # This is always true. When the wait ends, the object is removed from the watch instead.
+    is_listening: bool = True
     must_poll: bool = False
     is_cancellable: bool = False
 
@@ -46,7 +47,7 @@ class RevivedChild:
         return self._parent.is_waiting
 
     def signs(self) -> Iterator[tuple[str, str]]:
-        """Yields the record of a child that has finished."""
+        """Yields the child's id, and the key of the record that it has once it has finished."""
         if self.is_waiting:
             yield self._child, keys.OUTCOME
 

@@ -3,7 +3,8 @@
     paid = asyncio.create_task(run.awaiting("paid", bool))  # is signalled between two polls
     await asyncio.wait([paid], timeout=5)
 
-The timer waits for a poll, and for the calls that the poll wakes. The order records both as usual.
+The timer is delayed until the store has been polled, and the calls that the poll wakes have
+returned. The timer and the calls then get their positions in the recorded order as usual.
 Test: `test_what_was_stored_before_a_timer_was_due_wins`.
 """
 
@@ -20,7 +21,9 @@ from durable_flow.runtime._engine.order.order import Order
 from durable_flow.runtime._engine.order.tickets import Ticket
 
 _PATIENCE = 2.0  # seconds for which a store that does not reply may delay a timer
-_TICKING = 0.5  # seconds; see `_is_tick`
+# A new timer that is due within this many seconds of the last poll does not poll again: see
+# `_is_tick`.
+_TICKING = 0.5
 
 
 class TimerDelay:
@@ -31,17 +34,20 @@ class TimerDelay:
         self._order = order
         self._context = context
         self._poll: asyncio.Task[None] | None = None
-        self._alarm: asyncio.Handle | None = None  # ends the patience
+        self._alarm: asyncio.Handle | None = None  # calls `_give_up` after `_PATIENCE`
         self._rivals: Collection[Ticket] = ()  # the waits that were open when the poll began
         self._began_at = -math.inf
         self._ended_at = -math.inf
-        self._timers_before = 0  # how many had been set when the poll began
+        self._timers_before = 0  # How many timers had been set when the poll began.
         self.is_polling: bool = False
 
     def delays(
         self, timer: Timer, rivals: Collection[Ticket], hear: Callable[[], Awaitable[None]]
     ) -> bool:
-        """Returns whether a due timer has to wait. The order moves again when it may not."""
+        """Returns whether a due timer has to wait for a poll.
+
+        When the poll is over, `Order.move` is called, so that the timer is considered again.
+        """
         if self.is_polling or self._has_returning_rival():
             return True
         is_covered = timer.number < self._timers_before and timer.time <= self._began_at
@@ -50,7 +56,8 @@ class TimerDelay:
         self.stop()
         self.is_polling = True
         self._rivals = rivals
-        self._began_at = max(self._lane.true_time(), timer.time)  # a loop may ring a little early
+        # The event loop may fire a timer slightly early.
+        self._began_at = max(self._lane.true_time(), timer.time)
         self._timers_before = self._lane.timers.count
         self._poll = asyncio.Task(self._hear_first(hear), context=self._context)
         self._alarm = self._lane.later(_PATIENCE, self._give_up)
@@ -80,7 +87,7 @@ class TimerDelay:
         return timer.number >= self._timers_before and timer.time < self._ended_at + _TICKING
 
     def _has_returning_rival(self) -> bool:
-        """Returns whether a wait may have found something, and has yet to return it."""
+        """Returns whether a competing wait may have found its record, and has yet to return."""
         parking = self._order.parking
         is_looking = any(ticket in parking.looking for ticket in self._rivals)
         if is_looking or (self._rivals and parking.has_calls_without_position()):
@@ -89,7 +96,7 @@ class TimerDelay:
         return False
 
     async def _hear_first(self, hear: Callable[[], Awaitable[None]]) -> None:
-        with suppress(Exception, Fenced):  # the heartbeat meets it too
+        with suppress(Exception, Fenced):  # The heartbeat reports an outage or a lost claim.
             await hear()
         self._end_poll()
 

@@ -11,19 +11,20 @@ from typing import Protocol
 from durable_core.contract import RecordSearch
 from durable_core.engines.stores import agrees_with_load
 
-_POLL = 0.5  # seconds
+_POLL = 0.5  # the most seconds between two rounds of polling
 _PATIENCE = 5.0  # seconds for the replies to the searches
-_IN_TURN = 50  # passes that poll at one look, although nothing says that they have news
-_SEARCHES = 10  # at one look
+# How many passes take their turn to poll in one round, without any sign of a new record.
+_IN_TURN = 50
+_SEARCHES = 10  # the most searches of the store in one round
 
 
 def interval_for(lease: timedelta) -> float:
-    """Returns the seconds between two looks of a watch."""
+    """Returns the seconds between two rounds of polling."""
     return min(_POLL, lease.total_seconds() / 20)
 
 
 class Watched(Protocol):
-    """A pass that listens. `Listening` has the details."""
+    """A pass that `Watch` can ask to poll the store. `Listening` documents the members."""
 
     @property
     def is_listening(self) -> bool: ...
@@ -38,13 +39,14 @@ class Watched(Protocol):
 
 
 class Watch:
-    """Has passes poll the store. The task runs in the context in which the watch was made.
+    """Tells passes when to poll the store, from a task in the context that created the watch.
 
         await run.step("render", render, cancellable=True)  # in many workflows of one worker
 
     If each pass polled, the load on the store would grow with the number of passes. So waiting
     passes take turns, and another pass polls only if a search finds a *sign*: a record that
-    suggests news. A cancellation is its own sign. All other news may come without a sign.
+    suggests that a poll would find something. A cancellation is always found that way. Anything
+    else may arrive without a sign.
     Tests: `test_only_the_cancelled_workflow_reads_its_records`, `test_many_waits_cost_few_calls`.
     """
 
@@ -54,7 +56,8 @@ class Watch:
             checkpointer if agrees_with_load(checkpointer, "having", RecordSearch) else None
         )
         self._context = copy_context()
-        self._passes: dict[Watched, None] = {}  # the one that has polled last is last
+        # The watched passes, from the least to the most recently polled.
+        self._passes: dict[Watched, None] = {}
         self._task: asyncio.Task[None] | None = None
 
     def add(self, watched: Watched, interval: float) -> None:
@@ -85,7 +88,11 @@ class Watch:
         self._task = None
 
     async def _look(self, *, is_for_all: bool) -> None:
-        """Has some passes poll. Every second look skips those that only a cancellation concerns."""
+        """Runs one round of polling.
+
+        The passes that poll only for a cancellation are included only with `is_for_all`, which is
+        true in every second round.
+        """
         passes = self._passes = {one: None for one in self._passes if one.is_listening}
         first = [one for one in passes if one.is_waiting][:_IN_TURN]
         polling = dict.fromkeys([*first, *(one for one in passes if one.must_poll)])
@@ -96,7 +103,10 @@ class Watch:
             self._poll([*others[:_IN_TURN], *cancellable])  # [RUN-STEP-CANCELLABLE]
 
     async def _poll_by_signs(self, passes: list[Watched]) -> bool:
-        """Searches for the most common signs, and returns whether the store could search."""
+        """Has those passes poll for which a search of the store finds a relevant record.
+
+        Returns whether the store could be searched.
+        """
         if self._search is None:
             return False
         by_key: dict[str, dict[str, list[Watched]]] = {}
