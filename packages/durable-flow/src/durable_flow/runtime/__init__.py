@@ -89,7 +89,8 @@ lazy from durable_flow.runtime.run._progress import checkpoint, last_checkpoint,
 lazy from durable_flow.runtime.run.caching import WorkflowCache
 lazy from durable_flow.runtime.worker import Worker, serve
 
-# Core's modules are attributes too, so that one replacement of text moves a program to this engine.
+# Core's modules are attributes of this package too, so that replacing `durable_core` by
+# `durable_flow.runtime` moves a program to this engine.
 lazy from durable_core import backend, codec, contract, errors, keys, parsing  # noqa: F401  # pyright: ignore[reportUnusedImport]  # isort: skip
 
 __all__ = [  # noqa: RUF022 - by subject

@@ -10,9 +10,11 @@ from durable_core.contract import Checkpointer, Pass
 from durable_core.engines import claim
 
 _TICK = timedelta(microseconds=1)  # a store refuses a duration that was rounded to zero
-_WARNING_PART = 0.2  # of a step's time: what is left of it when the log warns
-_SPARE_LEASES = 3  # of granted budget, with which a heartbeat is sure to extend it in time
-_LATER_CLAIM = 1.0  # seconds that a refused write waits for its worker to bring a later claim
+_WARNING_PART = 0.2  # the log warns when only this fraction of a step's time is left
+# With this many lease durations of budget left, a heartbeat is sure to extend the claim in time.
+_SPARE_LEASES = 3
+# The seconds that a fenced write waits for its worker to claim the workflow again.
+_LATER_CLAIM = 1.0
 _LATER_CLAIM_POLL = 0.02
 
 
@@ -30,7 +32,7 @@ class Shutdown(Protocol):
         """Notes that a step has ended. `began` is the step's start, by `time.monotonic`."""
 
     def would_excuse(self, step: str, error: BaseException) -> bool:
-        """Returns what `excuse` would return now."""
+        """Returns whether a failed attempt would be left to the next worker, as by `excuse`."""
         ...
 
     async def excuse(self, step: str, error: BaseException) -> bool:
@@ -63,17 +65,21 @@ class Claim(claim.Claim):
         arrived: float,
     ) -> None:
         super().__init__(holder, budget, alive, monotonic, sent, arrived)
-        self._granted = self._end  # less than that, until a heartbeat has asked for the rest
-        self._promised = self._end  # when the step that began last has had the whole budget
-        self._step_began: float = sent  # when the step that began last did
-        self._long_timeouts: dict[str, float] = {}  # by running step: when its timeout expires
-        self._is_given_back = False  # a store may accept its writes until the next claim
+        # The end of the budget that the store has granted. It may lag behind `_end` until a
+        # heartbeat has asked for the rest.
+        self._granted = self._end
+        self._promised = self._end  # when the step that began last will have had its whole budget
+        self._step_began: float = sent  # when the most recent step began
+        # When the timeout of each running step expires, if that timeout is at least the budget.
+        self._long_timeouts: dict[str, float] = {}
+        # Whether the worker's turn has ended. A store may still accept writes until the next claim.
+        self._is_given_back = False
         self.shutdown: Shutdown | None = None
         """Stops the pass between two steps if its worker shuts down. `None` without a worker."""
-        self.store: object = None  # the whole store, where the pass has more than a checkpointer
+        self.store: object = None  # the whole store, unless the pass has only a checkpointer
 
     def continue_as(self, later: Claim) -> None:
-        """Becomes a later claim of the same workflow, for all that refer to this claim."""
+        """Takes over the state of a later claim, so that references to this object stay valid."""
         vars(self).update(vars(later), store=self.store)
 
     def _give_back(self) -> None:
@@ -88,12 +94,12 @@ class Claim(claim.Claim):
         self._last = later._last
 
     async def _is_replaced(self, refused: Pass) -> bool:
-        """Returns whether a write that was refused may be repeated, thanks to `_write_under`.
+        """Returns whether a fenced write may be repeated, because the worker has a newer claim.
 
             await run.step("export", export)  # outlasts its claim
 
         The same worker may have taken the workflow again, and not have the store's reply yet. So
-        the write waits a moment for the later claim, or `export` would run again.
+        the write waits a moment for `_write_under`, or `export` would run again.
         Test: `test_it_is_kept_if_it_comes_before_the_reply_with_the_later_turn`. [RUN-WORK-OVERRUN]
         """
         loop = asyncio.get_running_loop()
@@ -179,7 +185,8 @@ class Claim(claim.Claim):
         """
         sent = self.monotonic()
         if any(sent < expiry for expiry in self._long_timeouts.values()):
-            self._step_began = sent  # the budget begins again, and so does the time to its warning
+            # Restart the budget, and with it the time until the warning about a slow step.
+            self._step_began = sent
             self._promised = sent + self.budget.total_seconds()
         promised = self._promised
         is_ending_early = self._end - self._window < sent < promised and self._end < promised

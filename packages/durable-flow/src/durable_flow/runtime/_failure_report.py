@@ -7,7 +7,7 @@ from durable_core.errors import Cancelled, StepFailed
 
 
 def failed_steps_in(error: BaseException) -> list[str]:
-    """Returns the calls whose failures an error is, holds, or was raised because of."""
+    """Returns the names of the failed calls behind an error, also in its groups and causes."""
     origins = (one for one in origins_of(error, set()) if not isinstance(one, Cancelled))
     steps = (one.key if isinstance(one, StepFailed) else step_of(one) for one in origins)
     return list(dict.fromkeys(filter(None, steps)))

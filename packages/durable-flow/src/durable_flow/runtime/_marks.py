@@ -19,14 +19,14 @@ from typing import cast
 
 
 def mark_closed_limit(error: BaseException) -> None:
-    """Notes that an exception refuses a limit that admits nothing."""
+    """Marks an exception as raised because a `Limit` of 0 admits nothing."""
     vars(error)["durable_closed_limit"] = True
 
 
 def is_of_closed_limit(error: BaseException | None) -> bool:
-    """Returns whether an exception, or each one of a group, has that mark."""
+    """Returns whether an exception, or each one of a group, is from a `Limit` of 0."""
     if isinstance(error, BaseExceptionGroup):
-        group = cast("BaseExceptionGroup[BaseException]", error)  # any group
+        group = cast("BaseExceptionGroup[BaseException]", error)  # fits any group
         return all(map(is_of_closed_limit, group.exceptions))
     return error is not None and vars(error).get("durable_closed_limit") is True
 
@@ -54,27 +54,31 @@ def mark_retry_futile(error: BaseException | type[BaseException], why: str) -> N
 
 def why_retry_is_futile(error: BaseException) -> str:
     """Returns the text of `mark_retry_futile`, or ""."""
-    why: object = getattr_static(error, "_durable_undone", "")  # `__getattr__` may answer anything
+    # A static lookup, because an exception's `__getattr__` may return anything.
+    why: object = getattr_static(error, "_durable_undone", "")
     return why if isinstance(why, str) else ""
 
 
 def mark_caution(error: BaseException, caution: str) -> None:
-    """Has the log say something before it advises a retry."""
+    """Attaches a warning to an error, which the log shows before its advice to retry."""
     vars(error)["_durable_open_saga"] = caution
 
 
 def take_caution(error: BaseException) -> str:
-    """Returns the caution, or "", and removes it: another workflow may raise the same object."""
+    """Returns and removes the text of `mark_caution`, or "".
+
+    It is removed because another workflow may raise the same exception object.
+    """
     return str(vars(error).pop("_durable_open_saga", ""))
 
 
 def mark_out_of_group(error: BaseException, key: str) -> None:
-    """Notes the step that has raised an exception inside a group."""
+    """Marks an exception with the step that has raised it inside an exception group."""
     vars(error)["_durable_grouped"] = key
 
 
 def take_step_of_group(error: BaseException) -> str | None:
-    """Returns the step of `mark_out_of_group`, and removes it, as `take_caution` does."""
+    """Returns the step of `mark_out_of_group`, if any, and removes it from the exception."""
     key: object = vars(error).pop("_durable_grouped", None)
     return key if isinstance(key, str) else None
 
@@ -83,11 +87,14 @@ def take_step_of_group(error: BaseException) -> str | None:
 
 
 def mark_fallbacks(error: BaseException, blocks: Collection[object]) -> None:
-    """Notes the `except` blocks that are no cleanups, in case a cancellation passes them."""
+    """Marks a `Cancelled` with the `except` blocks in which a saga was begun.
+
+    Such a saga is a fallback after another failure, so those blocks do not count as cleanups.
+    """
     vars(error)["_durable_fallbacks"] = blocks
 
 
 def fallbacks_of(error: BaseException) -> Collection[object]:
-    """Returns the blocks of `mark_fallbacks`."""
+    """Returns the `except` blocks that `mark_fallbacks` has attached to an error."""
     blocks: Collection[object] = vars(error).get("_durable_fallbacks", ())
     return blocks

@@ -13,9 +13,9 @@ from durable_flow.runtime._values.mocks import parser_of_mock
 from durable_flow.runtime._values.wait_types import split_type, type_stored
 from durable_flow.runtime.hooks.gate import Limiting
 
-_LONGEST_TYPE = 1_000  # characters, which each attempt stores
+_LONGEST_TYPE = 1_000  # the most characters of a result type, which each attempt stores
 
-# without one, the step function's return annotation is used
+# The `returns=` of a step. With `None`, the step function's return annotation is used.
 type Returns = Parser[object] | None
 
 
@@ -51,8 +51,9 @@ def counts_lost(options: Options) -> bool:
 
 
 def failures_of(options: Options) -> tuple[type[Exception], ...]:
-    """Returns the `failures` of options that are checked."""
-    return cast("tuple[type[Exception], ...]", options.get("failures", ()))  # see `check_options`
+    """Returns the `failures` of options that have been through `check_options`."""
+    # The cast holds because `check_options` has turned the value into a tuple.
+    return cast("tuple[type[Exception], ...]", options.get("failures", ()))
 
 
 def check_options(key: str, options: Options) -> None:
@@ -68,7 +69,7 @@ def check_options(key: str, options: Options) -> None:
 
 
 def _check_other_options(key: str, options: Options) -> None:
-    """Checks all but the value of `retry`, which is the only option of most steps that have one."""
+    """Checks everything but the value of `retry`. A step with only `retry` skips this."""
     if unknown := options.keys() - Options.__annotations__.keys():
         name = sorted(unknown)[0]
         raise TypeError(
@@ -85,7 +86,7 @@ def _check_other_options(key: str, options: Options) -> None:
     options["failures"] = exception_types(key, options.get("failures") or ())
     for what in "within", "timeout":
         if (duration := options.get(what)) is not None:
-            check_duration(cast("timedelta", duration), what)  # which refuses anything else
+            check_duration(cast("timedelta", duration), what)  # also refuses other types
     if type(cancellable := options.get("cancellable", False)) is not bool:
         raise TypeError(f"step {key!r} was given cancellable={shortened(cancellable)}: write True")
     if options.get("at_most_once") and cancellable:
@@ -100,17 +101,20 @@ def _check_other_options(key: str, options: Options) -> None:
 
 
 def describe_result_type(parse: object) -> str:
-    """Returns the type for the marker of a step, or "". Only `durable supply` reads it."""
+    """Returns the result type to store in a step's start marker, or "".
+
+    Only `durable supply` reads it.
+    """
     try:
         described = type_stored(parse)
-    except Exception:  # as for an enum with one member that JSON cannot hold
+    except Exception:  # for example, an enum has a member that JSON cannot hold
         return ""
     if len(described) > _LONGEST_TYPE:
-        described, _ = split_type(described)  # without the fields
+        described, _ = split_type(described)  # drop the description of the fields
     return described if len(described) <= _LONGEST_TYPE else ""
 
 
 def parser_of_step(workflow: str, key: str, function: object, returns: Returns) -> Parser[object]:
-    """Is `parser_of`, and also takes a mock, which declares no type. [RUN-VALUE-MOCK]"""
+    """Like `parser_of`, but also accepts a mock, which declares no type. [RUN-VALUE-MOCK]"""
     parse = parser_of_mock(function) if returns is None else returns
     return parser_of(workflow, key, function, parse)

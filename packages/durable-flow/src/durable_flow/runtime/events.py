@@ -192,6 +192,8 @@ def notify(observer: Observer | None, event: Event) -> None:
     try:
         observer(event)
     except Exception as error:
-        # that may be the error of a step, whose message is not always for the log
-        BaseException.__setattr__(error, "__suppress_context__", True)  # it may be frozen
+        # Hide the error's context. It may be a step's error, whose message must not always be
+        # logged.
+        # This also works for an exception whose class is frozen.
+        BaseException.__setattr__(error, "__suppress_context__", True)
         log.exception("an observer raised", extra={"durable_event": type(event).__name__})

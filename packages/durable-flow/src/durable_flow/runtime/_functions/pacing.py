@@ -31,7 +31,7 @@ _SAMPLES = 8  # how many probes are considered, since a single one may be on tim
 _PROBE = 0.001
 _NOTICEABLE = 0.004  # just below the 0.005 after which a thread gives up the GIL
 _CROWDED = 0.05
-_OVERCROWDED = 0.3  # at this delay, even the end of a light step lets no portion begin
+_OVERCROWDED = 0.3  # at this delay, not even the end of a light step lets others begin
 _LIGHT = 0.05  # the most CPU time of a light step
 _LEAST_PATIENCE = 2.0
 # When crowded, one more step begins after this many times the worst delay.
@@ -69,8 +69,9 @@ class Pacer:
 
     async def admit(self, step: object) -> bool:
         """Returns when the step may begin, and whether it had to wait. `leave` has to follow."""
-        # This is another thread's event loop, as when a step runs a pass of its own with `resume`.
         if threading.get_ident() != self._thread:
+            # This is another thread's event loop, as when a step runs a pass of its own with
+            # `resume`.
             return False
         if len(self._running) < _ALWAYS and not self._waiting:
             self._running.add(step)

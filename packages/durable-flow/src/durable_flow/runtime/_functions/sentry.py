@@ -56,8 +56,9 @@ def _drop_report_of_task(event: _Event, _exception: object) -> _Event | None:
     may hide. Unlike an event processor, this runs before Sentry notes the exception as reported.
     """
     attempt = attempting.get()
-    # The task has outlived its step, as a connection pool's does, so nobody else handles its error.
     if attempt is not None and attempt.has_ended:
+        # The task has outlived its step, as a connection pool's does, so nobody else handles its
+        # error.
         return event
     exceptions = event.get("exception", {}).get("values", [])
     mechanisms = [exception.get("mechanism") or {} for exception in exceptions]

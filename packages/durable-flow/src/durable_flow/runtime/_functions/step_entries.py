@@ -17,8 +17,8 @@ from durable_core.contract import GuestPublisher, Pass
 from durable_flow.runtime._functions.streams import Stream
 
 _PAUSE = 0.01  # seconds
-# How long `gather` waits for a batch that is being sent. One that takes longer may be waiting for a
-# lock that the step itself holds.
+# How often `StepEntries.gather` pauses for a batch that is being sent. A batch that takes longer
+# may be waiting for a lock that the step itself holds.
 _MOST_PAUSES = 100
 
 

@@ -109,8 +109,8 @@ class StepThreads(ThreadPoolExecutor):
 
     def _serve(self, first: list[_ThreadCall]) -> None:
         until = time.monotonic() + _LONGEST_STAY
-        # `_fail_if_refused` has failed the call, although the executor had already queued it.
         if (call := _take(first)) is None:
+            # `_fail_if_refused` has failed the call, although the executor had already queued it.
             with self._counting:
                 self._serving -= 1
         while call is not None:
@@ -146,8 +146,8 @@ class StepThreads(ThreadPoolExecutor):
 
     def _end(self, call: _ThreadCall) -> None:
         with suppress(RuntimeError):  # the event loop is closed
-            # The call comes from another event loop, as when a step runs a pass with `resume`.
             if call.loop is not self._loop:
+                # The call comes from another event loop, as when a step runs a pass with `resume`.
                 call.loop.call_soon_threadsafe(call.settle)
                 return
             self._ended.append(call)

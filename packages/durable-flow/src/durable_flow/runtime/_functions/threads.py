@@ -179,8 +179,8 @@ def _threaded[**P, R](function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
         except asyncio.CancelledError as cancelled:
             if future.cancelled():
                 raise
-            # The function's error is raised below, with `cancelled` as its `__context__`.
             if future.exception() is not None:
+                # The function's error is raised below, with `cancelled` as its `__context__`.
                 cancelled.__traceback__ = None  # avoids a reference cycle through `until_done`
             _raise_if_returned(itself(), _result_of(future, timed_out))
             raise

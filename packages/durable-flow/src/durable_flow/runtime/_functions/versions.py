@@ -103,9 +103,9 @@ def choose_version[F](function: F, workflow: str, records: History, beginning: B
             refusals[version] = f". Version {version}: {refused.reason}"
         else:
             return versions[version]
-    # A run that is cancelled before it has begun has nothing to undo, and must not wait for a
-    # deploy.
     if keys.CANCEL in records:
+        # A run that is cancelled before it has begun has nothing to undo, and must not wait for a
+        # deploy.
         return function
     raise VersionMissing(workflow, "that can read its input", function, "".join(refusals.values()))
 

@@ -17,7 +17,8 @@ _OWN_MODULES = "durable_core.", "durable_flow."
 
 _DECORATE = "decorate it with `@durable_flow.workflow`"
 _IS_PLAIN = f"is a plain function: write `async def`, or {_DECORATE}"
-NOT_GIVEN = cast("Parser[object]", object())  # for `returns`, where `None` is a type
+# The default of `returns`. It cannot be `None`, which is a valid type.
+NOT_GIVEN = cast("Parser[object]", object())
 
 
 class TypedWorkflow[Input, T](Protocol):
@@ -46,7 +47,10 @@ class TypedWorkflow[Input, T](Protocol):
 
 
 class TakesInput[**Arguments, T](Protocol):
-    """A `TypedWorkflow`, whose `Literal` input pyright would widen in a protocol of the input."""
+    """A `TypedWorkflow` whose input is described by a `ParamSpec`.
+
+    With a type variable for the input, pyright would widen a `Literal`.
+    """
 
     @property
     def returns(self) -> Callable[[object], T]:
@@ -70,8 +74,9 @@ def resolve_child(
 ) -> tuple[str, object, Parser[object]]:
     """Returns the id, the input and the parser that the arguments of `Run.child` stand for."""
     if hasattr(workflow, "workflow_name") and len(args) in (1, 2):
-        typed = cast("TypedWorkflow[object, object]", workflow)  # by that attribute
-        child = typed.id(cast("str", args[0]))  # which refuses what is no key
+        # A function with `workflow_name` is a `@workflow`.
+        typed = cast("TypedWorkflow[object, object]", workflow)
+        child = typed.id(cast("str", args[0]))  # `id` refuses an invalid key
         value = args[1] if len(args) == 2 else None
         value = _checked_input(typed, child, value)
         return child, value, typed.returns if returns is NOT_GIVEN else returns
@@ -80,7 +85,8 @@ def resolve_child(
             f"write run.child({key!r}, id, input, returns=type), or run.child({key!r}, function, "
             "key, input) for a function with `@workflow`"
         )
-    return cast("str", workflow), args[0] if args else None, returns  # the call checks the id
+    # The cast is safe because the engine checks the id when it starts the child.
+    return cast("str", workflow), args[0] if args else None, returns
 
 
 def resolve_children(
@@ -88,7 +94,8 @@ def resolve_children(
 ) -> tuple[str, list[object], Parser[object]]:
     """Returns the name, inputs and parser that the arguments of `Run.children` stand for."""
     if hasattr(workflow, "workflow_name"):
-        typed = cast("TypedWorkflow[object, object]", workflow)  # by that attribute
+        # A function with `workflow_name` is a `@workflow`.
+        typed = cast("TypedWorkflow[object, object]", workflow)
         inputs = [
             _checked_input(typed, f"{typed.workflow_name}/…/{number}", item)
             for number, item in enumerate(items)
@@ -99,7 +106,7 @@ def resolve_children(
             f"write run.children({key!r}, name, items, returns=type), or run.children({key!r}, "
             "function, items) for a function with `@workflow`"
         )
-    return cast("str", workflow), items, returns  # the call checks the name
+    return cast("str", workflow), items, returns  # the engine checks the name later
 
 
 def _checked_input(typed: TypedWorkflow[object, object], workflow: str, value: object) -> object:
@@ -125,14 +132,15 @@ def check_workflow_function(function: object) -> None:
 
 
 def _takes_no_run(function: object) -> bool:
-    """Returns whether it is a job or an entity without steps, whose function makes no calls."""
+    """Returns whether a function gets no `Run`, as for a job or an entity without steps."""
     return getattr(function, "_takes_no_run", False) is True
 
 
 def _refuse_compiled(function: object) -> None:
-    """Clauses: [RUN-COMPILED]"""
+    """Raises `Misconfigured` for a function that is compiled to machine code. [RUN-COMPILED]"""
     compiled = compiled_function_in(function, is_exempt=_takes_no_run)
-    owner = getattr(compiled, "__self__", None)  # a method that is written in C has no module
+    # A method that is written in C has no module, so that of its class is used.
+    owner = getattr(compiled, "__self__", None)
     owners_class = owner if isinstance(owner, type) else type(owner)
     module = getattr(compiled, "__module__", None) or owners_class.__module__
     only_forwards = module in sys.stdlib_module_names or module.startswith(_OWN_MODULES)
@@ -168,7 +176,9 @@ def call_workflow_function[R, T](
         if not not_awaited:
             check_workflow_function(function)
             raise
-        cause = error  # it took a call of the run for its result
+        # The function has failed because it used the result of a call like `run.input` without
+        # `await`.
+        cause = error
     if inspect.isawaitable(returned):
         return returned
     for call in not_awaited.values():

@@ -50,8 +50,8 @@ def blocks_around_caller(task: Task | None) -> list[BlockKind]:
 def blocks_around(task: Task) -> list[BlockKind]:
     """Returns the exception-handling blocks in which a task waits, the innermost first."""
     outermost = next(coroutines_of(task), None)
-    # A task that runs while another one asks is in the middle of starting that one eagerly.
     if isinstance(outermost, CoroutineType) and outermost.cr_running:
+        # A task that runs while another one asks is in the middle of starting that one eagerly.
         return blocks_around_caller(task)
     return list(_blocks_in(reversed(list(frames_of(task)))))
 
@@ -120,8 +120,9 @@ def exits_at(code: CodeType, offset: int) -> Mapping[int, BlockKind]:
     blocks: dict[int, BlockKind] = {}
     for _ in range(len(table)):  # an exception enters each handler at most once
         handler = table.handler_at(offset)
-        # The instruction is only in the `try` part of this handler, so skip the handler's block.
         if handler in beginnings:
+            # The instruction is only in the `try` part of this handler, so skip the handler's
+            # block.
             offset = table.handler_at(handler) or offset
         elif handler is None:
             break

@@ -297,8 +297,8 @@ def _blocks_without_exception(
     if _calls_exit(instructions, index) and not may_commit:
         return {offset: BlockKind.CLEANUP}
     own = _start_of_await(instructions, index)
-    # Leave out the copy of this instruction that runs when the `with` exits with an exception.
     if may_commit:
+        # Leave out the copy of this instruction that runs when the `with` exits with an exception.
         pairs = pairwise(instructions)
         instructions = [one for before, one in pairs if before.opname != "WITH_EXCEPT_START"]
     around_twins = [exits_at(code, one.offset) for one in instructions if _are_twins(own, one)]

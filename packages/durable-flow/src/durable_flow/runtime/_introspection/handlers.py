@@ -75,8 +75,9 @@ def skipped_cleanup(frame: FrameType, offset: int, raised: type) -> Handler | No
                 return None
             if clause.is_cleanup and _catches(frame, clause, asyncio.CancelledError):
                 skipped = skipped or Handler(frame, clause)
-        # This `with` may be a timeout, which would explain the handlers that were found inside it.
         elif _TIMEOUTS.intersection(frame.f_code.co_names):
+            # This `with` may be a timeout, which would explain the handlers that were found inside
+            # it.
             skipped = None
     return skipped
 
@@ -206,9 +207,9 @@ def _clauses_around(code: CodeType, offset: int) -> list[_Clause | None]:
         match [one.opname for one in instructions if one.offset >= target]:
             case ["PUSH_EXC_INFO", "WITH_EXCEPT_START", *_]:
                 clauses.append(None)
-            # All `except` clauses of one `try` are covered by the same handler: see the module
-            # `blocks`.
             case ["PUSH_EXC_INFO", *_]:
+                # All `except` clauses of one `try` are covered by the same handler: see the module
+                # `blocks`.
                 end = table.handler_at(target)
                 for index, one in enumerate(instructions):
                     if one.opname in _MATCHES and table.handler_at(one.offset) == end:

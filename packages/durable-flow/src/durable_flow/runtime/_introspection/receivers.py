@@ -50,9 +50,9 @@ def read_by_caller() -> Read:
         return Read(Receiver.BRANCH)
     if is_of_asyncio(frame):
         return _read_by_library(frame)
-    # The engine also reads a result to wake a task that awaits it, but the traceback shows that
-    # case.
     if is_of_engine(frame):
+        # The engine also reads a result to wake a task that awaits it, but the traceback shows that
+        # case.
         return Read(Receiver.NOBODY)
     return Read(Receiver.BRANCH)
 

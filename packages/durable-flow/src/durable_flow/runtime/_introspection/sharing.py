@@ -163,8 +163,9 @@ def _is_followed(holder: object, referent: object) -> bool:
             return False
     if issubclass(kind, asyncio.Task):
         return cast("Task", referent).done()  # a running branch is among the roots already
-    # Follow even the engine's own `Suspended`: its traceback holds the frames of an ended branch.
     if issubclass(kind, BaseException):
+        # Follow even the engine's own `Suspended`: its traceback holds the frames of an ended
+        # branch.
         return True
     module = str(kind.__module__)
     is_engine = module.startswith(RUNTIME) and not module.startswith(_BEHIND_FAILURES)

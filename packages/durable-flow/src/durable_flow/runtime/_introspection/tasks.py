@@ -143,8 +143,8 @@ def _task_groups_of(task: Task) -> Iterator[object]:
         if frame.f_code.co_qualname.startswith("TaskGroup."):  # the task is leaving this group
             groups.append(frame.f_locals.get("self"))
     for group in groups:
-        # The stack's managers are appended to `groups`, so this loop visits them later.
         if isinstance(group, AsyncExitStack):
+            # The stack's managers are appended to `groups`, so this loop visits them later.
             exits = getattr(cast("object", group), "_exit_callbacks", ())
             groups.extend(getattr(function, "__self__", None) for _, function in exits)
         elif any(base.__name__ == "TaskGroup" for base in type(group).__mro__):  # asyncio or anyio

@@ -9,7 +9,7 @@ from contextvars import Context
 class until_done:
     """Waits until a task has ended; the outcome is then read from the task.
 
-    `functions/threads.py` has a workflow that needs this.
+    `_functions/threads.py` shows a workflow that needs this.
     Test: `test_until_done_outlasts_a_cancellation_and_raises_it_afterwards`.
 
     When the waiting task is cancelled meanwhile, `when_cancelled` is called, and the wait

@@ -248,8 +248,8 @@ def _follow_handler(
             if jump.opname != _JUMP_IF_UNMATCHED:
                 return None
             block = instructions[index : indexes[jump.argval]]
-            # `POP_EXCEPT` shows that the `except` block can end without raising.
             if any(one.opname == "POP_EXCEPT" for one in block):
+                # `POP_EXCEPT` shows that the `except` block can end without raising.
                 handlers.handled += handlers.caught[first_name:]
             first_name = len(handlers.caught)
             index = indexes[jump.argval]

@@ -1,4 +1,4 @@
-"""What surrounds one attempt of a step. It knows the engine only as a `CallingStep`.
+"""The code around one attempt of a step. It sees the engine only through `CallingStep`.
 
 | module | job |
 | --- | --- |

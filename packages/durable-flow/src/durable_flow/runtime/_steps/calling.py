@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 class CallingStep(Protocol):
     """A step of a pass, with the attempt that is running, if any.
 
-    A task that the step function has left behind finds its step too. Keep no reference to it.
+    A task that outlives the step function that created it also finds this object. Do not keep a
+    reference to it.
     """
 
     @property
@@ -30,12 +31,12 @@ class CallingStep(Protocol):
 
     @property
     def notes(self) -> Notes:
-        """The records of its workflow. Their claim has the store."""
+        """The records of the step's workflow. The store is at `notes.claim.store`."""
         ...
 
     @property
     def policy(self) -> FlowPolicy:
-        """How it differs from an ordinary step."""
+        """How the step differs from an ordinary one, such as for a job or an undo."""
         ...
 
     @property
@@ -45,7 +46,7 @@ class CallingStep(Protocol):
 
     @property
     def stream(self) -> Stream:
-        """What the pass has yet to publish."""
+        """The entries from `tell` that the pass has yet to publish."""
         ...
 
     @property
@@ -55,25 +56,28 @@ class CallingStep(Protocol):
 
     @property
     def checkpoints(self) -> StepCheckpoints | None:
-        """What `open_checkpoints` has returned in this attempt."""
+        """The checkpoint writer, if `open_checkpoints` was called in this attempt."""
         ...
 
     def open_checkpoints(self) -> StepCheckpoints | None:
-        """Returns the writer that the attempt's end closes, or `None` if no attempt runs."""
+        """Returns the attempt's checkpoint writer, or `None` if no attempt is running.
+
+        The writer is closed when the attempt ends.
+        """
         ...
 
     def keep_bound(self, error: BaseException) -> None:
-        """Has the worker log an error that the function has caught with what it has bound."""
+        """Saves the step's context variables for the log of an error that the function caught."""
 
     def would_be_excused(self, error: BaseException) -> bool:
-        """Returns whether a worker that stops would leave an attempt that raises this uncounted."""
+        """Returns whether an attempt with this error would not count, due to a shutdown."""
         ...
 
     def note_commit(self, sent: float, recorded: Recorded) -> None:
         """Notes the step's record, which a transaction that began at `sent` has committed."""
 
     async def record_too_large(self, refused: TooLarge) -> StepFailed:
-        """Records a refused result as the failure of the step, and returns that."""
+        """Records a result that is too large as the step's failure, and returns that failure."""
         ...
 
 
@@ -90,7 +94,8 @@ def calling_step(call: str) -> CallingStep | None:
     Raises: `Misconfigured` in a workflow function, with the name of the `call`.
     """
     held = running.get()
-    run = None if held is None else cast("_Run | None", held())  # as the pass has set it
+    # The cast holds because a pass only ever puts its `Run` into `running`.
+    run = None if held is None else cast("_Run | None", held())
     if run is None:
         refuse_in_small_engine(call)
         return None

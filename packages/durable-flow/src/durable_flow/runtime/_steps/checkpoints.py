@@ -30,7 +30,7 @@ class StepCheckpoints:
         self._loop = asyncio.get_running_loop()
         self._count = history.checkpoint_count(notes, step)
         self._written_at = self._loop.time()
-        self._unwritten: list[object] = []  # one value at most
+        self._unwritten: list[object] = []  # the checkpoint that waits to be written, if any
         self._writing = asyncio.Lock()
         self._timer: asyncio.TimerHandle | None = None
         self._writes: set[asyncio.Task[None]] = set()
@@ -53,7 +53,8 @@ class StepCheckpoints:
             return asyncio.shield(self._write_soon())
         if self._timer is None:
             self._timer = self._loop.call_later(too_soon_by, self._write_soon)
-        # through the loop, so that a step function which awaits nothing else lets the timer fire
+        # A task makes the step yield to the event loop, so the timer fires even if it awaits
+        # nothing else.
         return self._loop.create_task(sleep(0))
 
     def _gap(self) -> float:
@@ -65,7 +66,8 @@ class StepCheckpoints:
         task = self._loop.create_task(self._write())
         self._writes.add(task)
         task.add_done_callback(self._writes.discard)
-        # a step that awaits the write gets its error, and else the next write does
+        # Keep asyncio from logging the error. A step that awaits this write gets the error, and
+        # otherwise the next write runs into it.
         task.add_done_callback(retrieve_error)
         return task
 
@@ -84,11 +86,11 @@ class StepCheckpoints:
     async def close(self) -> None:
         """Ends the attempt. An unwritten checkpoint is stored, unless the step has a result.
 
-        A worker that drains may stop the step that `add` shows before the timer fires. The next
-        attempt still has to read the last checkpoint. Test: `test_a_deploy_loses_no_checkpoint`.
+        A worker that shuts down may stop a step before the timer of `add` fires. The next attempt
+        still has to read the last checkpoint. Test: `test_a_deploy_loses_no_checkpoint`.
         """
         self._stop_timer()
         if self._step in self._notes:
             self._unwritten.clear()
-        with suppress(Fenced):  # the next write of the pass finds out, and reports it
+        with suppress(Fenced):  # the pass's next write detects and reports a lost claim
             await self._write()

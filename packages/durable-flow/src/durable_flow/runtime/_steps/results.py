@@ -13,7 +13,7 @@ from durable_flow.runtime._values.mocks import MockParser, is_placeholder
 def record_step_result(
     records: Destination, key: str, value: object, parse: object, took: timedelta
 ) -> Awaitable[Recorded]:
-    """Is `record_result`, and also takes the result of a mock."""
+    """Like `record_result`, but also accepts the result of a mock."""
     if type(parse) is MockParser:
         return _record_mocked(records, key, value, parse, took)
     return record_result(records, key, value, parse, took)

@@ -64,7 +64,8 @@ class TransactionalStep:
         self.is_method: bool = _first_parameter(function) in ("self", "cls")
 
     def __set_name__(self, owner: type, name: str) -> None:
-        if self.name == f"{owner.__qualname__}.{name}":  # it is defined there, not just assigned
+        # A function that is defined in the class, and not just assigned there, is a method.
+        if self.name == f"{owner.__qualname__}.{name}":
             self.is_method = True
 
     def __get__(self, instance: object, owner: type | None = None) -> Callable[..., object]:
@@ -131,7 +132,7 @@ def transactional_call(function: object, args: Sequence[object]) -> Transactiona
     if isinstance(function, MethodType):
         args = (function.__self__, *args)
         function = function.__func__
-    # a mock with such a spec passes the first test
+    # Check the MRO too, because a mock with such a spec passes `isinstance`.
     if isinstance(function, TransactionalStep) and TransactionalStep in type(function).__mro__:
         return TransactionalCall(function, args, kwargs)
     return None

@@ -64,7 +64,7 @@ class WriteLock:
             return await work()
 
     def end_after_commit(self, connection: object) -> None:
-        """Lets the next step go before Django's `on_commit` hooks, which need no lock.
+        """Releases the lock before Django's `on_commit` hooks, which do not need it.
 
             transaction.on_commit(send_mail)  # in a transactional step on SQLite
 
@@ -87,7 +87,7 @@ class WriteLock:
 def as_transaction(
     call: TransactionalCall, step: CallingStep, parse: object
 ) -> tuple[Callable[[], Awaitable[object]], WriteLock | None]:
-    """Returns the runner of one attempt, and the lock needed.
+    """Returns a function that runs one attempt, and the store's write lock if it has one.
 
     Raises: `Misconfigured` if the store cannot commit with the step.
     """
@@ -115,7 +115,8 @@ class _Attempt:
         self._key = step.key
         self._parse = parse
         self._guest: Guest | None = None
-        self._entries: StepEntries | None = None  # if the guest can publish
+        # Set only if the store can publish stream entries in the application's transaction.
+        self._entries: StepEntries | None = None
         self._recorded: Recorded | None = None
         self._has_worked = False
         self._result: object = None
@@ -124,13 +125,16 @@ class _Attempt:
     async def run(self, call: TransactionalCall) -> object:
         """Returns `Committed`, or on a test double the result that is yet to be recorded."""
         notes, stream = self._notes, self._step.stream
-        attempted.set(self._transaction)  # in the step's own task
+        attempted.set(self._transaction)  # needs no reset, since the step has its own task
         if self._host is not None:
             self._guest = await notes.claim.insist(self._key, self._host.guest)
-        guest: object = self._guest  # mypy takes a `Guest` with a hook for impossible
+        # Typed as `object`, because mypy considers a `Guest` with further methods impossible.
+        guest: object = self._guest
         if offers(guest, GuestPublisher):
             self._entries = StepEntries(stream, self._key, blocks=call.function.blocks)
-            if self._write_lock is not None:  # the store could not write them before the commit
+            if self._write_lock is not None:
+                # While the step has the only write lock, the store could not publish its entries
+                # anyway.
                 self._entries.withhold()
         try:
             result = await self._commit(call)
@@ -148,7 +152,7 @@ class _Attempt:
         try:
             await call.function.attempt(self, call.args, call.kwargs)
         except ReturnedLate:
-            pass  # its thread could not be stopped, and has committed
+            pass  # the step was cancelled, but its thread went on and has committed
         except BaseException as error:
             if isinstance(error, TooLarge) and self._has_worked:
                 raise await self._step.record_too_large(error) from error
@@ -161,13 +165,16 @@ class _Attempt:
                 notes.workflow,
                 self._key,
                 type(error).__name__,
-                "".join(traceback.format_tb(error.__traceback__)),  # its text may hold users' data
+                # Only the stack is logged, because the error's text may hold users' data.
+                "".join(traceback.format_tb(error.__traceback__)),
             )
             return Committed(Recorded(notes[self._key], False))
         if self._recorded is None or self.is_test_double:
             return self._result
         if (footing := footing_of(notes.checkpointer, notes.claim.holder)) is not None:
-            footing.committed(self._key)  # the guest does not see the commit
+            # The application has committed, which the store cannot see. So add the record to those
+            # that the pass's later writes expect the store to have.
+            footing.committed(self._key)
         self._step.note_commit(sent, self._recorded)
         return Committed(self._recorded)
 
@@ -182,11 +189,12 @@ class _Attempt:
                 if (simulator := Simulator.current) is not None:
                     simulator.before_commit(connection, self._result)
                 return
-            holder = replace(self._notes.claim.holder)  # a copy, which `_work_under` changes
+            # A copy, because `_work_under` changes its fencing token.
+            holder = replace(self._notes.claim.holder)
             stored_result = partial(self._work_under, holder, work)
             self._recorded = await self._guest.apply(connection, holder, self._key, stored_result)
             if self._entries is not None:
-                publisher = cast("GuestPublisher", self._guest)  # as `run` has checked
+                publisher = cast("GuestPublisher", self._guest)  # `run` has checked this
                 await self._entries.publish_in(publisher, connection, holder)
         finally:
             self._transaction.connection = None
@@ -216,8 +224,8 @@ class _Attempt:
         return dry_run.value
 
     def _explain_commit(self, error: BaseException) -> None:
-        """Raises the store's own error for a failed commit, if its guest has one."""
-        guest: object = self._guest  # as in `run`
+        """Raises a clearer error for a failed commit, if the store has one."""
+        guest: object = self._guest  # typed as `object` so that mypy accepts the check below
         if self._recorded is None or not offers(guest, CommitExplainer):
             return
         workflow = self._notes.workflow
@@ -259,6 +267,6 @@ class _DryRun:
         self.value: object = None
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
-        """Checks a value as a write does."""
+        """Keeps a value, and raises if the store could not hold it. Nothing is written."""
         self.value = value
         return Recorded(self._as_stored(key, value), True)

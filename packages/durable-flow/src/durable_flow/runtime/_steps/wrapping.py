@@ -22,7 +22,8 @@ def wrapped(
 ) -> Callable[[], Awaitable[object]]:
     """Wraps `bound`, which runs one attempt of `function`."""
     has_contexts = due_contexts() and not is_internal_step(function)
-    if has_contexts and not is_blocking(function_of(bound)):  # a thread enters them itself
+    # A blocking step enters the contexts in its own thread instead.
+    if has_contexts and not is_blocking(function_of(bound)):
         bound = partial(await_in_contexts, bound)
     if (simulator := Simulator.current) is not None and not is_internal_step(function):
         bound = _simulated(simulator, workflow, key, function, options, bound)
@@ -43,7 +44,9 @@ def _simulated(
     async def attempt() -> object:
         try:
             return await bound()
-        except ReturnedLate as late:  # which the engine would not know behind a wrapper
+        except ReturnedLate as late:
+            # The engine would not recognize this result behind the simulator's wrapper, so unwrap
+            # it here.
             if late.function is not runner:
                 raise
             return late.value

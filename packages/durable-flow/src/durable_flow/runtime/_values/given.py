@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 
 class _Later[A]:
-    """Has no instances."""
+    """A type without instances. Its callable parameter makes mypy infer `Given` last."""
 
 
 type Given[A] = A | _Later[Callable[[], A]]

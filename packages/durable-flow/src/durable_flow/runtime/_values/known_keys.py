@@ -1,6 +1,7 @@
 """Tells from a class alone which keys of a dict it drops when it reads that dict.
 
-To try other values for a key would show more, but a validator must get only what was sent.
+Parsing the dict again with other values would show more, but a validator must get only what was
+sent.
 """
 
 import dataclasses
@@ -23,7 +24,7 @@ from durable_core.engines.values import (
     pydantic_fields,
 )
 
-# The parts of pydantic's schema whose function sees the dict, and not the fields
+# The node types in pydantic's schema whose validator gets the raw dict, and not the parsed fields.
 _WITH_DICT = ("function-before", "function-wrap", "function-plain")
 
 
@@ -64,9 +65,10 @@ def _keys_of(kind: type[object], field: Field) -> set[object]:
 
 
 def _has_filled_field(read: object, stored: Mapping[str, object]) -> bool:
-    """Returns whether a field may have got a value that the dict has under none of its keys."""
+    """Returns whether a field may have been set although the dict has none of its keys."""
     kind = type(read)
-    given: Collection[str] | None = getattr(read, "model_fields_set", None)  # only a model tells
+    # Only a pydantic model knows which of its fields were set.
+    given: Collection[str] | None = getattr(read, "model_fields_set", None)
     return any(
         _keys_of(kind, field).isdisjoint(stored)
         for field in fields_of(kind) or ()
@@ -76,7 +78,10 @@ def _has_filled_field(read: object, stored: Mapping[str, object]) -> bool:
 
 @cached_by_class
 def _texts_in_code(kind: type[object]) -> Collection[str] | None:
-    """Returns the texts in the application's functions that see a dict, or `None` without any."""
+    """Returns the string constants in a class's own validators that get the raw dict.
+
+    Returns `None` if the class has no such validator.
+    """
     functions = [
         function
         for function in _functions_with_dict(kind)
@@ -95,7 +100,8 @@ def _functions_with_dict(kind: type[object]) -> Iterator[object]:
             function = node["function"]
         elif node.get("type") == "tagged-union":
             function = node["discriminator"]
-        if is_mapping(function):  # a validator is described, and a serializer is not
+        if is_mapping(function):
+            # The schema wraps a validator's function in a dict, but not a serializer's.
             function = function["function"]
         if callable(function):
             yield inspect.unwrap(function)
@@ -113,7 +119,7 @@ def _texts_in(constant: object) -> Iterator[str]:
 
 @cached_by_class
 def stored_keys(kind: type[object]) -> Mapping[str, str | int]:
-    """Returns the key of each field that a record holds. Another field may lead in a circle."""
+    """Returns the key of each field that is stored. Other fields may hold circular references."""
     fields = fields_of(kind) or ()
     if dataclasses.is_dataclass(kind):
         names = {field.name for field in dataclasses.fields(kind) if field.init}

@@ -25,7 +25,8 @@ from durable_core.engines.values import (
 from durable_core.errors import Misconfigured
 from durable_core.parsing import signature_of
 
-_FAKE = "_durable_fake"  # on a wrapper of `sim.service`: the function that it wraps
+# The attribute in which a wrapper of `sim.service` keeps the function that it wraps.
+_FAKE = "_durable_fake"
 _parsers: WeakKeyDictionary[object, MockParser] = WeakKeyDictionary()
 
 
@@ -33,7 +34,7 @@ class MockParser(OrNone):
     """Reads the results of one mock.
 
     A mock with a spec knows the type that the real function declares. Any other mock has no type,
-    so the results are kept in memory, where a replay finds each by the plain form.
+    so the results are kept in memory, where a replay looks each up by its stored form.
     """
 
     def __init__(self, declared: object) -> None:
@@ -48,7 +49,8 @@ class MockParser(OrNone):
     def remember(self, value: object, stored: object) -> None:
         """Keeps a result that has no declared type."""
         if self.parse is object:
-            with suppress(TypeError):  # what cannot be copied comes back in its plain form
+            # A value that cannot be copied is not kept, and so comes back in its stored form.
+            with suppress(TypeError):
                 self._returned[repr(without_metadata(stored))] = deepcopy(value)
 
 
@@ -63,7 +65,7 @@ def parser_of_mock(function: object) -> MockParser | None:
 
 
 def is_placeholder(value: object) -> bool:
-    """Returns whether it is what a mock returns by default: another mock, with nothing set."""
+    """Returns whether a value is what a mock returns by default: a mock with nothing set."""
     if not is_mock(value):
         return False
     return all(name.startswith("_") or name == "method_calls" for name in vars(value))
@@ -84,7 +86,8 @@ def _mock_in(function: object) -> object | None:
         if mock is None and _FAKE in attributes and not _is_annotated(function):
             return cast("object", attributes[_FAKE])
         return mock
-    return function if MOCK_MARK in attributes else None  # `autospec` makes a function
+    # A mock from `autospec` is a real function with this attribute.
+    return function if MOCK_MARK in attributes else None
 
 
 def _is_annotated(function: FunctionType) -> bool:
@@ -100,6 +103,6 @@ def _declared_by(mock: object) -> object:
     with suppress(TypeError, ValueError, AttributeError, Misconfigured):
         declared = signature_of(cast("Callable[..., object]", mock)).return_annotation
         if is_type(declared) and get_origin(declared) not in (Awaitable, Coroutine):
-            form_of(declared)  # which also refuses `Signature.empty`
+            form_of(declared)  # raises for an unsupported type, or for `Signature.empty`
             return declared
     return object

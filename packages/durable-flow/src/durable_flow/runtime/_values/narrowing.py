@@ -1,7 +1,7 @@
-"""Refuses a value that its reader would take for a class with fewer fields.
+"""Refuses a value that would lose fields, because its receiver reads it as a base class.
 
-The sender of a signal finds that out from the shape of the wait. `durable-flow` knows the declared
-types of inputs, and refuses through `refuse_or_defer`.
+The sender of a signal finds that out from the `Shape` of the wait. For inputs, `durable-flow` knows
+the declared types, and refuses through `refuse_or_defer`.
 
 [RUN-ANSWER-WHOLE] While a workflow waits for a class, an answer or a signal is refused if it is of
     a subclass with further fields, also inside a list or a dict. Further fields of the class itself
@@ -29,7 +29,7 @@ _deferred: ContextVar[list[NotEncodable] | None] = ContextVar("durable_deferred"
 
 
 def refuse_or_defer(refusal: NotEncodable) -> None:
-    """Raises a refusal, or leaves it to the `deferring_refusals` around the caller."""
+    """Raises an error, unless the caller is in a `deferring_refusals` block, which collects it."""
     deferred = _deferred.get()
     if deferred is None:
         raise refusal
@@ -38,7 +38,10 @@ def refuse_or_defer(refusal: NotEncodable) -> None:
 
 @contextmanager
 def deferring_refusals() -> Generator[Sequence[NotEncodable]]:
-    """Collects the refusals of a call that may be replayed, to raise one before its first write."""
+    """Collects the errors of `refuse_or_defer` in a list, instead of raising them.
+
+    A call that may be replayed raises one only before its first write.
+    """
     deferred: list[NotEncodable] = []
     token = _deferred.set(deferred)
     try:
@@ -48,7 +51,7 @@ def deferring_refusals() -> Generator[Sequence[NotEncodable]]:
 
 
 def describe_narrowing(given: type, read: type, dropped: Iterable[object]) -> str:
-    """Returns what an instance would lose and what to do, as it follows the instance's path."""
+    """Returns the end of an error message: which fields an instance would lose, and what to do."""
     own, other = given.__name__, read.__name__
     what = "the subclass " if issubclass(given, read) else ""
     return (
@@ -61,9 +64,9 @@ def describe_narrowing(given: type, read: type, dropped: Iterable[object]) -> st
 def narrowed_parts(
     shapes: Sequence[Shape], value: object, path: tuple[object, ...] = ()
 ) -> Iterator[Problem]:
-    """Yields each instance in a value that these alternatives would read as its base class.
+    """Yields each instance in a value that the given shapes would read as its base class.
 
-    The store checks the inside of an instance.
+    It does not look inside an instance, because the store checks that.
     """
     shapes = list(_alternatives(shapes))
     if not shapes or any(shape.get("type") == "any" for shape in shapes):
@@ -99,13 +102,16 @@ def _shapes_at(shape: Shape, place: object) -> Sequence[Shape]:
 
 
 def _narrowing_of(kind: type, shapes: Sequence[Shape]) -> str | None:
-    """A shape does not name its class, so a base class is recognized by its fields."""
+    """Returns the error text if the shapes would read a class as one of its bases, or `None`.
+
+    A shape does not name its class, so a base class is recognized by its fields.
+    """
     own = _keys_of(kind)
     classes = [shape for shape in shapes if shape.get("type") == "class"]
     takes_dict = any(shape.get("type") == "dict" for shape in shapes)
     if takes_dict or any(_has_keys(shape, own) for shape in classes):
         return None
-    for base in cast("Sequence[type[object]]", kind.__mro__[1:]):  # which has classes
+    for base in cast("Sequence[type[object]]", kind.__mro__[1:]):  # an MRO holds only classes
         keys = _keys_of(base)
         if not keys or config_of(base).get("extra") == "allow":
             continue

@@ -1,4 +1,4 @@
-"""Checks a plain value against a shape, and says in words what a shape takes.
+"""Checks a plain value against a `Shape`, and describes in words what a shape accepts.
 
 Clauses: [RUN-ANSWER-FIELDS]
 """
@@ -44,7 +44,7 @@ _EXACT: Mapping[str, tuple[type, ...]] = {
     "float": (float, int),
     "str": (str,),
 }
-# as pydantic has it
+# The texts that pydantic converts to a bool.
 _BOOLS = frozenset(
     {"0", "1", "0.0", "1.0", "on", "off", "t", "f", "true", "false", "y", "n", "yes", "no"}
 )
@@ -57,7 +57,9 @@ _LIMITS: Mapping[str, tuple[Callable[[float, float], bool], str]] = {
     "max_length": (operator.le, "of a length of at most {}"),
 }
 _MOST_CHOICES = 12
-_ALIKE = 0.85  # "aproved" is this much like "approved", and "updated_at" is not like "created_at"
+# The least similarity of a typo. "aproved" reaches it for "approved", and "updated_at" does not for
+# "created_at".
+_ALIKE = 0.85
 
 
 class Problem(NamedTuple):
@@ -74,7 +76,7 @@ class Problem(NamedTuple):
 
 
 def describe(shape: Shape) -> str:
-    """Returns what a shape takes, as it follows "has to be"."""
+    """Returns what a shape accepts, as words that can follow "has to be"."""
     kind = shape.get("type", "")
     if kind == "union":
         return " or ".join(dict.fromkeys(map(describe, shape.get("parts", ()))))
@@ -97,7 +99,7 @@ def problems(shape: Shape, value: object, path: tuple[object, ...] = ()) -> list
     kind, parts = shape.get("type", ""), shape.get("parts", ())
     is_exact = kind in _EXACT and type(value) is _EXACT[kind][0]
     if (is_exact or kind == "any") and "limits" not in shape:
-        return []  # as most parts are
+        return []  # a fast path for the most common case
     if not (_has_type(shape, value) and _is_within_limits(shape, value)):
         return [Problem(path, f"has to be {describe(shape)}")]
     if kind == "float" and would_round(value):
@@ -120,9 +122,10 @@ def problems(shape: Shape, value: object, path: tuple[object, ...] = ()) -> list
 
 
 def _has_keys(keys: str, value: Mapping[object, object]) -> bool:
-    from uuid import UUID  # few programs need it
+    from uuid import UUID  # imported here, since few programs need it
 
-    if (kind := {"int": int, "uuid": UUID}.get(keys)) is None:  # a later version has added it
+    if (kind := {"int": int, "uuid": UUID}.get(keys)) is None:
+        # Accept a key type that this release does not know, since a later one may have added it.
         return True
     try:
         return len({read_key(kind, text) for text in value}) == len(value)
@@ -133,7 +136,7 @@ def _has_keys(keys: str, value: Mapping[object, object]) -> bool:
 def _problems_of_union(shape: Shape, value: object, path: tuple[object, ...]) -> list[Problem]:
     members = shape.get("parts", ())
     found: list[list[Problem]] = [[] for _ in members]
-    # the likeliest first: to look for misspellings in a wrong class is slow
+    # Try the likeliest member first, because looking for misspellings in a wrong class is slow.
     for index, member in sorted(enumerate(members), key=lambda one: _absent(one[1], value)):
         found[index] = problems(member, value, path)
         if not found[index]:
@@ -175,13 +178,13 @@ def _misspelling(field: FieldShape, unknown: Sequence[str]) -> str | None:
 
     Other unknown keys are ignored, as a webhook sends many.
     """
-    from difflib import SequenceMatcher  # few answers need it
+    from difflib import SequenceMatcher  # imported here, since few checks get this far
 
     name = field["keys"][0]
     for key in unknown:
         # "line2" is no misspelling of "line1"
         is_numbered = re.findall(r"\d+", key) != re.findall(r"\d+", name)
-        # nor is "approved_by" one of "approved"
+        # "approved_by" is no misspelling of "approved"
         is_longer_name = key.startswith(f"{name}_") or name.startswith(f"{key}_")
         if (
             not (is_numbered or is_longer_name)
@@ -230,7 +233,7 @@ def _as_number(value: object) -> float | None:
 
 
 def _has_format(shape: Shape, text: str) -> bool:
-    from decimal import Decimal  # few programs need these
+    from decimal import Decimal  # imported here, since few programs need them
     from uuid import UUID
 
     kind = shape.get("type", "")

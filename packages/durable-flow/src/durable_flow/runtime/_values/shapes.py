@@ -1,5 +1,6 @@
-"""Describes a declared type as JSON, so that a client without the application's classes can check
-an answer.
+"""Describes a declared type as JSON, which is called its *shape*.
+
+With that, a client can check a signal's value without having the application's classes.
 
 Clauses: [RUN-ANSWER-FIELDS]
 
@@ -68,26 +69,28 @@ class FieldShape(TypedDict):
 
 
 class Shape(TypedDict, total=False):
-    """What a value may be. A client accepts anything for an unknown `type`."""
+    """A type, described as JSON. A client accepts any value for a `type` that it does not know."""
 
-    # any, null, bool, int, float, str, date, datetime, time, decimal, uuid, base64, choice, list,
-    # tuple, dict, class, union
+    # One of: any, null, bool, int, float, str, date, datetime, time, decimal, uuid, base64, choice,
+    # list, tuple, dict, class, union.
     type: str
-    # a library reads it, which takes more forms: "5" for an int, a timestamp for a datetime
+    # Whether a library such as pydantic also accepts other forms: "5" for an int, or a timestamp
+    # for a datetime.
     lenient: bool
-    duration: bool  # a float is the seconds of a timedelta
-    naive: bool  # a datetime needs no offset
-    limits: dict[str, float]  # ge, gt, le, lt, min_length, max_length
+    duration: bool  # whether a float holds the seconds of a timedelta
+    naive: bool  # whether a datetime may lack an offset
+    limits: dict[str, float]  # by name: ge, gt, le, lt, min_length, max_length
     choices: list[object]
-    # the items of a tuple, the members of a union, or one for every item of a list or dict
+    # The shapes of a tuple's items or a union's members, or the one shape of a list's or dict's
+    # values.
     parts: list[Shape]
-    keys: str  # of a dict, unless they are any text: int or uuid
+    keys: str  # the type of a dict's keys, "int" or "uuid"; missing if any text will do
     fields: list[FieldShape]
-    closed: bool  # a class refuses keys that it does not know
+    closed: bool  # whether a class refuses keys that it does not know
 
 
 class _Reader(NamedTuple):
-    """Who reads a part, and inside which types it is."""
+    """Which library parses a part of a value, and which types enclose that part."""
 
     library: Literal["", "pydantic", "msgspec"]
     is_strict: bool
@@ -140,7 +143,8 @@ def _shape(declared: object, reader: _Reader, given_metadata: Iterable[object] =
             reader = reader._replace(is_strict=False)
         shape = _bare_shape(annotation, reader)
     except NameError, Misconfigured, NotEncodable:
-        # the worker reports it, if a value ever gets there
+        # The type cannot be described. The worker reports that if it ever has to parse such a
+        # value.
         return {"type": "any"}
     limits = {
         name: limit
@@ -154,7 +158,7 @@ def _shape(declared: object, reader: _Reader, given_metadata: Iterable[object] =
 
 
 def _only_restricts(metadata: object) -> bool:
-    """Returns whether what `Annotated` says leaves the accepted types as they are."""
+    """Returns whether an `Annotated` item only adds constraints, and accepts no further types."""
     kind = type(metadata)
     is_constraint = kind.__module__ == "annotated_types" or kind.__name__ in (
         "Meta",
@@ -254,7 +258,7 @@ def _of_class(annotation: object, reader: _Reader) -> Shape:
         )
     if is_struct(kind):
         return _of_struct(annotation, reader._replace(library="msgspec", is_strict=True))
-    if reader.library == "pydantic":  # the model around it may give it aliases
+    if reader.library == "pydantic":  # the enclosing model may give its fields aliases
         return {"type": "any"}
     if is_named_tuple(kind):
         types = field_types(annotation, getattr(kind, "_fields", ())).values()

@@ -1,4 +1,4 @@
-"""Finds the fields of a stored value that its classes do not read, and what they were meant as.
+"""Finds the keys of a stored value that its classes do not read, and the fields that were meant.
 
 Nothing here parses or converts a value, because it runs for each message of an entity.
 """
@@ -14,7 +14,9 @@ from durable_flow.runtime._values.known_keys import dropped_keys
 
 type _Path = tuple[str | int, ...]
 
-_ALIKE = 0.8  # as "saets" is to "seats", and "updated_at" is not to "created_at"
+# The least similarity of a typo. "saets" reaches it for "seats", and "updated_at" does not for
+# "created_at".
+_ALIKE = 0.8
 _STORED_AS_LIST = (list, tuple, set, frozenset, deque)
 
 
@@ -33,11 +35,11 @@ class Unknown(NamedTuple):
 
     @property
     def kind(self) -> type:
-        """The class."""
+        """The class that has read the dict."""
         return type(self.read)
 
     def dropped(self) -> list[str]:
-        """Returns those of the keys that no alias or validator reads either."""
+        """Returns the unknown keys that no alias or validator reads either."""
         return dropped_keys(self.read, self.stored, self.outer)
 
     def meant_by(self, name: str) -> str | None:
@@ -50,7 +52,7 @@ class Unknown(NamedTuple):
 def unknown_fields(
     stored: object, read: object, path: _Path = (), outer: tuple[type, ...] = ()
 ) -> Iterator[Unknown]:
-    """Walks a stored value beside what a parser has made of it."""
+    """Yields each dict with unknown keys, by walking a stored value beside its parsed form."""
     if getattr(type(read), "__pydantic_root_model__", False):
         outer = (*outer, type(read))
         read = vars(read)["root"]
@@ -68,9 +70,10 @@ def unknown_fields(
             pairs = ((member, getattr(read, attributes[member[0]], None)) for member in known)
         elif isinstance(read, dict):
             parts = cast("dict[object, object]", read)
-            if parts.keys() <= members.keys():  # a typed dict may drop keys, or order them anew
+            if parts.keys() <= members.keys():
+                # Match by key, because a `TypedDict` may drop or reorder keys.
                 pairs = ((one, parts[one[0]]) for one in members.items() if one[0] in parts)
-            else:  # its keys have become numbers
+            else:  # the parser has converted the keys, as to numbers, so match by position
                 pairs = zip(members.items(), parts.values(), strict=False)
     for (place, part), read_part in pairs:
         if read_part is not part and isinstance(part, (dict, list)):
@@ -103,7 +106,7 @@ def _spellings_of_fields(kind: type) -> list[set[str]]:
 
 def closest(name: str, fields: Iterable[str]) -> str | None:
     """Returns the field for which a name may be a typo. "line2" is no typo for "line1"."""
-    from difflib import get_close_matches  # few programs need it
+    from difflib import get_close_matches  # imported here, since few programs need it
 
     numbers = re.findall(r"\d+", name)
     by_folded = {one.casefold(): one for one in fields if re.findall(r"\d+", one) == numbers}

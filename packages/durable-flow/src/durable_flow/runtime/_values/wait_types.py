@@ -1,8 +1,8 @@
-"""Writes and reads `Wait.type`, which says what an answer may be. [RUN-ANSWER-FIELDS]
+"""Writes and reads `Wait.type`, which says what values a wait accepts. [RUN-ANSWER-FIELDS]
 
-`Wait.type` lists plain types and certain values, with `|` as separator. A type that has fields,
-items or a format adds a shape as a last alternative, in the form of a text: `str|"shape:{...}"`. A
-client that knows no shapes sees one more value to answer with, and checks the rest as usual.
+`Wait.type` lists plain types and literal values, with `|` as separator. A type that has fields,
+items or a format adds a `Shape` as a last alternative, in the form of a text: `str|"shape:{...}"`.
+A client that knows no shapes sees one more literal value, and checks the rest as usual.
 """
 
 import json
@@ -23,8 +23,8 @@ from durable_core.engines.values import (
 from durable_flow.runtime._values.shapes import Shape, TooManyParts, is_closed_enum, shape_of
 
 _SHAPE = "shape:"
-_DEEPEST = 4  # levels of classes
-_LONGEST = 8_000  # characters of a shape: it is stored with each waiting workflow
+_DEEPEST = 4  # how many levels of nested classes a shape describes at most
+_LONGEST = 8_000  # the most characters of a shape, which is stored with each waiting workflow
 _MOST_PARTS = _LONGEST // 8  # a part has at least the 14 characters of {"type":"any"}
 _PLAIN_TYPES = ("str", "int", "float", "bool", "list", "dict")
 
@@ -87,8 +87,8 @@ def _plain_types(declared: object) -> str:
 
 
 def as_choice(value: object) -> str:
-    """Returns one value that an answer may have, as in `Wait.type`."""
-    # so all spaces are in texts
+    """Returns a literal value in the form that it has in `Wait.type`."""
+    # With compact separators, spaces occur only inside strings, where they can be escaped.
     text = json.dumps(plain(value), ensure_ascii=False, separators=(",", ":"), sort_keys=True)
     return text.replace(" ", r"\u0020").replace("|", r"\u007c")
 
@@ -98,5 +98,5 @@ def split_type(wait_type: str) -> tuple[str, Shape | None]:
     plain_types, bar, last = wait_type.rpartition("|")
     if not (bar and last.startswith(f'"{_SHAPE}{{\\"type\\":')):
         return wait_type, None
-    # as `_type` writes it
+    # The cast holds because `_type` wrote this text.
     return plain_types, cast("Shape", json.loads(json.loads(last).removeprefix(_SHAPE)))

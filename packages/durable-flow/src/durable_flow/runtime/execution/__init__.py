@@ -2,7 +2,7 @@
 
 | module | job |
 | --- | --- |
-| `_passes`, `_outcomes` | `resume` and `execute_pass`, and what `resume` returns |
+| `_passes` | `resume` and `execute_pass` |
 | `replay_check` | checks a workflow function against a real history |
 | `ends` | waits for the end of a workflow that is no child |
 | `limits`, `_guarded` | what a limit needs besides the gate hook |

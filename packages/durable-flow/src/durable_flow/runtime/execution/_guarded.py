@@ -1,4 +1,4 @@
-"""`GuardedPass`: the gate hook and the slots of the holds, in one object."""
+"""`GuardedPass`: the gate hook and the slots of `run.hold`, in one object."""
 
 from collections.abc import Collection
 from typing import Never
@@ -14,7 +14,7 @@ from durable_flow.runtime.run._run import trusted_hooks
 
 
 class GuardedPass(HoldSlots):
-    """The pass of a run, as seen by its holds (a `Guard`). Prefer `hooks_of(run).gates`.
+    """The pass of a run, as the `Guard` behind `run.hold` sees it. Prefer `hooks_of(run).gates`.
 
     Attributes:
         claim: The claim of the pass, with the store.
@@ -32,44 +32,44 @@ class GuardedPass(HoldSlots):
 
     @property
     def guard(self) -> Guard | None:
-        """Is `Gates.guard`."""
+        """The guard that is installed, if any."""
         return self._gates.guard
 
     def install(self, guard: Guard) -> None:
-        """Is `Gates.install`."""
+        """Gives the pass its guard. See `Gates.install`."""
         self._gates.install(guard)
 
     @property
     def is_over(self) -> bool:
-        """Is `Gates.is_over`."""
+        """Whether the pass has ended. See `Gates.is_over`."""
         return self._gates.is_over
 
     def is_in_step(self, call: Call | None = None) -> bool:
-        """Is `Gates.is_in_step`."""
+        """Returns whether a step function has made `call` or, without one, is the caller."""
         return self._gates.is_in_step(call)
 
     @property
     def running_steps(self) -> Collection[str]:
-        """Is `Gates.running_steps`."""
+        """The steps whose functions are running."""
         return self._gates.running_steps
 
     async def catch_up(self, call: Call) -> None:
-        """Is `Gates.catch_up`."""
+        """Waits until the replay has seen all that is recorded. See `Gates.catch_up`."""
         await self._gates.catch_up(call)
 
     async def will_go_on(self) -> bool:
-        """Is `Gates.will_go_on`."""
+        """Waits until no task of the workflow can run, and returns false if it has failed."""
         return await self._gates.will_go_on()
 
     def let_cancellation_land(self, call: Call) -> Wait | None:
-        """Is `Gates.expose`."""
+        """Keeps a step that waits in a cleanup from delaying a cancellation. See `Gates.expose`."""
         return self._gates.expose(call)
 
     @property
     def failed_steps(self) -> Collection[str]:
-        """Is `Gates.failed_steps`."""
+        """The steps that have raised, and whose failure is not settled yet."""
         return self._gates.failed_steps
 
     def may_be_retried(self, step: str) -> bool:
-        """Is `Gates.may_be_retried`."""
+        """Returns whether the worker may yet withdraw a step's exception, and run it again."""
         return self._gates.may_be_retried(step)

@@ -24,7 +24,7 @@ from durable_flow.runtime.hooks.note import Notes
 
 
 class HoldersNotes(Notes, Protocol):
-    """The records of a workflow that may have holds."""
+    """The records of a workflow that may use `run.hold`."""
 
     @property
     def hold_markers(self) -> Collection[str]:
@@ -44,8 +44,8 @@ async def free_all(store: object, records: HoldersNotes, kept: Collection[Held] 
     claim = records.claim
     if not await records.checkpointer.extend(claim.holder, claim.alive, claim.alive):
         raise Fenced(claim.holder.workflow, claim.holder.token)
-    # The innermost first: a replay after a crash must not keep it and wait for an outer one.
-    # Test: `test_a_worker_that_dies_between_two_slots_leaves_no_deadlock`.
+    # Free the innermost slot first. Otherwise a replay after a crash could keep it while waiting
+    # for an outer one. Test: `test_a_worker_that_dies_between_two_slots_leaves_no_deadlock`.
     for held in reversed(unfreed):
         if held in kept:
             await slots.leave_line(store, claim.holder.workflow, held)

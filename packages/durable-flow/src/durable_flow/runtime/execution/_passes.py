@@ -123,7 +123,8 @@ async def resume[E, T](
         await prepare_restart(durable, known, active, result.seen)
         await checkpointer.restart(holder, cast("Again[object]", value).value, after=result.seen)
         return Sleeping(INPUT, claim.now(), (), ())
-    # no outcome is recorded here, and another delivery must not read a message that came since
+    # `resume` records no outcome, so a later pass may replay the workflow. It must not read a
+    # message that has arrived since.
     await active.record_empty_reads()
     if durable is not None and known.may_have_children:
         await cancel_children(durable, known, PARENT_ENDED)
@@ -141,7 +142,8 @@ async def _execute_and_withdraw[E, T](
         result = await execute_pass(active, function)
     except Exception, Cancelled:
         await active.steps.limits.withdraw()
-        await free_all(active.records.claim.store, active.records)  # nothing here retries it
+        # `resume` never retries a workflow, so its slots are not kept for a retry.
+        await free_all(active.records.claim.store, active.records)
         raise
     await active.steps.limits.withdraw()
     if active.records.hold_markers and isinstance(result.outcome, Finished):

@@ -48,7 +48,7 @@ def sagas_of[SagasT: SagaHooks](run: Run[Never], create: Callable[[SagaPass], Sa
     calls.check_caller()
     if calls.sagas is None:
         calls.connect_sagas(create(SagaPass(run)))
-    return cast("SagasT", calls.sagas)  # flow always passes the same class
+    return cast("SagasT", calls.sagas)  # flow always passes the same `create`
 
 
 class SagaPass:
@@ -64,7 +64,7 @@ class SagaPass:
         self.policies: StepPolicies = active.steps.policies
         self.workflow = run.workflow
 
-    # Where the workflow is
+    # The state of the pass, and the position in the workflow's code
 
     @property
     def is_over(self) -> bool:
@@ -83,7 +83,7 @@ class SagaPass:
 
     @property
     def has_real_children(self) -> bool:
-        """Whether children run. A test tool may only answer in their place."""
+        """Whether children really run, unlike under a test tool that supplies their results."""
         interceptor = self._replay.interceptor
         return interceptor is None or not interceptor.answers_for_others
 
@@ -107,7 +107,7 @@ class SagaPass:
         self._replay.abandoned.mark_stopped(calls)
 
     def is_in_step(self, call: Call | None = None) -> bool:
-        """Returns whether a step function has made a call, or else is the caller."""
+        """Returns whether a step function has made `call` or, without one, is the caller."""
         return (scope.get() if call is None else call.made_in) is not self._calls.mark
 
     def chosen_context(self, workflow: str) -> Carried | None:
@@ -148,11 +148,11 @@ class SagaPass:
         return self._replay.order.callers()
 
     def watch_branches(self, note: Callable[[Task, Context], None]) -> None:
-        """Has `note` called for each new branch. An eager task may make a call before that."""
+        """Calls `note` for each new branch. An eager task may make a call before it is noted."""
         self._calls.lane.call_when_adopting(note)
 
     def branches_among(self, tasks: Collection[Task]) -> list[Task]:
-        """Returns those of some tasks that are unfinished branches, the oldest first."""
+        """Returns those of `tasks` that are unfinished branches of the workflow, oldest first."""
         living = [task for task in tasks if not task.done()]
         in_calls = {
             task for task in living if task.get_context().get(scope) is not self._calls.mark
@@ -173,9 +173,11 @@ class SagaPass:
                 if errors and caller in tasks_below(task):
                     found.extend(errors)
 
-        # a task shows its own groups only while it is paused
+        # Search from a callback, because a task's own task groups are visible only while it is
+        # paused.
         asyncio.get_running_loop().call_soon(search)
-        with suppress(asyncio.CancelledError):  # the caller is passing one on already
+        # The caller is already handling a `CancelledError`, so another one can be dropped.
+        with suppress(asyncio.CancelledError):
             await sleep(0)
         return found
 
@@ -187,7 +189,7 @@ class SagaPass:
         return self._replay.called
 
     def whole_call(self, key: str) -> str:
-        """Returns the name of a call or, for one of its steps, the engine's name of an `each`."""
+        """Returns a call's name or, for a step of `run.each`, the engine's name for the batch."""
         return self._calls.ordered_as(key)
 
     def waiting_calls(self, tasks: Collection[Task]) -> list[Call]:
@@ -201,11 +203,14 @@ class SagaPass:
         call.go_on(error)
 
     async def call(self, key: str, work: Callable[[Call], Awaitable[Recorded]]) -> None:
-        """Makes a call that a cleanup protects like a step, and that can wait."""
+        """Makes a call that can wait. In a cleanup, it is shielded from `Cancelled` like a step."""
         await self._replay.call(key, key, object, work, is_protectable=True)
 
     async def record(self, key: str, value: Callable[[], Awaitable[object]] | None = None) -> None:
-        """Makes such a call, which only records a value. A test tool would replace a step's."""
+        """Makes a `call` that only records a value.
+
+        It is not a step, because a test tool would replace the value of a step.
+        """
 
         async def write(call: Call) -> Recorded:
             await self.before_write(call)
@@ -215,9 +220,9 @@ class SagaPass:
         await self.call(key, write)
 
     async def announce(self, key: str) -> None:
-        """Makes the call of `record`, but leaves the write to `record_announced`.
+        """Makes the same call as `record`, but leaves the write to `record_announced`.
 
-        Either way the call has the same position in the order, and no cancellation lands on it.
+        Either way the call has the same position in the order, and never raises `Cancelled`.
         """
         self._replay.names.reserve(key, is_protectable=True)
         await self._replay.in_order(key, sleep(0))
@@ -236,35 +241,35 @@ class SagaPass:
     def deciding_wait[T](
         self, key: str, returns: Parser[T], timeout: timedelta | None
     ) -> DecidingWait[T]:
-        """Returns the next wait for a signal, as one that races a cancellation by arrival."""
+        """Returns the next wait for a signal, which wins if it was stored before a cancellation."""
         return DecidingWait(self._replay, self._waits, key, returns, timeout)
 
     def missed_signals(self) -> list[str]:
-        """Returns such waits that the replay has not reached, although their signals count."""
+        """Returns the unreached waits of `finish_on` whose signals precede any cancellation."""
         return self._replay.missed.deciding_signals()
 
     async def before_write(self, call: Call) -> None:
-        """Waits until such a call may change something."""
+        """Waits until a call that was made with `call` may write to the store."""
         await self._replay.admission.before_write(call, is_protectable=True)
 
     async def wait(self, call: Call, wait: Wait) -> None:
-        """Makes such a call wait."""
+        """Makes a call that was made with `call` wait for a time or a value."""
         await self._calls.wait_for(call, wait)
 
     @property
     def is_path_final(self) -> bool:
-        """Whether no tool runs the pass, and a replay of its order will get as far."""
+        """Whether replays will get this far: no tool runs the pass, and no exception is pending."""
         replay = self._replay
         return not (self.is_run_by_tool or replay.failures.errors)
 
     async def record_after_order(self, marker: str, value: object = None) -> None:
-        """Writes a marker that depends on the winners of races."""
+        """Writes a marker that depends on the winners of races, after saving their order."""
         if self._replay.order.is_unsaved:
             await self._replay.order.log.save()
         await self.records.note(marker, value)
 
     async def record_late(self) -> None:
-        """Writes the records that wait for the workflow's next call."""
+        """Records the empty inbox reads, which otherwise wait for the workflow's next call."""
         await self._replay.admission.record_empty_reads()
 
     async def calls_ahead(self) -> list[str]:
@@ -281,21 +286,24 @@ class SagaPass:
             failures.unrecorded.make_due(failed, is_for_cleanup=True)
 
     def mark_replacement(self, failure: BaseException, by: BaseException) -> None:
-        """Passes the step behind a failure on to what a saga raises for it. [RUN-STEP-GROUP-LOG]"""
+        """Copies an error's `mark_out_of_group` step to the error that a saga raises instead.
+
+        Clauses: [RUN-STEP-GROUP-LOG]
+        """
         if (step := take_step_of_group(failure)) is not None:
             mark_out_of_group(by, step)
 
     # Cancellation
 
     def protect(self, line: str | None, task: Task | None = None) -> None:
-        """Makes a task's next steps a cleanup at that line, or else ordinary steps.
+        """Makes a task's next steps count as a cleanup at `line`, or with `None` as ordinary steps.
 
-        By default that is the calling task.
+        `task` is the calling task by default.
         """
         self._replay.cleanups.declare(task or self._calls.current_task(), line)
 
     def mark_running_children(self) -> None:
-        """Has the history show which children are running in a block that calls `finish`."""
+        """Has the engine record which children are running in a saga block that calls `finish`."""
         self._replay.late_shields.check_soon()
 
     def request_poll(self) -> None:
@@ -303,7 +311,7 @@ class SagaPass:
         self._replay.cancellation.request_poll()
 
     async def poll(self) -> None:
-        """Looks for a cancellation in the store, and at the deadline."""
+        """Checks whether the store has a cancellation, or the workflow's deadline has passed."""
         await self._replay.cancellation.poll_once()
 
     @property
@@ -319,8 +327,8 @@ class SagaPass:
     async def is_cancelled_in_sleep(self, calls: Collection[str], timers_set: int) -> bool:
         """Returns whether the caller has slept in asyncio after these calls, and was cancelled.
 
-        No other branch runs meanwhile, because a replay may not ask.
-        Test: `test_twin_the_look_for_a_cancellation_does_not_change_the_order`.
+        No other branch runs during this check, because a replay may skip it, and must have the same
+        order. Test: `test_twin_the_look_for_a_cancellation_does_not_change_the_order`.
         """
         if not has_slept_since(timers_set):
             return False
@@ -334,7 +342,7 @@ class SagaPass:
         return self._replay.cancellation.is_delivered
 
     def leave_handlers(self) -> None:
-        """Ends the protection of the calling task, if only `except` blocks have given it."""
+        """Lets `Cancelled` reach the calling task again, if only `except` blocks protected it."""
         cleanup = self._replay.cleanups.around_task(self._calls.current_task())
         if cleanup is not None and cleanup.handlers.issuperset(cleanup.blocks):
             self.protect(None)

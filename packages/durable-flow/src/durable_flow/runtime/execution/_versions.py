@@ -17,7 +17,7 @@ from durable_flow.runtime.history.starts import start_note
 
 
 def needs_choice(function: object, records: History) -> bool:
-    """Returns false if the function is right as it is, as for all workflows without versions."""
+    """Returns whether a version has to be chosen, which it never has without `version=`."""
     has_versions = version_of(function) != 1 or recorded_version(records) is not None
     return has_versions and keys.OUTCOME not in records
 
@@ -29,7 +29,9 @@ async def find_version[F](function: F, workflow: str, records: History, store: o
         return choose_version(function, workflow, records, beginning)
     except VersionMissing:
         if beginning.version is None and await _is_overdue(workflow, records, store):
-            return function  # as for a cancelled run, which has nothing to undo
+            # The run is past its deadline before it has begun. It has nothing to undo, so any
+            # version will do.
+            return function
         raise
 
 

@@ -46,7 +46,8 @@ from durable_flow.runtime.run._run import trusted_hooks
 __all__ = ["wait_for_end"]
 
 _FIRST_LOOK = timedelta(minutes=1)
-# Without `Starter` a finish does not check the inbox, and misses who came during the last pass.
+# A store without `Starter` does not check the inbox when a workflow finishes, and so misses a
+# waiter that registered during the last pass. So poll sooner there.
 # Test: `test_on_a_split_store_a_waiter_soon_finds_the_end_of_a_last_step`.
 _FIRST_LOOK_UNCHECKED = timedelta(seconds=1)
 _LONGEST_INTERVAL = timedelta(hours=1)
@@ -85,7 +86,7 @@ async def wait_for_end[E](
 
 
 class _EndWait:
-    """One such call, in one pass."""
+    """One call of `wait_for_end`, in one pass."""
 
     def __init__(
         self,
@@ -103,11 +104,15 @@ class _EndWait:
         self._timeout = timeout
         self._identity_of = identity_of
         self._on_registered = on_registered
-        self._due: datetime | None = None  # when it next asks the store, once it has paused
+        self._due: datetime | None = None  # when to poll the store next; set at the first pause
         self._has_waited_for_answer = False
 
     async def look(self) -> Found | Pause:
-        """Registers the waiter, and then looks for its notice, or now and then for the end."""
+        """Checks once whether the other workflow has ended.
+
+        The first check registers this workflow as a waiter. Later ones look for the notice of the
+        end, and poll the store at growing intervals.
+        """
         awaited = self._describe()
         store = self._checked_store()
         notice = self._notice_key()
@@ -138,9 +143,9 @@ class _EndWait:
         return Pause(Wait("time", self._key, due, AWAITED_END), notice)
 
     async def look_for_answer(self) -> Found | Pause:
-        """Waits for an answer in place of the end, under a test tool that lacks the other workflow.
+        """Waits for a supplied result, under a test tool that lacks the other workflow.
 
-        The answer is the record of the call, so only the timeout leads to a second look.
+        That result becomes the record of the call, so this runs a second time only at the timeout.
         Test: `test_a_crash_test_is_given_the_answer`.
         """
         awaited = self._describe()
@@ -152,7 +157,7 @@ class _EndWait:
         return Pause(Wait("value", self._key, awaited.until))
 
     def _describe(self) -> Awaited:
-        """Returns the note that an earlier look has made of the call, or else a new note."""
+        """Returns what this call waits for: as it is recorded, or else beginning now."""
         noted = awaited_by(self._notes, self._key)
         if noted is None:
             now = self._claim.now()
@@ -177,10 +182,13 @@ class _EndWait:
                 f"only a worker can wait for {self._other!r}, and this pass of "
                 f"{self._notes.workflow!r} was given only a checkpointer"
             )
-        return cast("Durable", self._claim.store)  # as the pass has set it
+        return cast("Durable", self._claim.store)  # a pass only sets a `Durable` there
 
     def _notice_key(self) -> str:
-        """Returns a key that no other call, iteration or fork has, nor a wait for another id."""
+        """Returns the key for the notice of the other workflow's end.
+
+        It differs for each call, iteration, fork and awaited id.
+        """
         identity = self._identity_of(self._key)
         return NOTICE + hashlib.sha256(f"{identity}{self._other}".encode()).hexdigest()[:32]
 
@@ -207,11 +215,12 @@ async def _register(store: Durable, waiter: Waiter) -> _End | None:
 
 
 async def _stay_registered(store: Durable, waiter: Waiter) -> _End | None:
-    """Is `_register` and `_look` for a job with a `waiting_key`. [RUN-JOB-WAITING-KEY-RESULT]
+    """Replaces `_register` and `_look` for a job with a `waiting_key`. [RUN-JOB-WAITING-KEY-RESULT]
 
-    A call removes the records of a finished run, and with the records the signal of a waiter that
-    has not heard of that end. A failure is no end while a call waits. So the records are read
-    first: a later end is the end of a run with all the calls in those records.
+    A new call of the job removes the records of a finished run, and with them the signal of a
+    waiter that has not been notified yet. A failure is not the end while another call of the job
+    waits. So the records are read first: an end that is found later belongs to a run with all the
+    calls in them.
     """
     while True:
         records = await store.checkpointer.load(waiter.awaited)
@@ -242,7 +251,8 @@ async def _stored_end(store: Durable, workflow: str) -> _End | None:
     listed = await status(store, workflow)
     if listed is None:
         return unknown
-    if listed.state == "failed":  # which `result` may not show of another queue [RUN-ANY-QUEUE]
+    if listed.state == "failed":
+        # Use the listing, since `result` may not show a failure in another queue. [RUN-ANY-QUEUE]
         return await with_noted_details(store, workflow, Failed(listed.reason or ""))
     if listed.state == "finished":
         return Sealer.of(store).reveal(await store.result(workflow))

@@ -18,7 +18,7 @@ _CALLERS = (lane.__name__, timers.__name__)
 
 
 def calls_workflow(frame: FrameType) -> bool:
-    """Returns whether a frame runs a workflow's code, so that none further out belongs to it."""
+    """Returns whether a frame calls a workflow's code, so that outer frames are not part of it."""
     return frame.f_globals.get("__name__") in _CALLERS
 
 

@@ -48,7 +48,8 @@ from durable_flow.runtime.run import Again, Run
 __all__ = ["Replayed", "replay"]
 
 
-_PATIENCE = timedelta(seconds=10)  # for a branch that awaits something outside the run
+# How long the dry run waits for a branch that awaits something outside the run.
+_PATIENCE = timedelta(seconds=10)
 _DECIDED_BY_HISTORY = (StepFailed, OutcomeUnknown, GiveUp)
 _OF_WAITS = (keys.SLEEP, keys.UNTIL, keys.READ, keys.ANSWERED)
 
@@ -175,7 +176,8 @@ async def replay[E](
             f"{list_names(ahead)}: if that call is new, put it behind `run.patched`; if it was "
             "renamed, it would wait again"
         )
-    elif left and await _waits_of(store, workflow) == waiting:  # else it has begun again meanwhile
+    # Read the waits again: if they have changed, the workflow has moved on during this check.
+    elif left and await _waits_of(store, workflow) == waiting:
         problems.append(
             f"it waits for {list_names(new)}, and has not reached {list_names(left)}, for which "
             "the workflow was waiting: if that wait was renamed, keep its name, because a signal "
@@ -237,11 +239,12 @@ async def _own_version[F](
     is_recorded = recorded_version(records) is not None
     if is_recorded or version_of(function) != 1:
         function = await find_version(function, workflow, records, store)
-    return function if is_recorded else as_first_version(function)  # a dry run records nothing
+    # A dry run must not record a version, and version 1 records none.
+    return function if is_recorded else as_first_version(function)
 
 
 async def _waits_of[E](store: Durable[E] | Checkpointer[E], workflow: str) -> tuple[Wait, ...]:
-    """Returns the waits of the last pass, which stay when an answer comes. [DUR-PAUSE-SAID]"""
+    """Returns the waits of the last pass, which stay listed after a signal. [DUR-PAUSE-SAID]"""
     listed = await status(store, workflow) if offers(store, Catalog) else None
     return () if listed is None else listed.waiting
 
@@ -263,7 +266,8 @@ def _unread_ahead[E](
 
         await run.sleep("free trial", MONTH)  # was "trial", and a worker would begin it again
 
-    Unless the store `knows_waits`, no rule holds a new wait, so steps count too.
+    Unless the store `knows_waits`, a worker would not stop at a new wait, so recorded steps count
+    too.
     """
     ahead: list[str] = []
     for key, call in reversed(calls_in(active.records.loaded).items()):
@@ -280,7 +284,8 @@ def _new_calls(
     waiting: tuple[Wait, ...],
 ) -> tuple[str, ...]:
     """Returns the calls at which a dry run has ended, except calls already begun."""
-    if keys.CANCEL in history and keys.CANCELLED not in history:  # it begins none of them
+    if keys.CANCEL in history and keys.CANCELLED not in history:
+        # With a pending cancellation, a worker would begin none of these calls.
         return ()
     begun = {*map(keys.call_of, history), *(wait.key for wait in waiting)}
     return tuple(key for key in dict.fromkeys(stopped) if key not in begun)
@@ -289,7 +294,7 @@ def _new_calls(
 def _waits_left[E](
     waiting: tuple[Wait, ...], new: tuple[str, ...], active: ActivePass[E]
 ) -> tuple[str, ...]:
-    """Returns the open waits for answers, in place of which the function makes new waits.
+    """Returns the open waits for signals, in place of which the function makes new waits.
 
         await run.step("audit", audit)  # added, and the replay stops here
         await run.awaiting("approved", bool)  # open
@@ -312,7 +317,7 @@ def _differences_from[E](
 ) -> list[str]:
     """Returns how the function's end differs from the outcome of a workflow that has finished."""
     if not isinstance(ending, Finished):
-        waits = cast("tuple[Wait, ...]", ending or ())  # as `PassResult.outcome` says
+        waits = cast("tuple[Wait, ...]", ending or ())  # an unfinished pass's outcome is its waits
         names = list_names(tuple(wait.key for wait in waits))
         return [f"the workflow has finished, and this function continues to {names}"]
     value = cast("Finished[object]", ending).value
@@ -331,7 +336,7 @@ def _copy_records[E](
     began = time.monotonic()
     claim = Claim(Pass(workflow, 0, now), BUDGET, _PATIENCE, time.monotonic, began, began)
     loaded = {key: written.value for key, written in history.items()}
-    # a dry run asks for nothing else
+    # `_Copy` is no whole checkpointer, but has all the methods that a dry run calls.
     copy = cast("Checkpointer[E]", _Copy(checkpointer, history))
     return Records(copy, claim, loaded, None)
 
@@ -368,10 +373,12 @@ class _Stopper[E](StepInterceptor[E]):
         self._records = records
         self._open_waits = {wait.key for wait in waiting if wait.kind == "value"}
         self.stopped: list[str] = []
-        self.will_retry = lambda _: False  # as at a worker's last attempt, with all of its rules
+        # Behave as in a worker's last attempt, with all the rules that apply there.
+        self.will_retry = lambda _: False
 
     def may_run(self, key: str) -> bool:
-        if is_outcome_unknown(self._records, key):  # as in every pass: it has nothing to begin
+        if is_outcome_unknown(self._records, key):
+            # An `at_most_once` step that has begun never runs again, so raise as every pass would.
             raise OutcomeUnknown(self._records.workflow, key)
         self.stopped.append(key)
         return False

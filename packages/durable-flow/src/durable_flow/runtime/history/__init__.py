@@ -43,12 +43,12 @@ here. A fork copies only the markers in bold, except in a workflow from data for
 | `_results` | which keys begin or end a call | |
 | `_times` | sleeps, timeouts and other moments | background, start:at |
 | `_backoffs` | the backoff of a workflow that is woken early | backoff |
-| `_retries` | a failed attempt, and a recorded failure | |
+| core's `_retries` | a failed attempt, and a recorded failure | |
 | `_lost_attempts`, `_interruptions` | an attempt that has no end | attempt |
 | `reasons`, `_traces` | the texts of a failure | details |
 | `_revivals` | what `revive` runs again | revivable, needs-revive, collected |
 | `_refusals` | what a retry must not go past | followed, in-handler |
-| `bad_ends`, `_handlers` | an end that has a handler | bad end |
+| `bad_ends` | an end that has a handler | bad end |
 | `_cancellation` | a cancellation, and the outcome | told, held-up, passed-over, skipped |
 | | what it has left undone | cut, went-on, unseen, after-yield |
 | | the steps of cleanups and shields | in-except, in-shield, failed, failed-since-cancel |
@@ -65,7 +65,7 @@ here. A fork copies only the markers in bold, except in a workflow from data for
 | `_engine_mark` | that only a later release can go on | |
 | `_records` | the progress of steps and passes | checkpoint, cached, ending, **format** |
 | | what a library notes | library |
-| `sealing`, `_codec_note` | a failure under an encrypting codec | **codec** |
+| core's `sealing`, `_codec_note` | a failure under an encrypting codec | **codec** |
 | `_snoozes` | the wait of a job that snoozes, and its early end | |
 | `_profiles` | a worker's versions, and that its queues share slots | |
 | `_forks` | what a fork copies and adds | fork |

@@ -46,8 +46,8 @@ def _is_of_call(key: str) -> bool:
 
 def mistyped_names(returns: Parser[object], stored: object, read: object) -> list[str]:
     """Returns the mistyped fields of a `stored` value, which the parser has turned into `read`."""
-    # A parser function may rename fields on purpose, such as `userId` to `user_id`.
     if declared_type(returns) is None:
+        # A parser function may rename fields on purpose, such as `userId` to `user_id`.
         return []
     return [name for name, _, _ in _typos(stored, read)]
 

@@ -60,8 +60,9 @@ def is_copied_by_fork(key: str, taken: History) -> bool:
         # the child's first end, and the call's attempts came after that.
         has_ended = any(prefix + call in taken for prefix in RESULT_PREFIXES)
         return has_ended or exhausted_key(taken, call) is not None
-    # Another value marks a call inside a step, which the fork's replay would never reach.
     if key.startswith(IN_HANDLER):
+        # `True` exempts a call, such as one inside a step, from being reached by a replay. Without
+        # the marker, the fork would have to reach that call.
         return taken[key] is True
     for prefix in _COPIED_WITH_RECORD:
         if key.startswith(prefix):
@@ -159,8 +160,9 @@ def answer_markers(
     answers = answer_keys(history)
     records = {key: written.value for key, written in history.items()}
     of_fork_point = result_keys(records, before) | progress_keys(before)
-    # A client wrote the fork point's record, so its position does not show how far a pass had come.
     if answers.issuperset(of_fork_point & records.keys()):
+        # A client wrote the fork point's record, so its position does not show how far a pass had
+        # come.
         return {}
     markers: dict[str, object] = {}
     later_results: set[str] = set()

@@ -29,7 +29,7 @@ NOT_RETRIED = ". It is not retried without force, because "  # appended to a fai
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Why a plain retry is refused: a step or child ran after the failure, and may have undone it.
+    """Why a plain retry is refused: a step or child may have compensated for the failure.
 
     Attributes:
         calls: The failed calls that only a forced retry runs again. It is empty if the workflow

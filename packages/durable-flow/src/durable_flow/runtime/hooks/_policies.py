@@ -10,7 +10,9 @@ from durable_flow.runtime.hooks.note import Notes
 
 
 class FlowPolicy(StepPolicy):
-    """The policy of a job, a call of an entity, or a step of a saga. The engine sees only these.
+    """The policy of a job, a call of an entity, or a step of a saga.
+
+    The engine works only with this class, so a library's `StepPolicy` is wrapped in one.
 
     Attributes:
         label: What messages call a step that is all of its workflow, and whose name and options no
@@ -20,7 +22,7 @@ class FlowPolicy(StepPolicy):
         awaits_reply: Whether the step snoozes until an entity replies.
         has_marked_shield: Whether a record shows already that the shield around the step has begun.
         is_undo: Whether the step is an undo. Its result is recorded as `None`, `retry=` applies to
-            a `DurableError` too, and all that its function writes is a crossing.
+            a `DurableError` too, and all that its function writes is in a `Notes.crossing` block.
     """
 
     label = ""
@@ -30,17 +32,17 @@ class FlowPolicy(StepPolicy):
     is_undo = False
 
     def ends_snooze(self, _wait: Wait, /) -> tuple[str, str] | None:
-        """Returns a record that ends a wait early, and the workflow whose end brings it."""
+        """Returns the key of a record that ends a snooze early, and the workflow that sends it."""
         return None
 
     # For sagas
 
     def accepts_group(self, _workflow: str, _group: BaseException, /) -> bool:
-        """Returns whether an exception group of final answers is final too."""
+        """Returns whether a group of only non-retryable exceptions also ends the step's retries."""
         return True
 
     async def is_overruled(self, _notes: Notes, /) -> bool:
-        """Returns whether one of `failures` is void, because the records now have a result."""
+        """Returns whether to ignore an error in `failures=`, since the step now has a result."""
         return False
 
     def fallback_result(self, _workflow: str, _key: str, _last: Attempt, /) -> object:
@@ -56,7 +58,7 @@ ORDINARY = FlowPolicy()
 
 
 class _OfLibrary(FlowPolicy):
-    """Asks a public policy, whose other attributes mean nothing to the engine."""
+    """Adapts a library's `StepPolicy`. Only its four documented methods reach the engine."""
 
     def __init__(self, policy: StepPolicy) -> None:
         self._policy = policy

@@ -23,38 +23,44 @@ class Obstacle(NamedTuple):
 
     @classmethod
     def around(cls, line: str, alternative: str) -> Self:
-        """Returns the obstacle of a wait at which a suspension would run code."""
+        """Returns the `Obstacle` for a wait inside a block whose cleanup a suspension would run."""
         reason = f"a `finally`, `with` or `except` is around the wait at {line}"
         return cls(reason, f"Move the wait out of it, {alternative}")
 
 
 type FindObstacle = Callable[[Callable[[], str | None]], Obstacle | None]
-"""Gets a search for the line at which the end of the pass would run code of the workflow."""
+"""Returns why a workflow cannot be cached, if so.
+
+Its argument is a function that finds the line at which ending the pass would run workflow code.
+"""
 
 
 class Relay(Protocol):
-    """What a pass has to know of such a thread."""
+    """Connects a pass with the thread that runs its workflow function."""
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
         """The application's event loop, whose callbacks and timers no replay repeats."""
         ...
 
-    # In the thread
+    # These methods are called in the workflow function's thread.
 
     def take(
         self, key: str, effect: object, args: tuple[object, ...], returns: Parser[object] | None
     ) -> Finished[object] | None:
-        """Replays a step without a switch of threads, or returns `None` to leave it to the run."""
+        """Returns a step's recorded result without leaving the thread, or `None` if it cannot."""
         ...
 
     def note_caller(self) -> None:
-        """Notes the blocks around a call. It is called by the function that asks for that call."""
+        """Notes whether the thread's next call is in an `except` or a cleanup.
 
-    # In the task
+        The function that asks for that call has to call this directly.
+        """
+
+    # These methods are called in the workflow's task.
 
     def new_wakeup(self) -> asyncio.Future[None]:
-        """Returns a future of `loop`. The workflow stands still while the task awaits it."""
+        """Returns a future for the thread to resolve. The pass does not suspend meanwhile."""
         ...
 
     def catch_up(self) -> None:

@@ -13,7 +13,7 @@ class FlowTurns(Turns, Protocol):
 
     @property
     def handover(self) -> object:
-        """What a feature has left with `TurnView.hand_to_pass`, or `None`, as without a worker."""
+        """What a feature gave to `TurnView.hand_to_pass`, or `None`, as without a worker."""
         ...
 
     @property
@@ -38,26 +38,30 @@ class FlowTurns(Turns, Protocol):
         ...
 
     def name_in_log(self, hidden: str, name: str, /) -> None:
-        """Has the log say `name` for the call `hidden`, which the caller makes next."""
+        """Makes the log show `name` for the call named `hidden`, which the caller makes next."""
 
     def relay(self, find_obstacle: FindObstacle, module: str, /) -> Relay:
         """Lets the calling task run the workflow function in a thread.
 
         Args:
             find_obstacle: Decides whether the cache may keep that thread.
-            module: Where the calls and their outcomes are passed on. Its blocks do not count.
+            module: The module that passes calls and results between the thread and the task. Its
+                `finally` and `with` blocks do not keep the workflow out of the cache.
         """
         ...
 
     def on_stray_signal(self, warn: Callable[[str, str], None], /) -> None:
-        """Has `warn` called if the workflow pauses for messages, with a signal and no wait for one.
+        """Calls `warn` if the workflow pauses for messages, but has a signal that no wait reads.
 
-        It gets the workflow and the signal's key.
+        `warn` gets the workflow's id and the signal's key.
         """
 
     def note_handled(self) -> None:
-        """Notes that no `await` comes before the calling task has handled what it has just read."""
+        """Declares that the calling task handles what it has just read before its next `await`."""
 
     def leave_to_next_iteration(self, read: str, /) -> bool:
-        """If the function has returned `Again`, keeps a read's messages and returns true."""
+        """If the function has returned `Again`, leaves a read's messages to the next iteration.
+
+        Returns whether it has done so.
+        """
         ...

@@ -44,7 +44,7 @@ class GatedCall(Protocol):
         """Ends the call's wait early. Does nothing if there is none."""
 
     def follow(self, wait: Wait, /) -> None:
-        """Says that `go_on` will end this wait, so that news from the store need not."""
+        """Declares that `go_on` will end this wait, so that a change in the store need not."""
 
     async def complete[T](self, request: Coroutine[object, object, T], /) -> T:
         """Awaits a request to the store to its end, even if the call is cancelled meanwhile.
@@ -139,11 +139,11 @@ class Gates(Protocol):
 
     @property
     def is_over(self) -> bool:
-        """Whether the pass has ended, so that the next one is still inside a block that is left."""
+        """Whether the pass has ended. A block that it leaves now is still open in the next pass."""
         ...
 
     def is_in_step(self, call: GatedCall | None = None, /) -> bool:
-        """Returns whether a step function has made a call, or else is the caller."""
+        """Returns whether a step function has made `call` or, without one, is the caller."""
         ...
 
     @property

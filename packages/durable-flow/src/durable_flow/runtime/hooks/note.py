@@ -59,7 +59,7 @@ class Notes(History, Protocol):
         ...
 
     def without_backlog(self) -> Iterator[str]:
-        """Iterates over the keys, for a search that no message matters to. It may omit messages."""
+        """Iterates over the keys, and may omit messages. Use it where messages do not matter."""
         ...
 
     def entries(self, after: str | None, upto: str | None = None) -> list[str]:

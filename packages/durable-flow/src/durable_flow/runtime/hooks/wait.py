@@ -11,7 +11,7 @@ __all__ = ["Found", "Pause", "Waits"]
 
 
 class Pause(Value):
-    """A look has found nothing yet.
+    """What the `look` function of `Waits.call` returns if the wait is not over yet.
 
     Attributes:
         wait: What `status` shows, under the name of the call. The next look is at its `due`. Its
@@ -25,7 +25,7 @@ class Pause(Value):
 
 
 class Found(Value):
-    """A look has found the result of the call.
+    """What the `look` function of `Waits.call` returns once it has the result of the call.
 
     Attributes:
         value: What to record, and to return.

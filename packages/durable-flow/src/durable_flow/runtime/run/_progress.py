@@ -26,7 +26,7 @@ __all__ = ["checkpoint", "last_checkpoint", "raise_if_cancelled"]
 
 
 class _ThisThread(threading.local):
-    """What a call of `asyncio.to_thread` knows of its attempt, which the call can outlive."""
+    """Lets a thread of `asyncio.to_thread` find out that its step's attempt has abandoned it."""
 
     is_abandoned: Callable[[], bool] | None = None
 
@@ -76,7 +76,9 @@ def checkpoint(value: object, /) -> Awaitable[None]:
                 await checkpoint(row + 1)
         ```
     """
-    this_thread.raise_if_abandoned()  # first, or it would move the checkpoint of the retry
+    # Check this first, or a thread that has outlived its attempt would overwrite the retry's
+    # checkpoint.
+    this_thread.raise_if_abandoned()
     if (step := calling_step("checkpoint")) is None:
         return _Done()
     value = as_sent(step.notes.checkpointer, value)
@@ -123,7 +125,7 @@ async def _save_unless_locked(step: CallingStep, stored: object) -> None:
 
 
 def _add(step: CallingStep, stored: object) -> Awaitable[None]:
-    writer = step.open_checkpoints()  # a task that the step has left behind gets none
+    writer = step.open_checkpoints()  # `None` in a task that has outlived its attempt
     return _Done() if writer is None else writer.add(stored)
 
 

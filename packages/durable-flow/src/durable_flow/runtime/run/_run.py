@@ -44,12 +44,16 @@ lazy from durable_flow.runtime._engine.hooks import HooksOfPass
 lazy from durable_flow.runtime._engine.passes import ActivePass
 lazy from durable_flow.runtime._engine.records.rejections import Rejections
 
-# At run time each `TypeForm` is a `Parser`. It gets overloads of its own, because mypy does not see
-# it in a union. Type checkers then find the implementations too narrow.
+# At run time each `TypeForm` is a `Parser`. `TypeForm` gets overloads of its own below, because
+# mypy does not recognize it in a union. Type checkers then find the implementations too narrow, so
+# those have `ignore` comments.
 
 
 class Askable[**Arguments, T](Protocol):
-    """All that `Run` knows of an `@entity`. A type variable would widen a `Literal` message."""
+    """The part of an `@entity` that `Run` uses.
+
+    It has a `ParamSpec`, because a type variable would widen a `Literal` message.
+    """
 
     def _asked_by(
         self, run: Run[Never], name: str, /, *args: Arguments.args, **kwargs: Arguments.kwargs
@@ -239,7 +243,8 @@ class Run(SmallRun[E_contra]):
         """
         if type(key) is not str:
             key = as_name(key)
-        # A pass may replay many thousands of steps, so this does without `must_be_awaited`.
+        # `must_be_awaited` is inlined here for speed, since a pass may replay many thousands of
+        # steps.
         return Unawaited(
             self._not_awaited, key, self._steps.step(key, function, args, returns, options)
         )
@@ -387,7 +392,8 @@ class Run(SmallRun[E_contra]):
                 f"workflow {self.workflow!r} calls run.hold({key!r}, {shortened(limit)}): write "
                 f'run.hold({key!r}, Limit("name", at_once=1)), and nest blocks for several limits'
             )
-        return cast("AbstractAsyncContextManager[None]", block(self, as_name(key)))  # of a `Limit`
+        # The cast holds because only a `Limit` has `_block`.
+        return cast("AbstractAsyncContextManager[None]", block(self, as_name(key)))
 
     @must_be_awaited
     async def tell(self, key: str, value: object) -> None:
@@ -779,8 +785,8 @@ class Run(SmallRun[E_contra]):
             ```
         """
         _check_entity("ask", key, entity)
-        run = cast("Run[Never]", self)  # no transaction is used
-        sent = cast("A", message)  # `Given` has nothing else
+        run = cast("Run[Never]", self)  # the entity's call never uses `transact`
+        sent = cast("A", message)  # at run time a `Given[A]` is always an `A`
         return await entity._asked_by(run, key, entity_key, sent)  # pyright: ignore[reportPrivateUsage]
 
     @overload
@@ -838,8 +844,8 @@ class Run(SmallRun[E_contra]):
             ```
         """
         _check_entity("send", key, entity)
-        run = cast("Run[Never]", self)  # no transaction is used
-        sent = cast("A", message)  # `Given` has nothing else
+        run = cast("Run[Never]", self)  # the entity's call never uses `transact`
+        sent = cast("A", message)  # at run time a `Given[A]` is always an `A`
         await entity._sent_by(run, key, entity_key, sent)  # pyright: ignore[reportPrivateUsage]
 
     @must_be_awaited

@@ -26,7 +26,7 @@ _writing: OpenTransactions[ref[_Transaction]] = OpenTransactions(_is_active)
 
 
 def watch_writes() -> None:
-    """Notes the writes from now on. Only a process that uses checkpoints pays the cost."""
+    """Starts to track SQLAlchemy's writes, so only a process that uses checkpoints pays for it."""
     if "sqlalchemy.dialects.postgresql.base" in sys.modules:
         listen_to_statements("postgresql", "PGDialect", _note_statement)
 
@@ -34,7 +34,8 @@ def watch_writes() -> None:
 def _note_statement(_cursor: object, statement: str, *args: object) -> None:
     if not statement.lstrip()[:6].upper().startswith(("INSERT", "UPDATE", "DELETE", "MERGE")):
         return
-    connection = getattr(args[-1], "root_connection", None)  # of the execution's context
+    # The last argument is SQLAlchemy's execution context.
+    connection = getattr(args[-1], "root_connection", None)
     if connection is None or getattr(connection.connection.dbapi_connection, "autocommit", False):
         return
     if (transaction := connection.get_transaction()) is not None:

@@ -19,7 +19,8 @@ def current_run() -> Run[Never] | None:
     cannot start further steps.
     """
     held = running.get()
-    run = None if held is None else cast("Run[Never] | None", held())  # as the pass has set it
+    # The cast holds because a pass only ever puts its `Run` into `running`.
+    run = None if held is None else cast("Run[Never] | None", held())
     if run is None:
         refuse_in_small_engine("current_run", in_steps=False)
         return None
@@ -32,7 +33,8 @@ def hooks_of(run: Run[Never], /) -> Hooks:
 
     Raises: `TypeError` for what is no `Run`. The `BlockingRun` of a `def` workflow has no hooks.
     """
-    from durable_flow.runtime.hooks._checked import CheckedHooks  # few programs have such a library
+    # Imported here, since few programs use a library that needs the hooks.
+    from durable_flow.runtime.hooks._checked import CheckedHooks
 
     if not isinstance(run, Run):  # pyright: ignore[reportUnnecessaryIsInstance]
         refuse_in_small_engine("hooks_of")  # type: ignore[unreachable]

@@ -164,8 +164,8 @@ def _is_former_step(records: History, key: str, of_format_1: Container[str]) -> 
     """Returns whether a reserved key is the name of a step, as data format 1 allowed."""
     if key in of_format_1 and keys.is_former_name(key):
         return True
-    # A step with this prefix may also have run after the migration. Its result is then no time.
     if key.startswith(keys.SLEEP):
+        # A step with this prefix may also have run after the migration. Its result is then no time.
         try:
             moment_at(records, key)
         except ValueError:
@@ -175,10 +175,10 @@ def _is_former_step(records: History, key: str, of_format_1: Container[str]) -> 
 
 def shows_path(records: History, key: str) -> bool:
     """Returns whether a record tells what the workflow did."""
-    # An empty read is recorded only when something follows from it, so it is left out.
     if key.startswith(keys.READ):
+        # An empty read is recorded only when something follows from it, so it is left out.
         return not is_empty_read(records[key])
-    # With a true value, this marker is for a call that no replay has to make.
     if key.startswith(IN_HANDLER):
+        # With a true value, this marker is for a call that no replay has to make.
         return not records[key]
     return not key.startswith(_BOOKKEEPING)

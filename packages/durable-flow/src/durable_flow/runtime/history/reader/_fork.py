@@ -94,8 +94,8 @@ def copied_before(
             raise EffectTorn(source, key, value.reason)
     keep_pending_signals(taken, copied, before)
     copied |= _end_of_order(source, records, copied)
-    # If the migration's marker follows the fork point, all copied records are of data format 1.
     if keys.FORMAT in records:
+        # If the migration's marker follows the fork point, all copied records are of data format 1.
         copied.setdefault(keys.FORMAT, records[keys.FORMAT])
     return copied
 
@@ -139,11 +139,11 @@ def _candidate_keys(
         if key in remaining:
             taken.append(key)
             remaining.remove(key)
-        # that saga block may contain the wait at the fork point
         elif key.startswith(layer.block_end):
+            # The saga block that ends here may contain the wait at the fork point.
             continue
-        # Messages and markers belong to the whole workflow, and not to one call.
         elif key.startswith((keys.INBOX, keys.LIFE)):
+            # Messages and markers belong to the whole workflow, and not to one call.
             if remaining or key.startswith(PATH_MARKERS):
                 taken.append(key)
         elif not remaining:
@@ -155,7 +155,7 @@ def _is_copied(key: str, taken: Mapping[str, object], layer: LayerMarkers) -> bo
     """Returns whether a key before the fork point is copied. [CKP-KEY-RESERVED]"""
     if key.startswith(layer.requests):
         return False
-    # With this marker and no result, the fork would run the step even after a cancellation.
     if key.startswith(layer.step_begun):
+        # With this marker and no result, the fork would run the step even after a cancellation.
         return has_result(taken, key.removeprefix(layer.step_begun))
     return key.startswith(layer.block_end) or is_copied_by_fork(key, taken)

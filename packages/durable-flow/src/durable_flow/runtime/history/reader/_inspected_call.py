@@ -118,8 +118,8 @@ class InspectedCall(RecordedCall):
     def attempt_number(self) -> int:
         """The number of the current attempt, or of the last one if that has failed the workflow."""
         ended = [one.failure for one in self.tries() if one.ended]
-        # The failing pass ends with a reset for a later `revive`, which is not an attempt.
         if len(ended) > 1 and ended[-1] is None:
+            # The failing pass ends with a reset for a later `revive`, which is not an attempt.
             ended.pop()
         last = ended[-1] if ended else None
         if last is None:

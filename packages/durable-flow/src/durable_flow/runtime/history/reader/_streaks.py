@@ -47,8 +47,8 @@ def open_streaks(records: Mapping[str, object]) -> Iterator[Streak]:
         streak = Streak(prefix, step, 1, last)
         if streak.due(records, last) is None or step in records or keys.FAILED + step in records:
             continue
-        # A retry of the workflow restarts the attempt numbers, so count only the failures since
-        # then.
         if attempt := read_attempt(records[streak.key(last)]):
+            # A retry of the workflow restarts the attempt numbers, so count only the failures since
+            # then.
             streak = streak._replace(first=max(1, last - attempt.number + 1))
         yield streak

@@ -1,7 +1,7 @@
-"""The hooks as a library gets them: they refuse a slip before the engine acts on it.
+"""Wrappers of the hooks for libraries, which refuse a mistake before the engine acts on it.
 
-Flow's own code uses the engine's hooks directly. It writes the product's own markers, and its
-paths pay for no check.
+Flow's own code uses the engine's hooks directly. It has to write the engine's own markers, and
+should not pay for these checks.
 """
 
 from collections.abc import Callable
@@ -19,7 +19,7 @@ from durable_flow.runtime.hooks.wait import Waits
 
 
 class CheckedHooks:
-    """Implements `Hooks` over those of the engine."""
+    """Implements `Hooks` by wrapping the engine's hooks with checks."""
 
     def __init__(self, hooks: Hooks) -> None:
         self._hooks = hooks
@@ -70,7 +70,7 @@ class _CheckedTurns:
 
 @dataclass(frozen=True)
 class _WithCheckedNotes[Listener: TurnListener]:
-    """Compares as `create` does, by which the pass finds the listener again."""
+    """Wraps `create`, and is equal for an equal `create`, so that the pass reuses the listener."""
 
     create: Callable[[Notes], Listener]
 

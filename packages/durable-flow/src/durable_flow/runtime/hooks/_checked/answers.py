@@ -6,16 +6,17 @@ from durable_core import keys
 from durable_core.contract import Wait
 from durable_core.errors import Misconfigured, shortened
 
-_MOST_WITHOUT_WAIT = 10  # a few are no slip: a time may pass while the store is asked
+# A few retries without a wait are normal, since a due time may pass during a call to the store.
+_MOST_WITHOUT_WAIT = 10
 
 
 class Answers:
-    """The answers of a library about one call, in one pass."""
+    """Checks the values that a library's hooks return for one call, in one pass."""
 
     def __init__(self, workflow: str, key: str) -> None:
         self._key = key
         self._call = f"{key!r} of workflow {workflow!r}"
-        self._without_wait = 0  # in a row
+        self._without_wait = 0  # how often in a row the call was put off without a wait
 
     def typed[T](self, value: object, expected: type[T], what: str) -> T:
         """Returns a value, or raises `TypeError` if it has another type."""
@@ -28,11 +29,11 @@ class Answers:
         return TypeError(f"{what} for {self._call} must be {expected}, not {shortened(value, 80)}")
 
     def check_moment(self, moment: datetime, what: str) -> None:
-        """Refuses what is no aware `datetime`."""
+        """Refuses anything but a `datetime` with a time zone."""
         keys.check_moment(moment, f"for {self._call}, {what}")
 
     def check_wait(self, answer: object, what: str, record: str | None = None) -> Wait:
-        """Returns a wait, unless it is of another call, or nothing would end it."""
+        """Returns `answer` if it is a `Wait` of this call that can end, and raises otherwise."""
         wait = self.typed(answer, Wait, what)
         if wait.key != self._key or wait.kind not in ("time", "value"):
             raise Misconfigured(
@@ -46,7 +47,7 @@ class Answers:
         return wait
 
     def count_anew(self) -> None:
-        """Notes that the call has got on, so that the next round is the first in a row."""
+        """Resets the count of `count_round`, because the call has made progress."""
         self._without_wait = 0
 
     def count_round(self, wait: Wait | None, asked_at: datetime) -> None:

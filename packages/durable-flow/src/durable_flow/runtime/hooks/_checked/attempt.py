@@ -10,7 +10,7 @@ from durable_flow.runtime.hooks.note import Notes
 
 
 class CheckedAttempts:
-    """Implements `Attempts` over those of the engine."""
+    """Implements `Attempts` by wrapping the engine's attempt hook with checks."""
 
     def __init__(self, attempts: Attempts, workflow: str) -> None:
         self._attempts = attempts

@@ -12,12 +12,13 @@ from durable_flow.runtime._claim import Claim
 from durable_flow.runtime.history._records import LIBRARY
 from durable_flow.runtime.hooks.note import Notes
 
-# Stored histories of `durable-ai` have this marker. No step is named as the input is.
+# The one key outside `LIBRARY` that a library may write, because stored histories of `durable-ai`
+# have it. It cannot clash with a checkpoint, since no step has the input's name.
 _OF_DURABLE_AI = f"{keys.CHECKPOINT}1:{keys.INPUT}"
 
 
 class CheckedNotes:
-    """Implements `Notes` over those of the engine."""
+    """Implements `Notes` by wrapping the engine's note hook with checks."""
 
     def __init__(self, notes: Notes) -> None:
         self._notes = notes

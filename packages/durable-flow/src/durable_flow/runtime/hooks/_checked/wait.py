@@ -1,4 +1,4 @@
-"""Checks what the look of a library returns."""
+"""Checks what the `look` function that a library gives to `Waits.call` returns."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
@@ -9,7 +9,7 @@ from durable_flow.runtime.hooks.wait import Found, Pause, Waits
 
 
 class CheckedWaits:
-    """Implements `Waits` over those of the engine."""
+    """Implements `Waits` by wrapping the engine's wait hook with checks."""
 
     def __init__(self, waits: Waits, notes: Notes) -> None:
         self._waits = waits
