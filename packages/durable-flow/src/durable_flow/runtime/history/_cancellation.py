@@ -170,8 +170,7 @@ def has_ended_as_cancelled(records: History) -> bool:
     return keys.OUTCOME in records and isinstance(read_outcome(records[keys.OUTCOME]), Failed)
 
 
-# Steps that keep a cancelled workflow from ending, and requests to give them up
-# [RUN-CANCEL-GIVE-UP]
+# Steps that delay a cancellation, and requests to give them up [RUN-CANCEL-GIVE-UP]
 
 
 def give_up_key() -> str:

@@ -13,8 +13,8 @@ call follows the events of this record and of later records, and may precede the
 has the form for many timers at once. `deadlines` has the timers that were pending as a pass
 suspended, each with its deadline, and with `None` once the timer has ended.
 
-The change `{"repeats": {"card": 2}}` is no event. It counts the repeated waits for each signal.
-[RUN-AWAIT-REPEATED]
+The change `{"repeats": {"card": 2}}` is no event. It counts the repeated waits for each
+signal. [RUN-AWAIT-REPEATED]
 
 A stored history may have one *bar*, a record whose `waiting` is `None`. It has a number, but is no
 part of the order.
