@@ -1,4 +1,4 @@
-"""A default in the signatures of the clients, which load the schedules only to use them."""
+"""`DUE_TIME`, in its own module so that clients can use it without loading the schedules."""
 
 from typing import Final
 

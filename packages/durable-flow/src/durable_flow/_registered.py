@@ -14,11 +14,11 @@ WITH_WORKER = (
 )
 """The `Registration` of each feature, which a worker imports when it starts.
 
-Features that are picked at the same point of a turn act in this order at each of its moments.
+If a worker picks several features at the same point of a turn, it calls them in this order.
 """
 
 KINDS = {"entity": "durable_flow.entities._kinds:KINDS"}
-"""For a key in the note of a start: the `Kind` that each value of that key stands for."""
+"""Maps a field of a workflow's start record to the table of the `Kind`s that its values name."""
 
 DELAYS_RETRY = ("durable_flow.schedule._client:has_schedule",)
 """Functions that return whether a feature decides when the retry of a failed workflow begins.
@@ -27,7 +27,7 @@ DELAYS_RETRY = ("durable_flow.schedule._client:has_schedule",)
 """
 
 AFTER_DELETE = {SCHEDULE: "durable_flow.schedule._client:delete_memo"}
-"""For the ids with a prefix: the function that deletes what a feature keeps under another id."""
+"""Maps an id prefix to the function that deletes what a feature keeps for it under another id."""
 
 LAZY_PACKAGES = "durable_flow.entities", "durable_flow.jobs"
-"""The features whose API a worker does not load along with their part of a turn."""
+"""The features of which a worker loads only its own part, and not the public API."""

@@ -22,7 +22,7 @@ __all__ = ["current_store"]
 if TYPE_CHECKING:
 
     class _StoreOrClient(BlockingClient, Store):  # type: ignore[misc] # pyright: ignore[reportIncompatibleMethodOverride]
-        """Fits both uses: no type can say whether the caller is async."""
+        """Both a store and a client, since no type can say whether the caller is async."""
 
 
 def current_store() -> _StoreOrClient:
@@ -63,7 +63,8 @@ def current_store() -> _StoreOrClient:
 
 
 def _store_for_caller() -> object:
-    client = cast("BlockingClient | None", eager_client())  # as every job has
+    # The cast holds because the client of every job is a `BlockingClient`.
+    client = cast("BlockingClient | None", eager_client())
     if is_in_event_loop():
         carry_in_attempt(steps_carry.get())
     if client is None:
@@ -88,7 +89,7 @@ def _of_worker() -> tuple[Store, asyncio.AbstractEventLoop]:
             "current_store() needs the whole store, and this pass has only a checkpointer: run the "
             "workflow under a worker, or call resume(..., durable=store)"
         )
-    return cast("Store", store), step.loop  # what the worker was given
+    return cast("Store", store), step.loop  # the store that the worker was given
 
 
 class _WorkersLoop(StoreThread):

@@ -6,12 +6,13 @@ from collections.abc import Awaitable
 
 from durable_core.errors import Misconfigured
 
-_COMMENTS = r"(\s|--[^\n]*|/\*.*?\*/)*+"  # tracing tools add them
+_COMMENTS = r"(\s|--[^\n]*|/\*.*?\*/)*+"  # tracing tools add SQL comments to statements
 _CHECK_ALL = re.compile(
     rf"{_COMMENTS}SET\s+CONSTRAINTS\s+ALL\s+IMMEDIATE{_COMMENTS};?{_COMMENTS}",
     re.IGNORECASE | re.DOTALL,
 )
-# without a percent sign or a colon, which some drivers would take for a placeholder
+# Checks all deferred constraints except the store's own. The text must have no percent sign or
+# colon, which some drivers would take for a placeholder.
 _CHECK_OTHERS = """
 DO $$
 DECLARE
@@ -32,11 +33,11 @@ END $$
 
 
 def sparing_the_guard(statement: str) -> str:
-    """Returns a statement unchanged, except `SET CONSTRAINTS ALL IMMEDIATE`.
+    """Rewrites `SET CONSTRAINTS ALL IMMEDIATE` so that it leaves out the store's own constraint.
 
     On Postgres the store keeps a step from committing with a deferred constraint that is violated
-    until the step's record is written. So a statement that checks all constraints has to leave that
-    one out.
+    until the step's record is written, so an early check of it would fail. Any other statement is
+    returned unchanged.
     """
     return _CHECK_OTHERS if _CHECK_ALL.fullmatch(statement) else statement
 

@@ -19,7 +19,7 @@ class CallTimedOut(TimeoutError):
     """The store has not answered within the `call_timeout`."""
 
 
-# It has no value outside `within`, and is `None` there without a timeout.
+# The variable is unset outside `within`, and `None` inside a `within` that has no timeout.
 _deadline: ContextVar[_Deadline | None] = ContextVar("durable_call_deadline")
 
 
@@ -31,12 +31,12 @@ def within(timeout: timedelta | None) -> AbstractContextManager[object]:
 
 
 def may_be_cut_off() -> bool:
-    """Returns whether a `call_timeout` would apply to this call, as it does not to `fork`."""
+    """Returns whether the current call is of a kind that `call_timeout` limits, unlike `fork`."""
     return _deadline in copy_context()
 
 
 def result_of[T](outcome: Outcome[T], *, yields: bool) -> T:
-    """Is `Outcome.result`, up to the deadline. Raises: `CallTimedOut`."""
+    """Waits for `outcome.result()` until the current deadline. Raises: `CallTimedOut`."""
     deadline = _deadline.get(None)
     if deadline is not None:
         outcome.wait(max(deadline.ends - time.monotonic(), 0), yields=yields)

@@ -27,7 +27,8 @@ class Folder:
     def __init__(self) -> None:
         self._at_creation = _working_directory()
         self._kept: str | None = None
-        self._tried: str | None = None  # by the latest opening
+        # the folder in which the store was last opened, or tried to be
+        self._tried: str | None = None
 
     def resolve(self, url: str) -> str:
         """Returns a normalized URL with an absolute path, for an opening of the store."""
@@ -40,15 +41,15 @@ class Folder:
         return _SQLITE + quote(os.path.join(self._tried, "")) + url.removeprefix(_SQLITE)
 
     def keep_opened(self) -> None:
-        """Keeps the folder of the latest opening, which has succeeded."""
+        """Fixes the folder in which the store has just been opened successfully."""
         self._kept = self._kept or self._tried
 
     def keep_current(self) -> None:
-        """Keeps the working directory, unless a folder is kept already."""
+        """Fixes the current working directory as the folder, unless one is fixed already."""
         self._kept = self._kept or _working_directory()
 
     def forget(self) -> None:
-        """Lets the next opening choose the folder."""
+        """Forgets the folder, so that it is chosen anew when the store is next opened."""
         self._kept = self._tried = None
 
     def _of_workers_file(self, path: str) -> str | None:
@@ -68,14 +69,15 @@ def _relative_path(url: str) -> str | None:
 
 
 def _working_directory() -> str | None:
-    with suppress(OSError):  # it was deleted
+    with suppress(OSError):  # the directory was deleted
         return os.getcwd()
     return None
 
 
 def _file_of_worker() -> object:
     """Returns the path of the SQLite store whose step is calling, if there is one."""
-    with suppress(Misconfigured, AttributeError):  # a workflow function, or another store
+    # These errors mean that the caller is a workflow function, or that the store is not SQLite.
+    with suppress(Misconfigured, AttributeError):
         if (step := calling_step("a blocking client")) is not None:
             return attrgetter("checkpointer.connection.path")(step.notes.claim.store)
     return None

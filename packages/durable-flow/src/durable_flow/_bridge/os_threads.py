@@ -46,7 +46,8 @@ def start_thread(run: Callable[[], None], name: str) -> Callable[[float], object
     def run_with_hub() -> None:
         try:
             run()
-            import_module("gevent").get_hub().destroy(destroy_loop=True)  # this thread's own
+            # Free the gevent hub that this thread has created for itself.
+            import_module("gevent").get_hub().destroy(destroy_loop=True)
         finally:
             ended.set_result(None)
 
@@ -115,7 +116,8 @@ class Outcome[T]:
 
     def block(self, seconds: float = -1) -> None:
         """Stops the calling thread, with all its greenlets, until the outcome is set."""
-        lock = cast("_thread.LockType", _unpatched("allocate_lock")())  # as that function returns
+        # `allocate_lock` returns a `LockType`, which `_unpatched` cannot declare.
+        lock = cast("_thread.LockType", _unpatched("allocate_lock")())
         lock.acquire()
         self._waiters.append(lock.release)
         if not self.is_set:

@@ -8,7 +8,8 @@ from functools import partial
 from durable_flow._bridge.store_thread import StoreThread
 
 _PARTS = ("checkpointer", "scheduler")
-# What these return is tied to the store's loop. Both are optional, and callers do without them.
+# The proxy hides these methods, because what they return is tied to the store's loop. Both are
+# optional, and callers do without them.
 _HIDDEN = ("step_turn", "watching")
 
 

@@ -11,7 +11,10 @@ from durable_core.simulation import Simulator
 
 
 class _ThisThread(threading.local):
-    """Django's tests run steps in the test's thread, which therefore must not just block."""
+    """Lets a test's thread keep running steps while it waits for a workflow.
+
+    Django's tests run steps in the test's own thread, which therefore must not just block.
+    """
 
     serve_during: Callable[[Callable[[], object]], object] | None = None
 
@@ -20,10 +23,10 @@ this_thread = _ThisThread()
 
 
 def simulated_store(simulator: Simulator, options: Mapping[str, object]) -> Store:
-    """Returns what stands for a client's store in one event loop."""
+    """Returns the simulated store that replaces a client's own, for use in one event loop."""
     return cast(
         "Store", simulator.open(str(as_queue(options.get("queue", "default"))))
-    )  # as for `open`
+    )  # it can do what a store from `durable_flow.open` can
 
 
 def call_in_new_loop[S, T](function: Callable[[S], Awaitable[T]], store: S) -> T:
@@ -36,7 +39,8 @@ def call_in_new_loop[S, T](function: Callable[[S], Awaitable[T]], store: S) -> T
 
 
 def call_and_wait[S, T](function: Callable[[S], Awaitable[T]], store: S) -> T:
-    """Is `call_in_new_loop` for a call that may wait for a workflow."""
+    """Like `call_in_new_loop`, but runs this thread's steps while the call waits for a workflow."""
     if (serve_during := this_thread.serve_during) is None:
         return call_in_new_loop(function, store)
-    return cast("T", serve_during(lambda: call_in_new_loop(function, store)))  # its result
+    # The cast holds because `serve_during` returns the result of the function that it is given.
+    return cast("T", serve_during(lambda: call_in_new_loop(function, store)))

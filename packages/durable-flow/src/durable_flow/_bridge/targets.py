@@ -31,7 +31,7 @@ type Keyed = AnyWorkflow | AnyJob
 
 
 class Sends[**P](Protocol):
-    """An `Entity`, whose package imports this one."""
+    """An `Entity`. It is a protocol here, because the package of entities imports this one."""
 
     async def send(self, store: Never, /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Sends a message."""
@@ -59,13 +59,13 @@ def workflow_of[A, T](given: Workflow[A, T] | HasWorkflow[A, T] | str, call: str
 def id_from(call: str, workflow: Keyed | Sends[...] | str, key: tuple[Key, ...]) -> str:
     """Returns the id that a call's arguments name: an id, or a workflow or job and its key."""
     if not key and not callable(workflow):
-        return cast("str", workflow)  # which the call checks
+        return cast("str", workflow)  # the function that gets the id checks its type
     if len(key) != 1 or not hasattr(workflow, "workflow_name"):
         given = ", ".join(shortened(one) for one in (workflow, *key))
         raise TypeError(
             f"{call}() takes an id, or a @workflow or job and its key, and was given {given}"
         )
-    return cast("AnyWorkflow", workflow).id(*key)  # a job stands for its workflow
+    return cast("AnyWorkflow", workflow).id(*key)  # a job has an `id` method too
 
 
 def typed_form[T](

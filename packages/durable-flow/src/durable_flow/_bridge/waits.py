@@ -33,7 +33,7 @@ async def is_locked_by_caller(store: Store) -> bool:
 
 
 def countdown(wait: timedelta, least: timedelta = _ZERO) -> Callable[[], timedelta]:
-    """Returns a function that says how much of a wait is left, for a read that is repeated."""
+    """Returns a function that gives the time left of `wait`, for a read that may be repeated."""
     total = keys.check_wait(wait)
     began = time.monotonic()
     return lambda: max(total - timedelta(seconds=time.monotonic() - began), least)
@@ -46,7 +46,10 @@ def wait_for_end[T](
     *,
     has_write_lock: Callable[[], bool],
 ) -> T:
-    """Calls `read_end` with the remaining time of the wait, or with none under the write lock."""
+    """Calls `read_end` with the remaining time of the wait.
+
+    If the caller holds the store's write lock, no workflow can end, so it reads without waiting.
+    """
     left = countdown(wait)
     if wait and has_write_lock():
         ended = read(lambda store: read_end(store, _ZERO))
@@ -68,7 +71,7 @@ def read_stream(
 
     async def read_next(store: Store) -> Published[object] | None:
         nonlocal source, entries
-        if entries is None or store is not source:  # it was closed and opened again
+        if entries is None or store is not source:  # the first read, or the store was reopened
             source = store
             entries = client.told(store, workflow, after=after)
             thread.close_with_store(entries)
@@ -86,7 +89,8 @@ def refuse_to_wait_for_stream(
     """Yields the entries that a stream already has, and then raises `Misconfigured`."""
 
     def read_page(store: Store) -> Awaitable[Sequence[Published[object]]]:
-        streams = cast("Streams", store.checkpointer)  # a store with a write lock has them
+        # Every store that has a write lock also supports streams.
+        streams = cast("Streams", store.checkpointer)
         return streams.published(workflow, after=after)
 
     while entries := read(read_page):

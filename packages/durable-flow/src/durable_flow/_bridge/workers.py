@@ -43,7 +43,10 @@ class WorkerStatus(WorkerSeen):
 
 
 async def read_workers(store: Store) -> list[WorkerStatus]:
-    """Returns the store's list. A worker without a profile is alive until it falls silent."""
+    """Returns the workers that the store lists, and whether each is alive.
+
+    A worker that has announced no profile is alive while it holds a claim or has polled lately.
+    """
     listed = await store.workers()
     profiles = await store.roster() if offers(store, Roster) else ()
     announced = {profile.worker for profile in profiles}

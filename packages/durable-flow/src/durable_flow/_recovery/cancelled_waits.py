@@ -14,11 +14,12 @@ from durable_flow.runtime._interface.histories import Inspection
 
 
 def is_ended_by_cancel(one: Listed, history: Mapping[str, Written], wait: str) -> bool:
-    """Returns whether an answer to a wait would only meet the workflow's cancellation."""
+    """Returns whether the workflow's cancellation ends a wait, so that an answer is useless."""
     records = {key: written.value for key, written in history.items()}
     if keys.CANCEL not in records or is_cancel_ignored(records):
         return False
-    if one.state in ("waiting", "sleeping"):  # a worker has seen the request, and listed these
+    # A worker has listed these waits after it saw the cancellation, so they remain open.
+    if one.state in ("waiting", "sleeping"):
         return False
     reader = Inspection(records)
     if reader.hold_up is not None and wait in reader.hold_up.steps:

@@ -48,7 +48,7 @@ async def left_failed(families: Families, member: Member) -> set[str]:
 
 
 async def step_to_give_up(families: Families, request: Member) -> str:
-    """Returns what to give up in order to skip a request, or "" if a plain `cancel` does."""
+    """Returns the `give_up` with which `cancel` skips an entity's request, or "" for none."""
     if has_failed_before_work(request.records):
         return ""
     steps = [step.name for step in running_steps(request.listed)]
@@ -59,7 +59,7 @@ async def step_to_give_up(families: Families, request: Member) -> str:
 
 
 def is_skipped_by_cancel(request: Member, give_up: str) -> bool:
-    """Returns whether a cancellation with that `give_up`, which may be "", applies."""
+    """Returns whether `cancel` with this `give_up`, which may be "", skips an entity's request."""
     if ENDING in request.records:
         return False
     if request.is_cancelled or has_failed_before_work(request.records):

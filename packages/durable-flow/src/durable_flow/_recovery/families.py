@@ -1,4 +1,7 @@
-"""Reads the members of families, each once, so that many children cost one read of their parent."""
+"""Reads related workflows, each once, so that many children cost one read of their parent.
+
+A *family* is a workflow with its ancestors and descendants, and each of them is a `Member`.
+"""
 
 import math
 from asyncio import gather  # noqa: TID251  # a task group would wrap the store's error
@@ -22,7 +25,7 @@ _AT_ONCE = 20
 
 
 class Unreadable(Exception):
-    """A member was not read: the codec cannot decode it, or else enough have been read."""
+    """A workflow was not read: the codec cannot decode it, or the limit on reads is reached."""
 
     def __init__(self, workflow: str, *, is_undecoded: bool) -> None:
         super().__init__(workflow)
@@ -31,7 +34,10 @@ class Unreadable(Exception):
 
 
 class Families:
-    """The members that one decision has read. A page reads at most `most` of them."""
+    """A cache of the workflows that are read to answer one question about a failed run.
+
+    `most` limits the number of reads, for a page of the console.
+    """
 
     def __init__(self, store: Store, *, most: float = math.inf) -> None:
         self.store = store
@@ -49,11 +55,11 @@ class Families:
 
     @property
     def is_cut_short(self) -> bool:
-        """Whether only `most` can have kept a member from being read."""
+        """Whether the limit on reads is reached, and no workflow has failed to decode."""
         return self._reads_left < 1 and not self._undecoded
 
     def include(self, one: Listed, written: Mapping[str, Written]) -> None:
-        """Takes a member whose history the caller has read already."""
+        """Adds a workflow to the cache, whose history the caller has read already."""
         self._members[one.workflow] = Member(one, written)
 
     async def _fetch(self, workflow: str, listed: Listed | None = None) -> None:
@@ -75,7 +81,10 @@ class Families:
     async def each(
         self, workflows: Sequence[Listed], on_progress: Progress | None = None
     ) -> AsyncIterator[Listed]:
-        """Yields workflows and reads ahead. It forgets those that have no relatives."""
+        """Yields workflows, and caches their histories in batches just before.
+
+        A workflow with neither a parent nor children is dropped from the cache after its turn.
+        """
         for first in range(0, len(workflows), _AT_ONCE):
             batch = workflows[first : first + _AT_ONCE]
             if self._reads_left:
@@ -95,7 +104,10 @@ class Families:
         *,
         below_all: bool = False,
     ) -> AsyncIterator[Member]:
-        """Yields a member and some children, and so on below each failed one, or `below_all`."""
+        """Yields `top` and its descendants, following the children that `children_of` picks.
+
+        The search goes on only below failed workflows, unless `below_all` is set.
+        """
         yield top
         seen = {top.workflow}
         pending = list(children_of(top))
@@ -132,7 +144,10 @@ class Families:
         return found
 
     async def caller_of(self, member: Member) -> Member:
-        """Returns the workflow whose `run.children` has started a group, and any other as it is."""
+        """Returns the caller of `run.children` for one of its internal group workflows.
+
+        Any other workflow is returned as it is.
+        """
         while is_group(member.workflow) and member.parent:
             if (parent := await self.read(member.parent)) is None:
                 break
@@ -146,13 +161,13 @@ class Families:
         return not member.reruns and not await self.failed_step(member)
 
     async def has_ended_as_undone(self, member: Member) -> bool:
-        """Returns whether it has raised `Undone`, or `GiveUp` in its place."""
+        """Returns whether a workflow has failed with `Undone`, or with `GiveUp` in its place."""
         if member.is_undone:
             return True
         return await self.has_failed_after_undos(member) and await self.has_given_up(member)
 
     async def has_given_up(self, member: Member) -> bool:
-        """Returns whether it has failed with `GiveUp`."""
+        """Returns whether a workflow has failed with `GiveUp`."""
         failure = await self.store.failure(member.workflow) if has_catalog(self.store) else None
         if failure is None or not member.is_failed:
             return False
@@ -180,7 +195,7 @@ class Families:
 
 
 def _unparsed_call(member: Member) -> str:
-    """Returns the call of a `NotParsed`, which only the stored reason names."""
+    """Returns the call whose result raised `NotParsed`, or "". Only the stored reason names it."""
     reason = member.listed.reason or ""
     calls = (*member.records, *member.children)
     named = (key for key in calls if is_about_unparsed(reason, key))
@@ -188,9 +203,13 @@ def _unparsed_call(member: Member) -> str:
 
 
 def _is_needed(key: str, written: Mapping[str, Written]) -> bool:
-    """The input and the results of steps may be large, and no decision needs them."""
+    """Returns whether to keep a record's value in memory.
+
+    The input and the results of steps may be large, and this package does not need them.
+    """
     if keys.is_reserved(key) or key.startswith((UNDOING, BEGUN)):
         return True
-    if key == keys.INPUT and keys.STARTED in written:  # that of an entity has its state and timers
+    # An entity's input is needed, because it has the state and the timers.
+    if key == keys.INPUT and keys.STARTED in written:
         return role_of({keys.STARTED: written[keys.STARTED].value}) is not None
     return keys.CHILD + key in written or isinstance(written[key].value, Torn)

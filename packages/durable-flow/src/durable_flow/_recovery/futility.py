@@ -8,7 +8,7 @@ from durable_flow._recovery.families import Families, Unreadable
 from durable_flow._recovery.members import Member
 from durable_flow.entities._records.seen_asks import unanswered_asks
 
-_FINAL_ENDS = "Cancelled", "Deleted"  # of a child
+_FINAL_ENDS = "Cancelled", "Deleted"  # the ends of a child that no retry changes
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +19,7 @@ class Futility:
         cause: The parent of `member` has ended, its saga is undone, it was cancelled, the child of
             its `call` is gone, or the failure of its `call` is final.
         member: The workflow itself, or a descendant that its retry reaches.
-        gone_on: A descendant that was retried alone, or "".
+        gone_on: A descendant that was retried without its parent, or "".
     """
 
     cause: Literal["parent ended", "undone", "cancelled", "child gone", "final"]
@@ -34,7 +34,10 @@ class Futility:
 
 
 async def find_futility(families: Families, top: Member) -> Futility | None:
-    """Searches a workflow and the descendants that its retry reaches. Raises: `Unreadable`."""
+    """Returns why a retry of `top` cannot help, or `None`. Raises: `Unreadable`.
+
+    The cause may be in `top`, or in a descendant that its retry reaches.
+    """
     if not top.is_failed or top.cancelled_by_force:
         return None
     parent = await families.read(top.parent) if top.parent and top.needs_parent else None
@@ -54,9 +57,10 @@ async def find_futility(families: Families, top: Member) -> Futility | None:
 
 
 async def find_missing_child(families: Families, top: Member) -> tuple[str, Member | None]:
-    """Returns a child whose result no retry brings, or "". A failed one comes with its member.
+    """Returns the id of a child that no retry will get a result from, or "".
 
-    Another failure has ended its parent, so nothing shows whether its branch can do without it.
+    If the child has failed, its `Member` comes too. Another failure has ended its parent, so
+    nothing shows whether the parent's branch can do without that result.
     """
     async for member in families.reached_by_retry(top):
         if member.is_cancelled or not member.is_failed:
@@ -73,7 +77,7 @@ async def find_missing_child(families: Families, top: Member) -> tuple[str, Memb
 
 
 async def _find_gone_on(families: Families, top: Member) -> str:
-    with suppress(Unreadable):  # which is a hazard
+    with suppress(Unreadable):  # `find_hazards` reports an unreadable workflow
         async for below in families.failed_below(top):
             if below.has_gone_on and (not below.is_cancelled or below.listed.state == "finished"):
                 return below.workflow
@@ -85,7 +89,8 @@ async def final_failure(families: Families, member: Member) -> str:
     is_cleanup_retried = member.hold_up is not None and member.hold_up.cause == "retried"
     if not member.is_failed or is_cleanup_retried:
         return ""
-    if _is_failure_final(member, member.raised):  # whatever else a retry runs
+    # A retry would raise this failure again, whichever other calls it runs.
+    if _is_failure_final(member, member.raised):
         return member.raised
     if call := _failed_ask(member):
         return call
@@ -99,12 +104,12 @@ async def final_failure(families: Families, member: Member) -> str:
     if not final:
         return ""
     if failed_step and failed_step not in final and not member.raised:
-        return ""  # that step has no record, and runs again
+        return ""  # the step that failed the workflow has no record, so a retry runs it again
     return failed_step if failed_step in final else final[0]
 
 
 def _failed_ask(member: Member) -> str:
-    """Returns the `run.ask` whose recorded lack of a reply has failed a workflow, or ""."""
+    """Returns the `run.ask` that has failed a workflow because it got no reply, or ""."""
     if member.raised or member.is_cancelled:
         return ""
     for call, answer in reversed(unanswered_asks(member.records).items()):

@@ -43,7 +43,7 @@ type Cause = Literal[
     "not read",
 ]
 
-MOST_NAMED = 3  # later calls
+MOST_NAMED = 3  # how many of the calls after a failure a hazard's text names
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,11 +51,11 @@ class Hazard:
     """One reason not to retry blindly.
 
     Attributes:
-        workflow: The member of the family that has it.
-        relative: The other member that it concerns, if any.
+        workflow: The workflow that has the hazard: the retried one, or a relative.
+        relative: The other workflow that the hazard concerns, if any.
         call: The step that was cut off, or the first call that has followed the failure.
         later: The application's calls that have followed: up to one more than `MOST_NAMED`.
-        takes_result: Whether a supplied result settles it.
+        takes_result: Whether an operator can remove the hazard by supplying the step's result.
         is_only_for_force: Whether a plain retry does no harm, and may get past a fixed bug.
     """
 
@@ -68,7 +68,7 @@ class Hazard:
     is_only_for_force: bool = False
 
 
-# Each failed child asks for the same hazards of its siblings.
+# Caches `_of_cancelled_children` by parent, since it is the same for each of its failed children.
 _OF_CANCELLED_CHILDREN = WeakKeyDictionary[Member, list[Hazard]]()
 
 
@@ -92,7 +92,7 @@ async def _search(families: Families, top: Member) -> AsyncIterator[Hazard]:
     if top.reader.is_of_later_release:
         yield Hazard("later release", top.workflow)
         return
-    if not top.is_failed:  # it runs again by itself
+    if not top.is_failed:  # the workflow is still retrying by itself
         for hazard in _of_cut_off_steps(top, is_futile=False):
             yield hazard
         return
@@ -127,7 +127,11 @@ def _of_later_calls(member: Member, calls: Iterable[str]) -> Hazard | None:
 
 
 def _of_cut_off_steps(member: Member, *, is_futile: bool) -> list[Hazard]:
-    """Returns those that a retry meets or, if that `is_futile`, those that a fork may repeat."""
+    """Returns the hazards of steps that may have taken effect, but have no result.
+
+    These are the steps that a retry meets. If a retry `is_futile`, they are those that a fork may
+    repeat.
+    """
     found = list(_lost_attempts(member, is_futile=is_futile))
     if not member.is_failed:
         return found
@@ -142,7 +146,8 @@ def _of_cut_off_steps(member: Member, *, is_futile: bool) -> list[Hazard]:
         if isinstance(value, Torn):
             has_gone_on = any(member.calls_after(step, step))
             if not has_gone_on or member.has_failed_with(EffectTorn):
-                is_open = not member.call(step).has_failed  # a failure outranks a result
+                # A supplied result helps only without a recorded failure, which would outrank it.
+                is_open = not member.call(step).has_failed
                 found.append(Hazard("torn step", member.workflow, call=step, takes_result=is_open))
     return found
 
@@ -163,11 +168,12 @@ def _lost_attempts(member: Member, *, is_futile: bool) -> Iterator[Hazard]:
             yield Hazard("lost attempt", member.workflow, call=step, takes_result=takes_result)
 
 
-# The workflows that a retry runs
+# Hazards of the workflows that a retry runs
 
 
 async def _of_member(families: Families, member: Member) -> AsyncIterator[Hazard]:
-    if await families.has_ended_as_undone(member):  # a retry runs nothing, and takes no result
+    # After an undone saga, a retry runs nothing, and no step takes a result.
+    if await families.has_ended_as_undone(member):
         return
     final = await final_failure(families, member)
     steps = _of_cut_off_steps(member, is_futile=bool(final))
@@ -179,7 +185,7 @@ async def _of_member(families: Families, member: Member) -> AsyncIterator[Hazard
         yield hazard
     async for hazard in _of_cancelled_children(families, member):
         yield hazard
-    if final:  # a fork may repeat what its children have lost
+    if final:  # only a fork can help, and that may repeat the cut-off steps of failed children
         async for below in families.failed_below(member):
             for step in _of_cut_off_steps(below, is_futile=True) if below is not member else ():
                 yield replace(step, takes_result=False)
@@ -193,10 +199,11 @@ async def _after_failures(
         step: member.call(step).start_key for step in (*unsettled, *sorted(member.just_supplied))
     }
     failures: dict[str, str | None] = {step: key for step, key in starts.items() if key}
-    if final:  # new code may get past it
+    if final:  # a retry with new code may get past the final failure
         failures[final] = member.first_failure(final)
     if member.has_failed_with(EffectTorn) or member.has_failed_with(NotParsed):
-        unusable = await families.failed_step(member)  # its result stands for the failure
+        # This step has recorded no failure, so its unusable result marks where it failed.
+        unusable = await families.failed_step(member)
         child = member.children.get(unusable)
         result = end_key(child) if child and not member.call(unusable).has_result else unusable
         failures.setdefault(unusable, result if result in member.records else None)
@@ -219,9 +226,10 @@ async def _of_kept_children(families: Families, top: Member) -> Hazard | None:
 
 
 async def _of_cancelled_children(families: Families, top: Member) -> AsyncIterator[Hazard]:
-    """A failure in a `TaskGroup` cancels the other children, which may refund.
+    """Yields the hazards of cancelled children, whose cleanup may have made a refund.
 
-    Children with the same name and cleanup share one hazard, so that a lone refund stands out.
+    A failure in a `TaskGroup` cancels the other children. Children with the same name and cleanup
+    share one hazard, so that a lone refund stands out.
     """
     if top.is_cancelled:
         return
@@ -243,7 +251,10 @@ async def _of_cancelled_children(families: Families, top: Member) -> AsyncIterat
 
 
 async def _of_cleanups(families: Families, top: Member) -> list[Hazard]:
-    """A failed child that was then cancelled may have refunded, as may its descendants."""
+    """Returns the cleanup calls of a failed and then cancelled child, and of its descendants.
+
+    Each of them may have been a refund.
+    """
 
     def children_of(member: Member) -> list[str]:
         return [*member.failed_children, *member.dropped_children]
@@ -258,7 +269,7 @@ async def _of_cleanups(families: Families, top: Member) -> list[Hazard]:
     return found
 
 
-# The parents, which have got the failure
+# Hazards of the ancestors, to which the failure was reported
 
 
 async def _of_ancestors(families: Families, top: Member) -> AsyncIterator[Hazard]:
@@ -288,7 +299,8 @@ async def _of_ancestors(families: Families, top: Member) -> AsyncIterator[Hazard
 def _of_parent(parent: Member, child: Member) -> Iterator[Hazard]:
     call = parent.call_by_child[child.workflow]
     failure = parent.first_failure(call)
-    if failure is None and not child.is_failed:  # it has handled the failure below it
+    # The child has not failed, so it has handled the failure of its own descendant.
+    if failure is None and not child.is_failed:
         end = end_key(child.workflow)
         later = parent.calls_after(end, call) if end in parent.records else ()
         if reaction := _of_later_calls(parent, later):

@@ -43,11 +43,11 @@ from durable_flow.runtime._interface.histories import (
 from durable_flow.runtime._interface.operators import deciding_parent
 from durable_flow.runtime.history.reasons import JOB_STEP, split_reason
 
-_COMPARED = 200  # characters of a reason, which the store may have shortened
+_COMPARED = 200  # only so many characters of a reason are compared, since a store may shorten it
 
 
 class Member:
-    """A workflow of a family, as it was when it was read."""
+    """A snapshot of one workflow's status and history, with what they say about a retry."""
 
     def __init__(self, listed: Listed, written: Mapping[str, Written]) -> None:
         self.listed = listed
@@ -57,12 +57,13 @@ class Member:
         self.reader = Inspection(self.records)
         self.is_failed = listed.state == "failed"
         self.is_cancelled = keys.CANCEL in written and not is_cancel_ignored(self.records)
-        self.raised = split_reason(listed.reason or "")[0]  # the call of its `StepFailed`, if any
+        # The call whose `StepFailed` has failed the workflow, if any.
+        self.raised = split_reason(listed.reason or "")[0]
         self.parent = history.parent_of(self.records)
         self.children = {call: str(child) for call, child in history.children(self.records).items()}
 
     def call(self, name: str) -> InspectedCall:
-        """Returns what its history says about a call."""
+        """Returns what the workflow's history says about a call."""
         return self.reader.call(name)
 
     @cached_property
@@ -72,12 +73,12 @@ class Member:
 
     @cached_property
     def hold_up(self) -> HoldUp | None:
-        """What keeps its cancellation from ending."""
+        """What keeps the workflow's cancellation from completing, if anything."""
         return self.reader.hold_up if self.is_cancelled else None
 
     @cached_property
     def deadline(self) -> datetime | None:
-        """From when a retry cancels it."""
+        """The workflow's deadline, after which a retry cancels it. `None` once it is cancelled."""
         started = self.written.get(keys.STARTED)
         if started is None or self.is_cancelled:
             return None
@@ -85,26 +86,26 @@ class Member:
 
     @property
     def is_job(self) -> bool:
-        """Whether its only call is the step of a job."""
+        """Whether the workflow's only call is the step of a job."""
         return JOB_STEP in self.calls and not any(map(is_named_step, self.calls))
 
     @cached_property
     def line(self) -> LineSeen | None:
-        """What it shows as the key of an entity, if it is one."""
+        """The state of an entity's key, if this is the workflow of such a key."""
         return read_line(self.written)
 
     @cached_property
     def request(self) -> RequestSeen | None:
-        """What it shows as a request of an entity, if it is one."""
+        """The state of an entity's request, if this is the workflow of such a request."""
         return read_request(self.records)
 
     @cached_property
     def open_asks(self) -> Mapping[str, str]:
-        """The request for whose reply each `run.ask` waits."""
+        """For each `run.ask` that waits for a reply, the id of its request."""
         return open_asks(self.listed, self.records)
 
     def has_reason(self, text: str) -> bool:
-        """Returns whether its last failure is a `GiveUp` with this text."""
+        """Returns whether the workflow's last failure is a `GiveUp` with this text."""
         return (self.listed.reason or "")[:_COMPARED] == text[:_COMPARED]
 
     def has_failed_with(self, error: type[Exception]) -> bool:
@@ -115,12 +116,12 @@ class Member:
 
     @cached_property
     def decisions(self) -> list[Decision]:
-        """One for each of its sagas that is undone, or being undone."""
+        """The record of each of the workflow's sagas that is undone, or being undone."""
         return decisions_in(self.records)
 
     @cached_property
     def open_undos(self) -> list[str]:
-        """The undos of the sagas inside which it has failed, and that have not ended since."""
+        """The undos of the sagas in which the workflow has failed, and that are still open."""
         return open_undos(self.records)
 
     @property
@@ -130,12 +131,12 @@ class Member:
 
     @cached_property
     def pivot(self) -> Pivot | None:
-        """Where it stands to the point of no return of its last saga, if that is known."""
+        """Whether the last saga is before, at or past its point of no return, if that is known."""
         return pivot_in(self.records)
 
     @property
     def is_finish_in_reach(self) -> bool:
-        """Whether each open block has a `finish`, and the last failed pass has entered it."""
+        """Whether each open saga has a `finish`, and the last failed pass has entered its block."""
         return all(block.has_finish for block in noted_open(self.records).values())
 
     @property
@@ -145,12 +146,12 @@ class Member:
 
     @property
     def unanswered_pivot(self) -> str:
-        """That step if it has no answer yet, or ""."""
+        """The step of a `Saga.finish` that has begun and has no outcome yet, or ""."""
         return self.pivot.step if self.pivot and self.pivot.side == "at" else ""
 
     @property
     def is_pivot_in_trouble(self) -> bool:
-        """Whether that step has failed or lost its worker, or holds up a cancellation."""
+        """Whether the `unanswered_pivot` has failed or lost its worker, or delays `cancel`."""
         if not (step := self.unanswered_pivot):
             return False
         has_failed = self.is_failed or self.listed.lapses > 0 or self.call(step).was_tried
@@ -164,14 +165,14 @@ class Member:
 
     @cached_property
     def is_undone(self) -> bool:
-        """Whether it has failed with the `Undone` of one of its sagas."""
+        """Whether the workflow has failed with the `Undone` of one of its sagas."""
         reason = self.listed.reason or ""
         ended = (one for one in self.decisions if one.has_ended(self.records))
         return self.is_failed and any(one.message[:_COMPARED] in reason for one in ended)
 
     @property
     def is_last_saga_undone(self) -> bool:
-        """Whether its last saga was undone, and no other has followed."""
+        """Whether the workflow's last saga was undone, and no other has followed."""
         if self.open_undos or not self.decisions or not self.decisions[-1].has_ended(self.records):
             return False
         return ends_with_decision(self.records)
@@ -188,7 +189,7 @@ class Member:
 
     @cached_property
     def refusal(self) -> Refusal | None:
-        """Why a worker does not repeat its failure unless the retry is forced."""
+        """Why a worker refuses to run the failed calls again, unless the retry is forced."""
         refusal = self.reader.refusal if self.is_failed else None
         return refusal if refusal is not None and refusal.may_force else None
 
@@ -201,14 +202,14 @@ class Member:
 
     @property
     def has_failed_in_handler(self) -> bool:
-        """Whether a plain retry repeats nothing, but would get past a fixed bug in the handler."""
+        """Whether a plain retry repeats no call, but may get past a fixed bug in an `except`."""
         refusal = self.refusal
         is_handler = refusal is not None and not refusal.is_futile
         return is_handler and set(self.reruns) <= set(self._forced_calls)
 
     @property
     def needs_parent(self) -> bool:
-        """Whether it is a failed child with more left to do than its cleanup. [RUN-RETRY-CHILD]"""
+        """Whether this is a failed child with more left to do than cleanup. [RUN-RETRY-CHILD]"""
         return self.is_failed and deciding_parent(self.records) is not None
 
     @cached_property
@@ -223,17 +224,17 @@ class Member:
 
     @cached_property
     def reruns(self) -> list[str]:
-        """The calls whose recorded failures a retry takes back."""
+        """The failed calls that a retry of the workflow runs again."""
         return [call for call in self.calls if self.is_rerun(call)]
 
     def is_rerun(self, call: str) -> bool:
-        """Returns whether a retry takes back the recorded failure of a call."""
+        """Returns whether a retry of the workflow runs a failed call again."""
         recorded = self.call(call)
         if any(call in one.stopped or call in one.children for one in self.decisions):
             return False
         if call in self._forced_calls:
             return True
-        if self.is_cancelled:  # only its cleanup runs
+        if self.is_cancelled:  # a retry of a cancelled workflow runs only its cleanup
             names = self._retried_cleanup
             return call in names or (not recorded.has_result and self._batch_of(call) in names)
         if call in self.children:
@@ -249,7 +250,7 @@ class Member:
 
     @cached_property
     def unseen_calls(self) -> set[str]:
-        """The parallel calls that had neither returned nor raised when it last ran."""
+        """The parallel calls that had neither returned nor raised when the workflow last ran."""
         return self.reader.open_parallel_calls
 
     @cached_property
@@ -270,12 +271,12 @@ class Member:
 
     @cached_property
     def kept_children(self) -> list[str]:
-        """Those of the `failed_children` for which a retry keeps the failure."""
+        """The `failed_children` that a retry does not run again: it replays their failure."""
         return [one for one in self.failed_children if not self.is_rerun(self.call_by_child[one])]
 
     @cached_property
     def dropped_children(self) -> list[str]:
-        """The children that were cancelled, or have not ended and so may be."""
+        """The children that were cancelled, or have not ended and so may yet be cancelled."""
         return [
             child
             for call, child in self.children.items()
@@ -284,12 +285,12 @@ class Member:
 
     @property
     def has_ended_as_cancelled(self) -> bool:
-        """Whether its outcome is a cancellation."""
+        """Whether the workflow has ended as cancelled."""
         return self.reader.cancellation.has_ended_workflow
 
     @property
     def has_gone_on(self) -> bool:
-        """Whether a child that has failed once has been retried, and runs or has succeeded."""
+        """For a child that once failed: whether it has been retried, and runs or has succeeded."""
         return not self.is_failed and not self.has_ended_as_cancelled
 
     def children_finished_since(self, call: str) -> list[str]:
@@ -304,7 +305,7 @@ class Member:
 
     @cached_property
     def has_new_child_result(self) -> bool:
-        """Whether the call of a child has got a result since it last ran."""
+        """Whether the call of a child has got a result since the workflow last ran."""
         return not self.just_supplied.isdisjoint(self.children)
 
     def child_end(self, call: str) -> str:
@@ -323,7 +324,10 @@ class Member:
         return {call: self._positions[key] for call, key in first.items()}
 
     def _is_earlier_sibling(self, other: str, call: str, failure: str) -> bool:
-        """In a wide `gather`, one child may fail before the start of another is recorded."""
+        """Returns whether the child of `other` was called before the child of `call` failed.
+
+        In a wide `gather`, one child may fail before the start of another is recorded.
+        """
         if call not in self.children or other not in self._called_at:
             return False
         return self._called_at[other] < self._positions[failure]
@@ -340,7 +344,7 @@ class Member:
 
     @cached_property
     def calls(self) -> list[str]:
-        """The steps and children that have a record, in the order of their first ones."""
+        """The steps and children that have a record, in the order of their first records."""
         return list(self._first_positions)
 
     def first_failure(self, call: str) -> str | None:
@@ -352,10 +356,15 @@ class Member:
         return any(self.calls_after(self.first_failure(call), call))
 
     def calls_after(self, key: str | None, call: str) -> Iterator[str]:
-        """Yields the calls that are newer than a record of `call`, except the rest of its batch."""
+        """Yields the calls that began after the record `key`, which belongs to `call`.
+
+        The other items of the same `run.each` or `run.children` are left out.
+        """
         if key is None:
             return
-        # A numbered name may be that of a reversal. Only a `StepFailed` would then stay final.
+        # A call that is numbered like an item of the batch may be a compensation. Only a
+        # `StepFailed` would then stay final, so for any other kind of failure the batch's calls
+        # count too.
         is_ambiguous = key in (self.call(call).start_key, call) or self.reader.is_caught(key)
         batch = "" if is_ambiguous else self._batch_of(call)
         start = bisect_right(
@@ -368,7 +377,7 @@ class Member:
                 yield later
 
     def kept_after(self, failures: Mapping[str, str | None]) -> list[str]:
-        """Returns the calls after the first of some failures, but for those that are retried too.
+        """Returns the calls after the earliest of `failures`, except those that a retry runs again.
 
         `failures` has the key of a record for each failed call.
         """
@@ -381,7 +390,7 @@ class Member:
 
     @cached_property
     def calls_since_cancel(self) -> Collection[str]:
-        """The calls that have begun since the request to cancel it, in their order."""
+        """The calls that have begun since the request to cancel the workflow, in their order."""
         return dict.fromkeys(self.calls_after(keys.CANCEL, "") if self.is_cancelled else ())
 
     @cached_property
@@ -411,7 +420,7 @@ class Member:
 
     @cached_property
     def failed_reaction(self) -> str:
-        """The call that has failed it, if that was in a cleanup or has followed another failure."""
+        """The call that has failed the workflow, if in a cleanup or after another failure."""
         if steps := self.reader.failed_cleanup:
             return steps[0]
         kept = (call for call in self._without_result() if not self.is_rerun(call))
@@ -432,7 +441,8 @@ class Member:
     def _has_ended_at_once(self, raised: str) -> bool:
         """Returns whether a lone `StepFailed` has ended the workflow before any further call.
 
-        Only then does the engine reopen its call. A later record is that of a parallel branch.
+        Only then does the engine prepare that call to run again. A later record is that of a
+        parallel branch.
         """
         if self.is_cancelled or self.reader.has_failure_waited or self.reruns != [raised]:
             return False

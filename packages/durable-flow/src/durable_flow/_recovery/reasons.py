@@ -14,5 +14,5 @@ def mentions_error(reason: str, error: type[Exception]) -> bool:
 
 
 def is_give_up(reason: str, trace: str, step: str) -> bool:
-    """Returns whether a failure is a `GiveUp`. Any other reason begins with its class's name."""
+    """Returns whether a failure is a `GiveUp`, the only one whose reason has no class name."""
     return trace.removesuffix(step_line(step)).endswith(f": {reason}\n")

@@ -31,7 +31,7 @@ async def calls_to_run(families: Families, top: Member) -> list[Call]:
     try:
         async for member in families.reached_by_retry(top):
             found += await _own_calls(families, member)
-    except Unreadable:  # which is a hazard
+    except Unreadable:  # `find_hazards` reports an unreadable workflow
         return []
     return found
 
@@ -47,20 +47,24 @@ async def _own_calls(families: Families, member: Member) -> list[Call]:
 
 
 def _may_run_again(member: Member, step: str) -> bool:
-    """Not even a force repeats a step with a result, a declared failure or an unknown outcome."""
+    """Returns whether a retry can run a step again.
+
+    Not even a forced one repeats a step with a result, a declared failure or an unknown outcome.
+    """
     call = member.call(step)
     return not (call.has_result or call.declared_failure_key or call.is_outcome_unknown)
 
 
 async def refusals_to_override(families: Families, one: Listed) -> list[str]:
-    """Returns the members that a forced retry reaches, and that have acted on their failures.
+    """Returns the workflows in which a forced retry has to override the worker's refusal.
 
-    Only a member with that hazard counts: the operator has not been told about any other.
+    These are the ones that it reaches, and that have made a call after their failure. Only a
+    workflow with that hazard counts: the operator has not been told about any other.
     """
     hazards = await find_hazards(families, one)
     acted = {hazard.workflow for hazard in hazards if hazard.cause == "later call"}
     found: list[str] = []
-    with suppress(Unreadable):  # which is a hazard
+    with suppress(Unreadable):  # `find_hazards` reports an unreadable workflow
         if acted and (top := await families.read(one.workflow, one)):
             async for member in families.reached_by_retry(top):
                 if member.workflow in acted:
@@ -71,7 +75,7 @@ async def refusals_to_override(families: Families, one: Listed) -> list[str]:
 async def repeated_by_fork(families: Families, top: Member, call: str) -> list[str]:
     """Returns the descendants that have done work, and that a fork would start anew."""
     found = top.children_finished_since(call)
-    with suppress(Unreadable):  # which is a hazard
+    with suppress(Unreadable):  # `find_hazards` reports an unreadable workflow
         async for below in families.failed_below(top):
             if is_group(below.workflow) and below.calls:
                 found += below.children_finished_since(below.calls[0])
@@ -82,5 +86,6 @@ async def repeated_by_fork(families: Families, top: Member, call: str) -> list[s
                 and is_of_batch
                 and any(below.call(own).has_result for own in below.calls)
             ):
-                found.append(below.workflow)  # it has failed, but not at its first step
+                # This sibling has failed, but only after some of its calls had succeeded.
+                found.append(below.workflow)
     return found

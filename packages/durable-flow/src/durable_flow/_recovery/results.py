@@ -1,4 +1,7 @@
-"""Which calls take a result from an operator: cut-off steps, a `Saga.finish`, ended children."""
+"""Decides for which calls an operator may supply a result.
+
+These are steps that were cut off, a `Saga.finish`, and children that have ended.
+"""
 
 from typing import Literal
 
@@ -29,7 +32,10 @@ type NoResult = Literal[
 async def why_step_takes_none(
     families: Families, member: Member, step: str, *, is_safe: bool
 ) -> NoResult | None:
-    """Returns `None` for a step that takes a result. Any unknown outcome does unless `is_safe`."""
+    """Returns why an operator may not supply a step's result, or `None` if they may.
+
+    Without `is_safe`, any step with an unknown outcome in a failed workflow takes a result.
+    """
     call = member.call(step)
     if not is_safe and member.is_failed and call.is_outcome_unknown:
         return None
@@ -47,14 +53,14 @@ async def why_step_takes_none(
 
 
 def why_pivot_takes_none(member: Member) -> NoResult | None:
-    """Returns `None` if the `unanswered_pivot` of a member takes a result."""
-    if member.parent:  # whose own saga a result of the wrong type would undo
+    """Returns why an operator may not supply the result of a pending `Saga.finish`, or `None`."""
+    if member.parent:  # a result of the wrong type would undo the parent's own saga
         return "pivot of child"
     return None if member.is_pivot_in_trouble else "pivot not failed"
 
 
 async def why_child_takes_none(families: Families, parent: Member, call: str) -> NoResult | None:
-    """Returns `None` if the call of a child takes a result."""
+    """Returns why an operator may not supply the result of a child's call, or `None`."""
     child = parent.children[call]
     if parent.call(call).has_result:
         return "has result"
@@ -76,7 +82,10 @@ async def why_child_takes_none(families: Families, parent: Member, call: str) ->
 
 
 async def parent_of_call(families: Families, caller: Member, call: str) -> Member | None:
-    """Returns the caller or its group, if the call has started a child there."""
+    """Returns the parent of the child that a call has started, or `None` if it started none.
+
+    That is `caller`, or one of the internal group workflows of its `run.children`.
+    """
 
     def groups_of(member: Member) -> list[str]:
         return [child for child in member.failed_children if is_group(child)]
@@ -93,9 +102,9 @@ def replaceable_in(parent: Member) -> list[str]:
 
 
 async def replaceable_children(families: Families, caller: Member) -> dict[str, Member]:
-    """Returns the failed children in place of whose ends a retry would take recorded results.
+    """Returns the failed children for which a retry would use a result that an operator supplies.
 
-    Each comes with its parent: the caller, or a group of its `run.children`.
+    Each comes with its parent: the caller, or an internal group workflow of its `run.children`.
     """
 
     def groups_of(member: Member) -> list[str]:

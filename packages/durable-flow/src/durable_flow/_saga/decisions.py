@@ -1,9 +1,10 @@
-"""`Decisions`: gives each recorded decision to its block, or refuses the replay.
+"""`Decisions`: matches each recorded decision to undo with its block, or refuses the replay.
 
-A decision belongs to the block that uses its names. All of them have to turn up in that one block,
-as deeply nested as they were. Until a name shows more, the block in the decision's place is held
-back, so that an added call does not run. If that was another block, it goes on, or the replay is
-refused: it is never undone for having been held back.
+A decision belongs to the block that uses the calls and undos that it names. All of them have to
+turn up in that one block, as deeply nested as they were. Until a name shows more, the block at the
+decision's position is *held back*: it may only replay, so that an added call does not run. If that
+was another block, it goes on, or the replay is refused: it is never undone for having been held
+back.
 
 Test: `test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_restored`.
 """
@@ -22,11 +23,15 @@ from durable_flow.runtime.events import log
 from durable_flow.runtime.history._results import WAITING_PREFIXES
 lazy from durable_flow.runtime.execution._saga_pass import SagaPass
 
-_KNOWN_BY = 20  # calls of a block that its decision names
+_KNOWN_BY = 20  # how many of a block's first calls its decision lists, to identify the block
 
 
 class NondeterministicSaga(Nondeterministic):
-    """The usual advice to fork or to cancel would ship, or drop an undo."""
+    """The code no longer matches the records of an undone saga.
+
+    It has its own text, because the usual advice is harmful here: a fork would complete the undone
+    work, and a cancellation would drop an undo.
+    """
 
     _text = (
         "workflow {workflow!r} cannot replay its undone saga at {key!r}: {reason}. Restore the "
@@ -35,7 +40,7 @@ class NondeterministicSaga(Nondeterministic):
 
 
 class Decisions:
-    """The decisions of earlier passes, and the blocks that have claimed them in this one."""
+    """The recorded decisions to undo a saga, and the blocks of this pass that match them."""
 
     def __init__(self, active: SagaPass) -> None:
         self._active = active
@@ -47,9 +52,12 @@ class Decisions:
         for one in self._recorded:
             for call in one.calls:
                 self._by_call[call].append(one)
-        self._holders: dict[int, Block] = {}  # by the number of the decision
-        self._held_back: dict[int, Block] = {}  # likewise, but known only by their place
-        self._doubted: dict[Block, Decision] = {}  # see `check_new_call`
+        # The blocks that the name of a call or an undo has identified, by the decision's number.
+        self._holders: dict[int, Block] = {}
+        # The blocks that match a decision only by their position, by the decision's number.
+        self._held_back: dict[int, Block] = {}
+        # The blocks at a decision's position that seem to be other blocks. See `check_new_call`.
+        self._doubted: dict[Block, Decision] = {}
         self._called = set(active.called)
 
     def take_number(self) -> int:
@@ -61,16 +69,16 @@ class Decisions:
         return number
 
     def note_entry(self, block: Block) -> None:
-        """Holds back a block that is in the place of an undone one."""
+        """Keeps a block from new work if it is at the position of a block that was undone."""
         decision = self._by_place.get(block.place)
         if decision is not None and not decision.is_empty and decision.number not in self._holders:
             block.decision = decision
             self._held_back[decision.number] = block
 
     def note_failure(self, block: Block) -> None:
-        """Identifies a block that fails before any call or undo, as it did in an earlier pass.
+        """Matches a block that fails before any call or undo with its decision of an earlier pass.
 
-        It had nothing to undo, so its decision holds no block back.
+        Such a block had nothing to undo, so `note_entry` does not use its decision.
         Test: `test_a_deploy_that_reorders_parallel_sagas_undoes_no_healthy_one`.
         """
         decision = self._by_place.get(block.place)
@@ -78,7 +86,7 @@ class Decisions:
             block.decision = decision
 
     def note_undo(self, block: Block, step: str) -> None:
-        """Identifies a block by an undo that it declares."""
+        """Uses an undo's name to tell whether an earlier pass has undone or completed its block."""
         if (decision := self._by_undo.get(step)) is not None:
             self._claim(block, decision, step)
         elif COMPLETED + step in self._active.records:
@@ -86,8 +94,9 @@ class Decisions:
             self._doubted.pop(block, None)
 
     def note_call(self, blocks: Sequence[Block], key: str) -> None:
-        """Identifies the blocks around a call, of which there may be none."""
-        # A name that has become free again tells nothing about its second block.
+        """Uses a call's name to match the saga blocks around it, if any, with their decisions."""
+        # A name can be used again after its call was stopped. Only its first use identifies a
+        # block.
         # Test: `test_sagas_in_a_loop_may_share_a_name_that_is_free_again`.
         if key in self._called or key.startswith(keys.PATCH):
             return
@@ -105,7 +114,7 @@ class Decisions:
                 self._release(block)
 
     def check_new_call(self, blocks: Sequence[Block], key: str) -> None:
-        """Refuses new work in the place of an undone block that has not turned up elsewhere.
+        """Refuses new work at the position of an undone block that was not found elsewhere.
 
             async with Saga(run) as saga:
                 await run.step("quote", quote)  # moved in, so this looks like another block
@@ -133,7 +142,7 @@ class Decisions:
         )
 
     def _release(self, block: Block) -> None:
-        """Lets a block go on that was held back for its place alone."""
+        """Lets a block do new work again, if only its position had matched it with a decision."""
         if block.guess is None:
             return
         if block.added_calls or block.is_stopping:
@@ -142,7 +151,7 @@ class Decisions:
         block.decision = None
 
     def note_exit(self, block: Block) -> None:
-        """Counts the calls as made that an added call has kept the replay from."""
+        """Counts a decision's calls as made, if a newly added call has ended its block early."""
         if block.decision is not None and block.added_calls:
             self._called.update(block.decision.calls)
 
@@ -165,7 +174,7 @@ class Decisions:
         self._release(self._held_back.get(decision.number, block))
 
     def check_return(self) -> None:
-        """Refuses to finish a workflow that owes an undo."""
+        """Refuses to finish a workflow while an undo of an undone block has yet to run."""
         for decision in self._recorded:
             if decision.owed(self._active.records):
                 self.refuse(decision, "the function returns without having run its undos")
@@ -178,7 +187,7 @@ class Decisions:
         self._active.abort(NondeterministicSaga(self._active.workflow, key, why))
 
     def warn_of_owed(self) -> None:
-        """Names the undos that a failing pass leaves behind."""
+        """Logs the undos that have yet to run when the pass fails."""
         for decision in decisions_in(self._active.records):
             if owed := decision.owed(self._active.records):
                 log.warning(

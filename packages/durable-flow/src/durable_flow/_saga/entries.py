@@ -1,9 +1,10 @@
-"""`Entries`: records that a block is open, for a failure that does not get to the block.
+"""`Entries`: records that a saga block is open, in case a later pass fails before reaching it.
 
     settings = load_settings()  # added, and raises
     async with Saga(run) as saga: ...  # has charged
 
 That pass knows nothing of the block, and nor does a worker that gives up a run after its crashes.
+
 Tests: `test_saga_entered.py`.
 """
 
@@ -18,7 +19,7 @@ lazy from durable_flow.runtime.execution._saga_pass import SagaPass
 
 
 class Entries:
-    """Keeps the markers in step with the blocks of one pass.
+    """Writes the `ENTERED` markers, which record when each saga block opens and ends.
 
     Attributes:
         earlier: The blocks that earlier passes have left open.
@@ -29,18 +30,21 @@ class Entries:
         self._records = active.records
         noted = noted_open(active.records, ENTERED)
         self.earlier: Collection[OpenBlock] = noted.values()
-        self._listed = set(noted)  # the first undos of the blocks that the markers call open
+        # the blocks that the markers list as open, each by its first undo
+        self._listed = set(noted)
         self._count = count_numbered(active.records, ENTERED)
-        self._unchecked: dict[Block, bool] = {}  # whether each is open
-        self._writing = asyncio.Lock()  # parallel blocks share a marker, and leave no number out
+        # The blocks that the markers may not be up to date on, and whether each is open.
+        self._unchecked: dict[Block, bool] = {}
+        # With one writer at a time, parallel blocks share a marker, and the numbers have no gaps.
+        self._writing = asyncio.Lock()
 
     def note(self, block: Block, *, is_open: bool) -> None:
-        """Notes that a block has an undo, or that nothing undoes it any more."""
+        """Remembers for the next `save` that a block with an undo is open, or has ended."""
         if block.undos and not self._active.is_run_by_tool:
             self._unchecked[block] = is_open
 
     async def save(self, *, only_ends: bool = False) -> None:
-        """Records what has changed since the last marker."""
+        """Records which blocks have opened or ended since the last marker."""
         if not self._unchecked:
             return
         async with self._writing:
@@ -50,7 +54,8 @@ class Entries:
     def _find_changes(self, *, only_ends: bool) -> list[list[str]]:
         changes: list[list[str]] = []
         for block, is_open in list(self._unchecked.items()):
-            if is_open and (only_ends or block.is_doomed):  # it may be held back only for now
+            # Leave the block for a later save: a doomed one may turn out not to be the undone one.
+            if is_open and (only_ends or block.is_doomed):
                 continue
             first = block.undos[0]
             is_completed = any(COMPLETED + undo in self._records for undo in block.undos)

@@ -31,7 +31,7 @@ class Finish:
     """A `Saga.finish` that has begun.
 
     Attributes:
-        place: That of its block, as in `Decision`.
+        place: The position of its block in the workflow, as in `Decision`.
         first_undo: The step of the block's first undo, or `""`.
         returns: The type of the result as in `Wait.type`, or `""`.
         is_cancelled: Whether the workflow's cancellation has been requested.
@@ -95,5 +95,5 @@ def _read(records: History, key: str, prefix: str) -> Finish:
     match records[key]:
         case {"place": str(place), "undo": str(first_undo), "returns": str(returns)}:
             return Finish(step, answer, place, first_undo, returns, is_cancelled)
-        case _:  # a client may lack the codec
+        case _:  # a client without the workflow's codec cannot read the fields
             return Finish(step, answer, is_cancelled=is_cancelled)

@@ -23,16 +23,17 @@ from durable_flow.runtime.events import log
 
 
 def is_only_wrapped(group: BaseException) -> bool:
-    """Returns whether a group is one exception of its own task, which has left an `async with`.
+    """Returns whether an `async with` has only wrapped one exception of the step's own task.
 
-    `__context__` would not tell, because an `AsyncExitStack` removes it.
+    This compares tracebacks, because an `AsyncExitStack` removes `__context__`.
     """
     member, *others = leaves(group)
     of_member = {frame for frame, _ in walk_tb(member.__traceback__)}
     from_inside = [frame for frame, _ in walk_tb(group.__traceback__)][::-1]
     if others or of_member.isdisjoint(from_inside):
         return False
-    # A loop that collects errors shares a frame with them too, but raises the group itself.
+    # A loop that collects errors also shares a frame with them. But it raises the group itself, and
+    # not from an `__aexit__`.
     only_of_group = takewhile(lambda frame: frame not in of_member, from_inside)
     return any(frame.f_code.co_name == "__aexit__" for frame in only_of_group)
 

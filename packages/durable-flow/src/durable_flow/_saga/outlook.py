@@ -1,4 +1,4 @@
-"""Sees a `finish` that a failed block has not reached. Only advice depends on that."""
+"""Detects a `saga.finish` that a failed block has not reached, to give operators better advice."""
 
 from functools import lru_cache
 
@@ -9,7 +9,10 @@ from durable_flow.runtime.history import History
 
 
 def takes_old_path(records: History) -> bool:
-    """Returns whether a patch has said no, so that the run may have a shield for a `finish`."""
+    """Returns whether any `run.patched` has returned false in this run.
+
+    The run may then take old code, which has an `asyncio.shield` in place of `finish`.
+    """
     return any(key.startswith(keys.PATCH) and not records[key] for key in records)
 
 

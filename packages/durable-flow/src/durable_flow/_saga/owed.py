@@ -1,4 +1,4 @@
-"""Tells operators which undos a pass leaves owed when it fails or waits."""
+"""Reports to operators which undos have not run when a pass fails or waits."""
 
 from collections.abc import Collection
 from contextlib import suppress
@@ -22,7 +22,7 @@ lazy from durable_flow.runtime.execution._saga_pass import SagaPass
 async def report_owed(
     active: SagaPass, error: Exception, owed: dict[str, OpenBlock], declared: Collection[str]
 ) -> None:
-    """Records what has changed since the last failure, and gives the error its text for the log.
+    """Records changes to the list of outstanding undos, and adds the list to the error's log text.
 
     An undo of an earlier pass stays listed if this one has not declared it, as after a bad deploy.
 
@@ -35,7 +35,8 @@ async def report_owed(
     records = active.records
     noted = noted_open(records)
     unreached = {
-        undo: block._replace(has_finish=False)  # which would promise that `cancel` runs the undo
+        # With `has_finish`, the advice would promise that `cancel` runs this unreached undo.
+        undo: block._replace(has_finish=False)
         for undo, block in noted.items()
         if undo not in declared
     }
@@ -55,7 +56,7 @@ def _advice(active: SagaPass, blocks: Collection[OpenBlock], *, is_reached: bool
             f"{keep}. The replay does not reach all of these: restore the code before you cancel. "
             "A step without an undo stays done, so check first whether one took effect"
         )
-    if keys.CANCEL in active.records:  # another line says what holds up the cancellation
+    if keys.CANCEL in active.records:  # Another log line says what holds up the cancellation.
         return keep
     effect = describe_cancel(pivot_in(active.records, blocks))
     return f"{keep}. {effect}. To cancel it: `{command_line('cancel', active.workflow)}`"

@@ -53,7 +53,8 @@ from durable_flow.runtime.history._sagas import ends_with_decision as ends_with_
 
 WAITED = "life:saga-waits:"
 UNDO = "undo: "
-LEFT_OUT = "left_out"  # in the result of an optional undo that has failed: its last attempt
+# The result of an optional undo that has failed has this field, with the last attempt.
+LEFT_OUT = "left_out"
 UNDONE_MESSAGE = "undone: "  # followed by the reason of the decision
 FIRST_DECISION = f"{UNDOING}1"
 FIRST_LEFT_OPEN = f"{LEFT_OPEN}1"
@@ -81,7 +82,8 @@ class Decision:
     """The record that a block is undone, and all that a replay needs to undo it in the same way.
 
     Attributes:
-        place: The branch and the number there, of the block and of each block around it.
+        place: The block's position: its branch and its number within that branch, and the same
+            for each block around it.
         depth: The number of blocks around it.
         calls: The first calls inside, each with the depth of its innermost block. A replay knows
             the block by any of these, or by any undo.
@@ -90,8 +92,8 @@ class Decision:
         stopped: The calls that have raised `Stopped`.
         cancelled: The calls that have raised `Cancelled`.
         children: The calls that have started a child, or may have.
-        follows_cancelled: Whether the workflow had got `Cancelled` by then.
-        at: When that was, in ISO format.
+        follows_cancelled: Whether the workflow had got `Cancelled` before the decision.
+        at: The time of the decision, in ISO format.
         kind: As `Undone.kind`. A stored decision may lack it, and the fields below.
         key: As `Undone.key`.
         is_at_end: Whether a bug had left the block, and the workflow function had ended since.
@@ -144,7 +146,7 @@ class Decision:
         return UNDONE_MESSAGE + self.reason
 
     def open_call(self, records: History) -> str:
-        """Returns the call that the saga has come to, or `""` if none is left."""
+        """Returns the undo or the wait for children that is in progress, or `""` for none."""
         owed = self.owed(records)
         stopping = self.stopping_key
         if owed and self.children and stopping not in records and stopping not in given_up(records):
@@ -197,14 +199,17 @@ def decisions_in(records: History) -> list[Decision]:
 
 
 def _is_decision(record: object) -> bool:
-    """A step may have such a name, and a client may lack the codec."""
+    """Returns whether a record has the fields of a `Decision`.
+
+    The key is no proof: a step may have the same name, and a client may lack the codec.
+    """
     required = (field.name for field in fields(Decision) if field.default is MISSING)
     return isinstance(record, Mapping) and all(name in record for name in required)
 
 
 def done_once_key(subject: str) -> str:
-    """Returns the key of a marker for what the wait for a block's children must not repeat."""
-    import hashlib  # which a reader of histories need not load
+    """Returns the key of a marker that an action on a block's children has been done once."""
+    import hashlib  # imported here, because code that only reads histories does not need it
 
     return _DONE_ONCE + hashlib.sha256(subject.encode()).hexdigest()[:32]
 
@@ -221,7 +226,7 @@ def left_out_in(records: History) -> list[str]:
 
 
 def left_out_as_failures(history: Mapping[str, Written], records: History) -> Mapping[str, Written]:
-    """Returns the history with such undos in the form of steps that have failed permanently."""
+    """Returns the history with each failed optional undo shown as a permanently failed step."""
     left_out = set(left_out_in(records))
     if not left_out:
         return history
@@ -242,7 +247,7 @@ def _last_attempt_in(result: object) -> object:
 
 
 def bookkeeping_in(records: History) -> set[str]:
-    """Returns the keys that `Decision.describe` and `Finish.describe` stand for."""
+    """Returns the keys of a saga's own records, which the `describe` methods summarize."""
     prefixes = UNDOING, STOPPING, UNDONE
     undoing = {f"{prefix}{one.number}" for one in decisions_in(records) for prefix in prefixes}
     return undoing | {key for key in records if key.startswith(BEGUN)}
@@ -265,13 +270,13 @@ class OpenBlock(NamedTuple):
     has_finish: bool = False
 
     def as_fields(self) -> list[str]:
-        """Returns what a marker has after the undo."""
+        """Returns the fields that follow an undo's name in a marker."""
         flags = [_HAS_FINISH] if self.has_finish else []
         return [self.first_undo, self.place, self.first_call, *flags]
 
 
 def open_markers(records: History) -> list[str]:
-    """Returns the keys that failed passes have written, the oldest first."""
+    """Returns the keys of the markers that passes wrote on failing in a block, the oldest first."""
     markers: list[str] = []
     while (key := f"{LEFT_OPEN}{len(markers) + 1}") in records:
         markers.append(key)
@@ -286,13 +291,19 @@ def next_open_key(records: History) -> str:
 def open_changes(
     noted: Mapping[str, OpenBlock], owed: Mapping[str, OpenBlock], declared: Iterable[str]
 ) -> list[list[str]]:
-    """Returns the value of that marker: the `declared` undos that are not `owed` as `noted`."""
+    """Returns the value of a failed pass's marker: the undos whose state differs from `noted`.
+
+    An undo that is `owed` is listed with its block, and any other by its name alone.
+    """
     changed = (undo for undo in declared if owed.get(undo) != noted.get(undo))
     return [[undo, *owed[undo].as_fields()] if undo in owed else [undo] for undo in changed]
 
 
 def noted_open(records: History, series: str = LEFT_OPEN) -> dict[str, OpenBlock]:
-    """Returns the undos that the markers list, unless their blocks are known to have ended."""
+    """Returns the undos that the markers list as outstanding, each with its block.
+
+    Blocks that are known to have ended are left out.
+    """
     return {
         undo: OpenBlock(first_undo, place, first_call, _HAS_FINISH in flags)
         for undo, (first_undo, place, first_call, *flags) in left_open(records, series).items()
@@ -324,7 +335,7 @@ def describe_waiting(records: History) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Pivot:
-    """On which side of `Saga.finish` a workflow stands. `step` is "" before that has begun."""
+    """Whether a workflow is before, at or past `Saga.finish`. Before it, `step` is ""."""
 
     side: Literal["before", "at", "past"]
     step: str
@@ -332,9 +343,10 @@ class Pivot:
 
 
 def pivot_in(records: History, blocks: Collection[OpenBlock] | None = None) -> Pivot | None:
-    """Returns the side of the last saga, unless that is undone or has no known `finish`.
+    """Returns whether the last saga is before, at or past its `finish`.
 
-    A failing pass gives its open `blocks`, which it has yet to note.
+    The result is `None` if that saga is undone, or has no known `finish`. A failing pass gives its
+    open `blocks`, because it has not recorded them yet.
     """
     is_open = keys.OUTCOME not in records
     finishes = finishes_in(records)
@@ -367,9 +379,9 @@ def describe_open(undos: Sequence[str]) -> str:
 
 
 def describe_kept(records: History, *, is_failing: bool = True) -> list[str]:
-    """Returns sentences on the blocks that an operator may wrongly take for undone.
+    """Returns sentences on the blocks that are not undone, although an operator may think so.
 
-    The marker of a failed pass stays, but a run that has got past the failure owes nothing.
+    The marker of a failed pass stays, but a run that has got past the failure has no undo to run.
     """
     is_healthy = not (is_failing or keys.CANCEL in records or keys.OUTCOME in records)
     said = "" if is_healthy else _describe_noted(records)
@@ -385,7 +397,8 @@ def describe_kept(records: History, *, is_failing: bool = True) -> list[str]:
     completed = [key.removeprefix(COMPLETED) for key in records if key.startswith(COMPLETED)]
     if not completed or keys.CANCEL not in records:
         return sentences
-    if any(one.answer == "succeeded" for one in finishes_in(records)):  # its rest may not have run
+    # After a `finish`, the rest of the block may not have run, so do not call it completed.
+    if any(one.answer == "succeeded" for one in finishes_in(records)):
         sentences.append(
             f"The cancellation runs neither {_some_of(completed)} nor another undo of a block that "
             "is complete, or past its point of no return"

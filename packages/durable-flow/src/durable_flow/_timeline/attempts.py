@@ -29,9 +29,9 @@ class Attempt:
 
     Attributes:
         due: The time of the next attempt.
-        end: A "lost" attempt has no duration, and `ended` only gives the attempt its place.
+        end: How it ended. A "lost" attempt has no duration, and its `ended` only serves to sort it.
         is_recorded: Whether the engine has recorded a failure, which counts for `retry=`.
-        has_start: Whether `began` is known. Otherwise that equals `ended`.
+        has_start: Whether `began` is known. Otherwise `began` equals `ended`.
         last_seen: About when a lost worker sent its last heartbeat.
     """
 
@@ -55,7 +55,7 @@ class Attempts:
     """The attempts in one history.
 
     Attributes:
-        by_call: The attempts of each call over all rounds, oldest first.
+        by_call: The attempts of each call, also from before a retry of the workflow, oldest first.
         other_losses: The lost workers that none of these attempts shows.
     """
 
@@ -66,9 +66,9 @@ class Attempts:
         self._last_token = max((written.token or 0 for written in history.values()), default=0)
         self._losses = sorted(losses, key=lambda loss: loss.noticed)
         self._noticed = [loss.noticed for loss in self._losses]
-        self._shown: set[int] = set()  # indexes of losses
+        self._shown: set[int] = set()  # the indexes of the losses that an attempt shows
         self._inspection = Inspection({key: written.value for key, written in history.items()})
-        # by step and position
+        # The notes of interrupted attempts with their workers, by step and position of the attempt.
         self._notes = defaultdict[tuple[str, int], list[tuple[Interrupted, str]]](list)
         for key, written in history.items():
             for note in self._inspection.interruptions_in(key):
@@ -96,12 +96,13 @@ class Attempts:
             yield _interrupted(note, worker)
         if (failed := self._failed(one)) is None:
             return
-        if failed.end == "lost":  # the pass after `--kill-after` has reported it
+        # `--kill-after` has killed the attempt's worker, and the next pass has recorded that.
+        if failed.end == "lost":
             failed = self._with_loss(failed, bisect_right(self._noticed, failed.ended) - 1)
         yield failed
 
     def _with_marker(self, step: str, one: Try, marker: Written) -> Iterator[Attempt]:
-        """Yields an attempt with `count_lost` once, however many records tell of it."""
+        """Yields the attempt of a `count_lost` step that `marker` began, from all its records."""
         failed = self._failed(one)
         if failed is not None and failed.end == "raised":
             yield failed
@@ -111,7 +112,7 @@ class Attempts:
         if is_current and not notes and (self._has_result(step) or self._is_running(step, marker)):
             return
         if failed is None and notes and notes[0].cause == "raised":
-            return  # the workflow's last failure shows it
+            return  # the error is shown as the workflow's last failure
         reason = _REASONS.get(notes[0].cause, "") if notes else lost_workers.REASON
         lost = failed or Attempt(marker.at, marker.at, reason, None, end="lost", is_recorded=False)
         lost = replace(lost, began=marker.at, has_start=True, worker=marker.worker)
@@ -128,7 +129,7 @@ class Attempts:
         return attempt
 
     def _has_result(self, step: str) -> bool:
-        """Returns false also for a result that an operator has supplied."""
+        """Returns whether a worker, and not an operator, has recorded the end of a step."""
         call = self._inspection.call(step)
         key = call.result_key or call.declared_failure_key
         return key is not None and self._history[key].token is not None
@@ -144,7 +145,7 @@ class Attempts:
         return one.state == "running" and (is_of_last_pass or step in self._running)
 
     def _with_loss(self, attempt: Attempt, index: int) -> Attempt:
-        """Lets an attempt stand for the loss of its worker."""
+        """Merges the lost worker at `index` into an attempt, so that it gets no row of its own."""
         if not 0 <= index < len(self._losses):
             return attempt
         loss = self._losses[index]

@@ -27,7 +27,7 @@ def without_details(record: object) -> object:
     """Returns the record of a failed call, for a display that shows the details separately."""
     if _readable(details_in(record)) is None:
         return record
-    fields = cast("Mapping[str, object]", record)  # since it has details
+    fields = cast("Mapping[str, object]", record)  # only a mapping can have details
     return {name: value for name, value in fields.items() if name != "details"}
 
 

@@ -18,7 +18,7 @@ from durable_flow.runtime.history.signals import Signal, is_signal
 def signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:
     """Returns a history in which the first signal for each wait looks like a client's answer.
 
-    One that has come after its wait, and that no later wait has taken, gets a row of its own.
+    A signal that came after its wait had ended, and that no later wait took, gets a row of its own.
     """
     shown = {
         key: _unwrapped(written) if key.startswith(keys.INBOX) else written
@@ -65,15 +65,15 @@ class _EndedWaits:
 
 
 def _fingerprint(value: object) -> Hashable:
-    """Returns the same for equal values, and seldom for others."""
+    """Returns a hashable key that is the same for equal values, and seldom for unequal ones."""
     if isinstance(value, dict):
-        members = cast("Mapping[Hashable, object]", value)  # as any dict is
+        members = cast("Mapping[Hashable, object]", value)  # the keys of any dict are hashable
         return frozenset((name, _fingerprint(member)) for name, member in members.items())
     if isinstance(value, list | tuple):
-        return tuple(map(_fingerprint, cast("Sequence[object]", value)))  # likewise
+        return tuple(map(_fingerprint, cast("Sequence[object]", value)))  # of any items
     return value if isinstance(value, str | int | float) else None
 
 
 def _unwrapped(message: Written) -> Written:
-    """Returns a message of `ask`, or one that may start its workflow, as its sender gave it."""
+    """Returns a message as its sender gave it, without the wrapper of `ask` or `start=`."""
     return replace(message, value=message_in(message.value))

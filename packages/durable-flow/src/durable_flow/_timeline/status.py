@@ -17,7 +17,7 @@ def has_catalog(store: object) -> bool:
 
 
 async def read_status(store: Store, workflow: str) -> Listed | None:
-    """Is `durable_flow.runtime.status` for any store."""
+    """Returns a workflow's status like `durable_flow.runtime.status`, even without a catalog."""
     if has_catalog(store):
         return await durable_flow.runtime.status(store, workflow)
     return await status_from_history(store, workflow, await store.checkpointer.history(workflow))
@@ -26,7 +26,7 @@ async def read_status(store: Store, workflow: str) -> Listed | None:
 async def read_history(store: Store, workflow: str) -> dict[str, Written]:
     """Returns the records of a workflow.
 
-    Raises: `NotParsed`, also where the codec reads them as other values.
+    Raises: `NotParsed`, also if another codec has written them and ours would misread them.
     """
     history = await store.checkpointer.history(workflow)
     if CODEC_NOTE in history and is_of_other_codec(history[CODEC_NOTE].value):
@@ -53,7 +53,7 @@ def ended_at(one: Listed) -> datetime | None:
 
 
 def _listed(workflow: str, history: Mapping[str, Written], reason: str | None) -> Listed:
-    """Returns a workflow as a catalog would. "waiting" stands for any that has not ended."""
+    """Builds a catalog entry from a history. Any workflow that has not ended is "waiting"."""
     state: State = "waiting" if reason is None else "failed"
     times = [written.at for written in history.values()]
     return Listed(

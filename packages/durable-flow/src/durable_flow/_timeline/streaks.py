@@ -10,13 +10,14 @@ from durable_flow.jobs._records.snoozes import first_period_key, has_snoozed
 from durable_flow.runtime._interface.histories import Streak, open_streaks, unreadable_streak
 
 _NONE = timedelta(0)
-_MOST_RECORDS = 300  # of a longer history, only so many at its end are read
+_MOST_RECORDS = 300  # a longer history is read only from this many records before its end
 _MEAN_JITTER = 0.75
-_LATE = timedelta(seconds=10)  # if an attempt has begun so late, a snooze may have come before it
+# If an attempt begins this long after it was due, the job may have snoozed in between.
+_LATE = timedelta(seconds=10)
 
 
 def estimate_pass_streak(one: Listed) -> timedelta:
-    """Returns about how long the worker's policy has retried a run, which leaves no records.
+    """Estimates how long the worker has been retrying a whole run, which leaves no records.
 
     It assumes that the delay has doubled from a second up to the present one.
     """
@@ -26,7 +27,8 @@ def estimate_pass_streak(one: Listed) -> timedelta:
     retried_at = one.moved if one.state == "running" else one.due
     longest = (retried_at or one.failed_at) - one.failed_at
     if default.most / 2 <= longest <= default.most:
-        longest = default.most * _MEAN_JITTER  # or the estimate would jump with each attempt
+        # Use the mean of the longest delay, or its jitter would make the estimate jump each time.
+        longest = default.most * _MEAN_JITTER
     delays_left = max(0, (one.attempt or 1) - 2)
     lasted, delay = _NONE, default.first * _MEAN_JITTER
     while delays_left and delay < longest:
@@ -37,7 +39,10 @@ def estimate_pass_streak(one: Listed) -> timedelta:
 
 
 async def read_step_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
-    """Returns the longest streak of a step that is still retried. Raises: `NotParsed`."""
+    """Returns for how long a step that is still retried has been failing, the longest of any.
+
+    Raises: `NotParsed`.
+    """
     try:
         if one.records > _MOST_RECORDS:
             return await _read_ends_of_streak(checkpointer, one)
@@ -59,7 +64,10 @@ async def _read_whole_streak(checkpointer: Checkpointer, one: Listed) -> timedel
 
 
 async def _read_ends_of_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
-    """A part of a history has no times, so this counts from when the first retry was due."""
+    """Measures a series of failures from its two ends, without reading a long history whole.
+
+    A partial read has no times of writing, so this counts from when the first retry was due.
+    """
     latest = await checkpointer.load(one.workflow, skip=one.records - _MOST_RECORDS)
     streaks = list(_current_streaks(latest, one))
     if not streaks or one.failed_at is None:
@@ -67,14 +75,15 @@ async def _read_ends_of_streak(checkpointer: Checkpointer, one: Listed) -> timed
     first_keys = [streak.key(streak.first) for streak in streaks]
     first_snooze = first_period_key(streaks[0].first - 1)
     earliest = await load_at_least(checkpointer, one.workflow, [*first_keys, first_snooze])
-    if first_snooze in earliest:  # only the times tell which failures were in a row
+    # The job has snoozed, so only the records' times show which failures were in a row.
+    if first_snooze in earliest:
         return await _read_whole_streak(checkpointer, one)
     dues = filter(None, (streak.due(earliest, streak.first) for streak in streaks))
     return one.failed_at - min(dues, default=one.failed_at)
 
 
 def _current_streaks(records: Mapping[str, object], one: Listed) -> Iterator[Streak]:
-    """Leaves out the steps that were abandoned, as the loser of a race is."""
+    """Yields the failure series of steps that are still retried, unlike the loser of a race."""
     awaited = {wait.key for wait in one.waiting}
     for streak in open_streaks(records):
         due = streak.due(records, streak.last)
@@ -86,7 +95,10 @@ def _current_streaks(records: Mapping[str, object], one: Listed) -> Iterator[Str
 def _first_since_snooze(
     history: Mapping[str, Written], records: Mapping[str, object], streak: Streak
 ) -> int:
-    """A snooze has no record. It shows in that the next failure comes later than it was due."""
+    """Returns the position of a streak's first failure after the job's last snooze.
+
+    A snooze has no record. It shows only in that the next attempt begins later than it was due.
+    """
     for position in range(streak.last, streak.first, -1):
         failure = history[streak.key(position)]
         began = failure.at - (failure.took or _NONE)

@@ -1,4 +1,4 @@
-"""Tells a repeated input from another one. Both are as their declared types have read them."""
+"""Tells a repeated input from a different one, after both are parsed by their declared types."""
 
 from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import Field
@@ -14,7 +14,7 @@ type Read = Callable[[], Mapping[str, object]]
 
 
 def find_difference(read_kept: Read, read_given: Read) -> str | None:
-    """Returns the path of a part that differs. It holds no data.
+    """Returns the path of a part in which two inputs differ, or `None`. The path has no values.
 
     What may differ in a redelivery is left out: a dict, a field with `compare=False`, and a part
     that each read makes up, as a default factory does for a field that the record lacks.
@@ -29,7 +29,8 @@ def find_difference(read_kept: Read, read_given: Read) -> str | None:
 def _differences(kept: Mapping[str, object], given: Mapping[str, object]) -> Iterator[str]:
     pairs = [(Path(None, name), kept[name], given[name]) for name in given if name in kept]
     seen: set[tuple[int, int]] = set()
-    for path, one, other in pairs:  # which grows, and so keeps each id in use
+    # The loop appends to `pairs`, which also keeps the objects alive, so no `id` is reused.
+    for path, one, other in pairs:
         ids = id(one), id(other)
         if one is other or ids in seen:
             continue
@@ -44,7 +45,7 @@ def _differences(kept: Mapping[str, object], given: Mapping[str, object]) -> Ite
 def _pairs_to_compare(
     path: Path, one: object, other: object
 ) -> list[tuple[Path, object, object]] | None:
-    """Returns the parts on which the answer depends, or `None` if the values differ."""
+    """Returns the pairs of parts that are left to compare, or `None` if the values differ."""
     kind = type(one)
     if _is_dict(one) and _is_dict(other):
         return []
@@ -66,14 +67,18 @@ def _pairs_to_compare(
 
 
 def _is_equal(one: object, other: object) -> bool:
-    """Is `==`, except that a NaN equals a NaN, and that times with zones are moments."""
+    """Compares like `==`, but a NaN equals a NaN, and aware times are compared as instants."""
     if isinstance(one, datetime) and isinstance(other, datetime):
         return _with_fixed_offset(one) == _with_fixed_offset(other)
     return one == other or (one != one and other != other)
 
 
 def _with_fixed_offset(moment: datetime) -> datetime:
-    """In the hour that a zone has twice, `==` ignores `fold`, and matches no other zone."""
+    """Replaces a time's zone with its UTC offset, so that `==` compares the instant.
+
+    In the hour that occurs twice when daylight saving time ends, `==` ignores `fold`, and finds no
+    time of another zone equal.
+    """
     offset = moment.utcoffset()
     return moment if offset is None else moment.replace(tzinfo=timezone(offset))
 
@@ -89,7 +94,7 @@ def _compared_fields(kind: type[object]) -> list[str]:
 
 
 def _lacks_equality(value: object) -> bool:
-    """Returns whether `==` would find a difference between two reads of one record."""
+    """Returns whether a value is compared by identity, so that two reads of it never are equal."""
     if isinstance(value, Set):
         return any(map(_lacks_equality, cast("Set[object]", value)))
     return is_instance(value) and type(value).__eq__ is object.__eq__

@@ -54,7 +54,7 @@ class _Pair(NamedTuple):
     """A part of a value, and what is read back for it.
 
     Attributes:
-        outer: The classes around it, as they are read.
+        outer: The classes of the instances that contain the part, as they are read back.
     """
 
     path: Path
@@ -64,9 +64,9 @@ class _Pair(NamedTuple):
 
 
 def check_whole(workflow: str, key: str, declared: object, given: object, read: object) -> None:
-    """Compares a value with what its declared type has made of its stored form.
+    """Raises `NotEncodable` if reading a value back as its declared type has lost a part.
 
-    Raises: `NotEncodable`.
+    `given` is the value, and `read` what the declared type has made of its stored form.
     """
     if is_plain(given):
         return
@@ -84,13 +84,13 @@ def note_loss(
     if declared is object or is_plain(given) or comes_back(declared, given):
         return to_store
     try:
-        if _has_iterator(given):  # which the trial would use up
+        if _has_iterator(given):  # the trial round trip below would use up an iterator
             return to_store
         stored = checkpointer.roundtrip(to_store)
         with comparing_with(given):
             read = form_of(declared).read(stored)
         loss = _find_loss(declared, _Pair(_ROOT, given, read, ()))
-    except Exception:  # the write or the reader raises it again
+    except Exception:  # The real write, or the reader, will raise the same error.
         return to_store
     return to_store if loss is None else _with_refusal(stored, declared, read, loss)
 
@@ -98,7 +98,8 @@ def note_loss(
 def _has_iterator(value: object) -> bool:
     parts = [value]
     seen: set[int] = set()
-    for part in parts:  # which grows, and so keeps each id in use
+    # The loop appends to `parts`, which also keeps the objects alive, so no `id` is reused.
+    for part in parts:
         if isinstance(part, Iterator):
             return True
         if type(part) not in SCALARS and id(part) not in seen:
@@ -108,12 +109,13 @@ def _has_iterator(value: object) -> bool:
 
 
 def _find_loss(declared: object, whole: _Pair) -> str | None:
-    """Describes the outermost part that would not come back."""
+    """Describes the outermost part that would be lost in reading the value back, if any."""
     pairs = [whole]
     seen: set[tuple[int, int]] = set()
-    for pair in pairs:  # which grows, and so keeps each id in use
+    # The loop appends to `pairs`, which also keeps the objects alive, so no `id` is reused.
+    for pair in pairs:
         ids = id(pair.given), id(pair.read)
-        if ids in seen:  # by a back reference
+        if ids in seen:  # the value refers back to this part
             continue
         seen.add(ids)
         if isinstance(pair.given, Set) and isinstance(pair.read, Set):
@@ -143,7 +145,7 @@ def _inner_pairs(pair: _Pair) -> Iterable[_Pair]:
 
 
 def _is_flat_and_unchanged(given: object, read: object) -> bool:
-    """Most parts are, and need no pair."""
+    """Returns whether a part has only scalars and has kept its class, so it needs no check."""
     is_same_class = type(given) is type(read) and type(given) not in (set, frozenset)
     return is_same_class and SCALARS.issuperset(map(type, parts_of(given).values()))
 
@@ -153,8 +155,12 @@ def _is_root_model(value: object) -> bool:
 
 
 def _loss_in_set(declared: object, pair: _Pair) -> str | None:
-    """Items have no place, so one is lost if none of the items that are read can stand for it."""
-    given, read = cast("tuple[Set[object], Set[object]]", (pair.given, pair.read))  # as checked
+    """Describes an item of a set that would lose a part when it is read back, if any.
+
+    Items have no position, so each is tried against all of the items that were read.
+    """
+    # The caller has checked that both are sets.
+    given, read = cast("tuple[Set[object], Set[object]]", (pair.given, pair.read))
     candidates = list(read - given or read)
     for item in given - read:
         loss = None
@@ -177,14 +183,17 @@ def _loss_of_part(declared: object, pair: _Pair) -> str | None:
         return None
     extra: Mapping[str, object] = getattr(given, "__pydantic_extra__", None) or {}
     stored = dict.fromkeys([*stored_keys(type(given)).values(), *extra])
-    # the keys of a struct that is stored as a list are numbers, on both sides
+    # For a struct that is stored as a list the keys are numbers, but in both values alike.
     if dropped := dropped_keys(read, cast("Mapping[str, object]", stored), outer):
         return f"{path} {describe_narrowing(type(given), type(read), dropped)}"
     return None
 
 
 def _loss_of_member(declared: object, pair: _Pair) -> str | None:
-    """The member of an enum that is not declared stands for its value, as a text does."""
+    """Describes an enum member that would be read back as a member of another enum.
+
+    If its own enum is not declared, the member only stands for its value, and nothing is lost.
+    """
     annotations = Comparison(declared).annotations_at(pair.path)
     classes = [class_of(member) for one in annotations for member in members_of(one)]
     if type(pair.given) not in classes:
@@ -197,7 +206,10 @@ def _loss_of_member(declared: object, pair: _Pair) -> str | None:
 
 
 def _with_refusal(stored: object, declared: object, read: object, reason: str) -> object:
-    """Returns a plain form that a reader refuses, unless its type loses less than `read` has."""
+    """Adds a note to a stored value that makes a reader refuse it, if its type would lose a part.
+
+    A reader whose type loses less than `read` has lost gets the value.
+    """
     is_lost = difference_from_record(read, stored, may_add_fields=True) is None
     refusal = Refusal(reason=reason, parser=name_of(declared), is_lost=is_lost)
     return with_metadata(stored, {"refusal": refusal})

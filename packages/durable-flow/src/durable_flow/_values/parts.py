@@ -18,7 +18,7 @@ class _Layout(NamedTuple):
     """The names under which the instances of a class hold their values.
 
     Attributes:
-        managed: Those of Python, of a `cached_property`, and of an ORM's session.
+        managed: The attributes that belong to Python, a `cached_property` or an ORM's session.
     """
 
     stored: Collection[str]
@@ -46,14 +46,14 @@ def inner_parts_of(value: object, path: Path) -> list[tuple[Path, object]]:
 def instances_in(state: object) -> Iterator[tuple[Path, object]]:
     """Yields each instance in the stored parts of a state."""
     found = [(ROOT, state)]
-    for path, part in found:  # which grows
+    for path, part in found:  # the loop appends to `found`
         if is_instance(part):
             yield path, part
         found += inner_parts_of(part, path)
 
 
 def is_instance(value: object) -> bool:
-    """Returns whether a value has fields, or else attributes for which no `==` vouches."""
+    """Returns whether a value has fields, like a dataclass, or is an object without own `==`."""
     return _divider_of(type(value)) is _of_instance
 
 
@@ -87,7 +87,10 @@ def _layout_of(kind: type[object]) -> _Layout:
 
 
 def _is_cache(member: object) -> bool:
-    """Such a descriptor computes a value only while the instance does not hold one."""
+    """Returns whether a class attribute is a non-data descriptor, such as `cached_property`.
+
+    It computes a value only while the instance does not hold one.
+    """
     return hasattr(type(member), "__get__") and not hasattr(type(member), "__set__")
 
 
@@ -116,7 +119,8 @@ def _of_instance(instance: object) -> Mapping[object, object]:
 
 
 def _of_mapping(mapping: object) -> Mapping[object, object]:
-    return cast("Mapping[object, object]", mapping)  # by `_divider_of`, as are the casts below
+    # `_divider_of` has checked the value's class, for this cast and those below.
+    return cast("Mapping[object, object]", mapping)
 
 
 def _of_sequence(items: object) -> Mapping[object, object]:

@@ -1,4 +1,4 @@
-"""Tells when a start may skip the trial read of its input."""
+"""Tells when a start need not check its input by storing and parsing it on trial."""
 
 from durable_core import keys
 from durable_core.engines.values import (
@@ -8,8 +8,8 @@ from durable_core.engines.values import (
 
 
 def is_sure_input(workflow: str, declared: object, value: object) -> bool:
-    """Returns whether a trial read of an input would neither refuse nor log anything.
+    """Returns whether parsing an input on trial would neither refuse nor log anything.
 
-    A read also reports the types that an earlier input of the same workflow has lost.
+    That is not so if an earlier input of the same workflow has lost types, which parsing reports.
     """
     return (workflow, keys.INPUT) not in unread and comes_back(declared, value)

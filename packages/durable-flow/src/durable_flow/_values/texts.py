@@ -16,11 +16,15 @@ def text_of(value: object) -> str:
 
 
 def _contents_of(value: object) -> str:
-    """An object may have no `==`, and its `repr` may be an address, or leave fields out."""
+    """Returns a text for a value that JSON cannot hold, made from its pickle.
+
+    The object may have no `==`, and its `repr` may be an address, or leave fields out.
+    """
     pickler = pickle.Pickler(written := io.BytesIO())
-    pickler.fast = True  # or the bytes would depend on which equal parts are one object
+    # Turn off the memo, or the bytes would depend on which equal parts are the same object.
+    pickler.fast = True
     try:
         pickler.dump(value)
-    except Exception:  # the codec can encode more than pickle
+    except Exception:  # a custom codec may encode what pickle cannot
         return repr(value)
     return written.getvalue().hex()

@@ -43,7 +43,8 @@ class CurrentStep:
     context: Mapping[str, object] = field(hash=False, repr=False)
 
 
-def current_step() -> CurrentStep | Any:  # for `None`, as in `current_job`
+# `Any` stands for `None`, so that type checkers do not make every caller test for it.
+def current_step() -> CurrentStep | Any:
     """Returns the running step's workflow, name, attempt and context, as a `CurrentStep`.
 
     You can call it in a step function, in its `asyncio.to_thread` calls, and in a context manager

@@ -21,13 +21,13 @@ type StepContext = Callable[[], AbstractContextManager[object]]
 MAX_BYTES = 4_096  # as compact JSON in UTF-8
 _MAX_DEPTH = 20
 
-# that of the running job's client, or else of the Django project
+# The `carry` of the running job's client, or else that of the Django project.
 steps_carry: ContextVar[Carry | None] = ContextVar("durable_steps_carry", default=None)
 
 
 @dataclass(frozen=True, slots=True)
 class Calling:
-    """The source of a context that has yet to call the application."""
+    """Gets the context of a start by calling the application's `carry` at that start."""
 
     carry: Carry
     yields_to_client: bool = False
@@ -37,7 +37,7 @@ class Calling:
 
 
 def check_carry(given: object, what: str) -> Carry:
-    """Returns a function that can be `carry`. Raises: `Misconfigured`."""
+    """Returns `given` if it is a plain function, as `carry` must be. Raises: `Misconfigured`."""
     if not callable(given) or inspect.iscoroutinefunction(given):
         raise Misconfigured(
             f"{what} takes a plain function without arguments that returns a dict, and not "
@@ -47,7 +47,7 @@ def check_carry(given: object, what: str) -> Carry:
 
 
 def captured(carry: Carry | None) -> AbstractContextManager[None]:
-    """Decides now the context of the starts in a block, which another thread may make.
+    """Calls `carry` now, and gives its context to the starts in the block, in whichever thread.
 
     A `carrying` block comes first, then the context of the running step, then a client's `carry`.
     """
@@ -61,10 +61,10 @@ def captured(carry: Carry | None) -> AbstractContextManager[None]:
 
 
 def captured_if_needed(carry: Carry | None) -> AbstractContextManager[None]:
-    """Is `captured` for a block that may start nothing: only a start raises an error of `carry`."""
+    """Like `captured`, but an error of `carry` is raised only if the block starts something."""
     try:
         return captured(carry)
-    except Exception as error:  # it may work only in a web request
+    except Exception as error:  # `carry` may work only in a web request
         return starts_carry(partial(_refuse, error))
 
 
@@ -79,7 +79,7 @@ def _refuse(error: Exception, workflow: str) -> NoReturn:
 def carry_in_attempt(carry: Carry | None) -> None:
     """Makes the running attempt's async starts call `carry`, if they would have no context.
 
-    An async start knows nothing of its store but the methods, so the attempt has to keep `carry`.
+    An async start gets only a store, which has no `carry`, so the attempt has to keep it.
     """
     if carry is not None and (attempt := attempting.get()) is not None:
         attempt.capture = Calling(carry, yields_to_client=True)

@@ -11,7 +11,7 @@ _OWN_PACKAGES = "durable_core.", "durable_flow."
 
 @dataclass(frozen=True, eq=False)
 class ClientHooks:
-    """The hooks of one client. They are listed for as long as the client refers to them."""
+    """The hooks of one client. With a `carry`, they are in `listed` while the client exists."""
 
     carry: Carry | None
     step_context: StepContext | None
@@ -36,6 +36,7 @@ def hooks_with_carry() -> list[ClientHooks]:
 
 def has_applications_context(factories: Iterable[StepContext]) -> bool:
     """Returns whether one of these step contexts is not the library's own."""
-    functions = (getattr(factory, "func", factory) for factory in factories)  # of a `partial`
+    # Unwrap a `partial`, to find the module of its function.
+    functions = (getattr(factory, "func", factory) for factory in factories)
     modules = (str(getattr(function, "__module__", "")) for function in functions)
     return not all(module.startswith(_OWN_PACKAGES) for module in modules)

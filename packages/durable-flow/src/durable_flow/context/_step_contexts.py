@@ -15,10 +15,14 @@ def add_step_context(factory: Callable[[], AbstractContextManager[object]]) -> N
 
 @contextmanager
 def without_step_contexts() -> Generator[None]:
-    """For async steps that call only the store: a context for plain jobs may not work in them."""
+    """Turns off the step contexts, for async steps that only call the store.
+
+    A step context that was written for plain jobs may not work in an async step.
+    """
     token = step_factories.set(())
     try:
         yield
     finally:
-        with suppress(ValueError):  # the garbage collector closes a coroutine in any context
+        # `reset` fails if the garbage collector closes the coroutine in another context.
+        with suppress(ValueError):
             step_factories.reset(token)

@@ -31,14 +31,17 @@ from durable_flow.runtime._interface.steps import attempting, innermost_factorie
 
 @dataclass(frozen=True, slots=True)
 class _Baseline:
-    """What a `carry` has returned once the step contexts were entered, as it would be stored."""
+    """What `carry` returned just before the step function began, in its stored form."""
 
     carry: Carry
     values: Mapping[str, object]
     has_raised: bool = False
 
     def read_again(self) -> Mapping[str, object]:
-        """A `carry` that works only in a web request may work once the step has switched."""
+        """Calls `carry` again. An error counts as an empty context if the first call raised too.
+
+        A `carry` that works only in a web request may work once the step has switched tenants.
+        """
         try:
             return self.carry() or {}
         except Exception:
@@ -47,7 +50,7 @@ class _Baseline:
             raise
 
     def was_set(self, name: str, value: object) -> bool:
-        """Returns whether the step has set a value, which `carry` does not make up each time."""
+        """Returns whether the step has set a value: it has changed, and is not new at each call."""
         if value is None or _as_stored({name: value}) == {name: self.values.get(name)}:
             return False
         return self.read_again().get(name) == value
@@ -55,7 +58,7 @@ class _Baseline:
 
 @dataclass(frozen=True, slots=True)
 class _Following:
-    """The `carry` of the starts in one attempt."""
+    """The `carry` of a step's starts: the inherited context, with the step's changes applied."""
 
     inherited: Mapping[str, object]
     baselines: Sequence[_Baseline]
@@ -85,7 +88,7 @@ class _Following:
 
 
 def watch_for_switches() -> None:
-    """Makes sure that the calling workflow's steps get to `following_switches`."""
+    """Adds an empty step context if there is none, so that `following_switches` gets to run."""
     if not step_factories.get() and hooks_with_carry():
         add_step_context(_no_step_context)
 
@@ -96,12 +99,16 @@ def _no_step_context() -> AbstractContextManager[None]:
 
 
 def following_switches(factories: Sequence[StepContext]) -> AbstractContextManager[None]:
-    """Returns the block for a step function, inside the step contexts of these factories."""
+    """Returns a context manager in which a step's starts follow its switch to another tenant.
+
+    It is entered around the step function, inside the step contexts of `factories`.
+    """
     attempt = attempting.get()
     if attempt is None or not (attempt.context or has_applications_context(factories)):
         return nullcontext()
     block = carried_block.get()
-    is_chosen = block is not None and block[1] is attempt  # by `carrying` in a step context
+    # A `carrying` block in a step context has already chosen the context of this attempt.
+    is_chosen = block is not None and block[1] is attempt
     if is_chosen or not (baselines := _read_baselines()):
         return nullcontext()
     following = _Following(attempt.context, baselines, threading.get_ident())
@@ -117,13 +124,13 @@ def _read_baselines() -> list[_Baseline]:
     for carry in _carries():
         try:
             baselines.append(_Baseline(carry, _as_stored(carry() or {})))
-        except Exception:  # it may work only in a web request
+        except Exception:  # `carry` may work only in a web request
             baselines.append(_Baseline(carry, {}, has_raised=True))
     return baselines
 
 
 def _carries() -> list[Carry]:
-    """A job has its client, while the step of a workflow may use any."""
+    """Returns the `carry` of a job's own client, or for a workflow's step those of all clients."""
     if (own := steps_carry.get()) is not None:
         return [own]
     return list({id(one.carry): one.carry for one in hooks_with_carry() if one.carry}.values())

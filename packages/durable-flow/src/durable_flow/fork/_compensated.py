@@ -55,7 +55,7 @@ def _work_in(copied: History) -> set[str]:
 
 
 def _has_call(work: set[str], call: str) -> bool:
-    return call in work or f"{call} 0" in work  # the first step of an `each`
+    return call in work or f"{call} 0" in work  # `run.each` records its first item under this name
 
 
 def _calls_of_undone_blocks(records: History, copied: History) -> Iterator[str]:

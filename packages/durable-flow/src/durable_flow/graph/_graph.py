@@ -83,7 +83,7 @@ class Node[T]:
         *arguments: Of[A],
         after: After = (),
     ) -> None: ...
-    # The same for a plain function. mypy infers no result from a union of the two.
+    # The overloads for a plain function are separate, since mypy infers no result from a union.
     @overload
     def __init__(self, name: str, function: Callable[[], T], /, *, after: After = ()) -> None: ...
     @overload
@@ -255,7 +255,7 @@ async def run_durably[T, E](
         values.append(await _evaluate(output, step, limit))
 
     records = await checkpointer.load(holder.workflow)
-    # with it the function would not be called, and it need not be the value of `output`
+    # With a recorded outcome the function would not run, and that outcome may be of another node.
     records.pop(keys.OUTCOME, None)
     try:
         await resume(
@@ -274,7 +274,7 @@ async def run_durably[T, E](
                 f"workflow {holder.workflow!r} was cancelled, so its graph does not run"
             )
         return values[0]
-    raise failure  # out here, so that it does not come with the group
+    raise failure  # outside `except`, so that the group does not become its context
 
 
 def _primary_failure(failures: Sequence[BaseException]) -> BaseException:
@@ -310,7 +310,7 @@ async def _evaluate[T](
 
     async with asyncio.TaskGroup() as group:
         final = task_of(output)
-    return cast("T", final.result())  # which its function returns
+    return cast("T", final.result())  # the result of the function of `output`, a `Node[T]`
 
 
 def _is_node(argument: object) -> TypeGuard[Node[object]]:

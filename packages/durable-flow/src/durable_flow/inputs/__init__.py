@@ -1,4 +1,4 @@
-"""Reads durations, times, answers and names of objects typed by people.
+"""Parses durations, times, answers and names of objects, as people enter them.
 
 The CLI and the web console use these functions, and so can an application's own forms and
 settings. Each refuses ambiguous text with a `ValueError` that names the cause. For store URLs, see

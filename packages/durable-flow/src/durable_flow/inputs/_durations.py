@@ -23,7 +23,7 @@ _SPELLINGS = {
 _UNITS = {name: unit for unit, names in _SPELLINGS.items() for name in names.split()}
 
 _NUMBER = r"\d+(?:\.\d+)?|\.\d+"
-# The point in `1h.30m` begins no fraction.
+# One number with its unit. No point may follow the unit, so `1h.30m` is not read as 1h + 0.3m.
 _PART = re.compile(rf"({_NUMBER})\s*([a-z]+)(?!\.)(?:[\s,]*and\s+|[\s,]*)", re.I)
 _M_AFTER_YEARS = re.compile(rf"(?:{_NUMBER})\s*y[a-z]*[\s,]*(?:and\s+)?({_NUMBER})\s*m[\s,]*", re.I)
 _CLOCK = re.compile(r"(\d+):([0-5]\d):([0-5]\d(?:\.\d+)?)")
@@ -104,7 +104,8 @@ def _add_parts(parts: str) -> timedelta:
     previous = timedelta.max
     for number, name in _PART.findall(parts):
         unit = _UNITS.get(name.lower())
-        if unit is None or unit >= previous:  # as in `6M 2d`, where M is a month
+        # Units must get smaller. That refuses `6M 2d`, where M is meant as months.
+        if unit is None or unit >= previous:
             raise ValueError(name)
         total += float(number) * unit
         previous = unit

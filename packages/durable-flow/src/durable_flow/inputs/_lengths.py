@@ -1,6 +1,6 @@
-"""Bounds the length of typed text, because patterns can take quadratic time on the event loop."""
+"""Limits the length of user input, on which a regex could block the event loop for long."""
 
-SHORT = 200  # characters of a duration, a time or a size
+SHORT = 200  # the most characters in a duration, a time or a size
 
 
 def check_length(text: str, what: str, most: int = SHORT) -> None:

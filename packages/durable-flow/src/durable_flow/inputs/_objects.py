@@ -28,7 +28,7 @@ def import_object(name: str, *, call: bool = False) -> object:
 
 
 def make_working_directory_importable() -> None:
-    """Does what `python -m` does, for an installed command."""
+    """Puts the working directory on `sys.path`, like `python -m` and unlike a console script."""
     if os.getcwd() not in sys.path:
         sys.path.insert(0, os.getcwd())
 

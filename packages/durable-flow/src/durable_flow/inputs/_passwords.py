@@ -3,15 +3,15 @@
 import re
 from collections.abc import Sequence
 
-_LOGIN = re.compile(r"://[^:/]{0,200}:")  # up to the password
+_LOGIN = re.compile(r"://[^:/]{0,200}:")  # matches `://user:`, up to the password
 _PARAMETER = re.compile(r"password=", re.I)
 _URL = re.compile(r"[\w+=-]+://")
 _HIDDEN = "… (the rest is left out, because it may hold a password)"
-_COMPARED = 40  # characters of an argument, because messages shorten it
+_COMPARED = 40  # only so many characters of an argument are matched, since messages shorten it
 
 
 def hide_passwords(message: str, arguments: Sequence[str]) -> str:
-    """Returns a message up to where it repeats a password of the arguments.
+    """Cuts off a message where it begins to repeat a password from the command's arguments.
 
     Such a message is about a URL in the wrong place, or about one that the shell has split at a
     space. All that follows is left out, because the message may have shortened or escaped it.
@@ -39,18 +39,25 @@ def _patterns_before_password(argument: str, later: Sequence[str]) -> list[str]:
 
 
 def _may_be_cut(after_colon: str) -> bool:
-    """Returns whether a URL lacks a whole address, such as `…@host:5432` or `…@host/name`."""
+    """Returns whether the shell may have split a URL, since it has no `@host:5432` or `@host/`."""
     return not re.search(r"(?:^\d+|@[\w.,:\[\]-]*)/|@[\w.-]+:\d+$", after_colon)
 
 
 def _rest_of_login(later: Sequence[str]) -> Sequence[str]:
-    """Returns the arguments up to the last one with an `@` that is no URL of its own."""
+    """Returns the later arguments that may be pieces of a password that the shell has split.
+
+    They end with the last argument that has an `@`, and is no URL of its own.
+    """
     ends = [end for end, one in enumerate(later, 1) if "@" in one and not _URL.match(one)]
     return later[: max(ends, default=0)]
 
 
 def _before_rest(argument: str, before: re.Match[str]) -> str:
-    """With the next character, so that advice which names `sentinel_password=` stays whole."""
+    """Returns a pattern for the text just before a password, if the password follows it.
+
+    It looks ahead at the password's first character, so that advice which only names
+    `sentinel_password=` is not cut off.
+    """
     return rf"{re.escape(before[0])}(?={_as_shown(argument[before.end() :][:1])})"
 
 

@@ -6,7 +6,7 @@ from durable_core.errors import Misconfigured
 
 
 def check_no_repeats(options: Iterable[str]) -> None:
-    """Raises `Misconfigured` if two of the `name=value` differ only in the value."""
+    """Raises `Misconfigured` if two `name=value` options give one name different values."""
     values: dict[str, str] = {}
     for option in options:
         name, _, value = option.partition("=")

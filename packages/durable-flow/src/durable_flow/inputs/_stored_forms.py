@@ -1,4 +1,4 @@
-"""Turns an amount or a duration, as people type it, into what its declared type reads.
+"""Turns an amount or a duration, as people enter it, into what its declared type reads.
 
     {"amount": 19.90, "grace": "90s"}  # from code: {"amount": "19.90", "grace": 90.0}
 
@@ -26,7 +26,7 @@ _DEEPEST = 200  # levels: no deeper value can be stored
 
 
 def typed_float(digits: str) -> object:
-    """Returns a number with a point or an exponent, which keeps its digits as they were typed."""
+    """Returns a float with a note of its digits as they were entered, for a `Decimal` to read."""
     return with_metadata(float(digits), {"digits": digits})
 
 
@@ -57,27 +57,31 @@ def takes_duration(shape: Shape) -> bool:
 
 
 def to_store(store: Store, typed: object, wait_type: str = "") -> object:
-    """Returns what to write for a typed value. Raises: `ValueError` if a part is ambiguous."""
+    """Returns what to store for a value that a person has entered.
+
+    Raises: `ValueError` if a part is ambiguous.
+    """
     value = fitted(typed, shape_in(wait_type))
     if wait_type:
         return value
     noted = _with_notes(typed, _DEEPEST)
     try:
         store.checkpointer.roundtrip(noted)
-    except NotEncodable:  # a custom codec need not take notes
+    except NotEncodable:  # a custom codec may not support the notes
         return value
     return noted
 
 
 def _with_notes(typed: object, depth: int) -> object:
-    """Notes the digits of each whole number, and the length of each duration."""
+    """Attaches metadata to each int (its digits) and each duration string (its microseconds)."""
     if depth and is_dict(typed):
         fields = {name: _with_notes(part, depth - 1) for name, part in typed.items()}
         return with_metadata(fields, {}) if any(map(_has_notes, fields.values())) else fields
     if depth and is_list(typed):
         items = [_with_notes(item, depth - 1) for item in typed]
         return with_metadata(items, {}) if any(map(_has_notes, items)) else items
-    with suppress(ValueError):  # it is no duration, or has more digits than can be stored
+    # The text is no duration, or the number has more digits than can be stored.
+    with suppress(ValueError):
         if type(typed) is int:
             return with_metadata(typed, {"digits": str(typed)})
         if type(typed) is str:
@@ -91,7 +95,9 @@ def _has_notes(part: object) -> bool:
 
 
 def fitted(typed: object, shape: Shape, depth: int = _DEEPEST) -> object:
-    """Returns a typed value without notes, and with the stored form of what a shape declares.
+    """Converts the amounts and durations in an entered value to the stored form of `shape`.
+
+    The result has no notes.
 
     Raises: `ValueError` for an ambiguous amount or duration. Other faults are left to `answer`.
     """
@@ -130,7 +136,8 @@ def _fitted_to_union(typed: object, shape: Shape, depth: int) -> object:
 
 
 def _fitted_scalar(typed: object, shape: Shape) -> object:
-    value = float(typed) if isinstance(typed, float) else typed  # without its note
+    # `float` drops the note that `typed_float` has attached.
+    value = float(typed) if isinstance(typed, float) else typed
     members = [one for one in _members(shape) if one.get("type") != "null"]
     others = [one for one in members if one.get("type") != "decimal"]
     if any(not problems(one, value) for one in others):

@@ -16,12 +16,14 @@ _DAY = timedelta(days=1)
 _NAMED_DAYS = {"yesterday": -_DAY, "today": timedelta(0), "tomorrow": _DAY}
 _WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _DATE_FORMATS = ("%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d", "%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y")
-_OFFSET_HOURS = r"[+-](?:0\d|1[0-4])"  # no zone is further from UTC, so `9:00-17:00` has no offset
+# No zone is more than 14 hours from UTC, so the `-17:00` of `9:00-17:00` is not read as an offset.
+_OFFSET_HOURS = r"[+-](?:0\d|1[0-4])"
 _ZONE = re.compile(
     rf"\s*(UTC|GMT|(?<=\d)Z|(?<=\s){_OFFSET_HOURS}:?[0-5]\d|(?<=\s)[A-Z]+/[\w/+-]+)$", re.I
 )
-# `fromisoformat` takes any character after the date, skips some before an offset, and reads the
-# `.30` of `14.30` as a fraction of a second.
+# Text must match this before it goes to `fromisoformat`, which is too lenient. That takes any
+# character after the date, skips some before an offset, and reads the `.30` of `14.30` as a
+# fraction of a second.
 _ISO_8601 = re.compile(
     rf"""
     (?: \d{{4}}-\d\d-\d\d | \d{{8}} | \d{{4}}-?W\d\d(?:-?\d)? )
@@ -80,7 +82,8 @@ def parse_time(
         )
     except Ambiguous:
         raise
-    except ValueError, OverflowError, ZoneInfoNotFoundError, OSError:  # a folder of zones
+    # `ZoneInfo` raises `OSError` for the name of a folder, such as `America/Argentina`.
+    except ValueError, OverflowError, ZoneInfoNotFoundError, OSError:
         raise ValueError(
             f"{text[:80]!r} is not a time: write 14:00, 30d, 2h, yesterday or 2026-12-01"
         ) from None
@@ -103,7 +106,7 @@ def _read_relative(typed: str, now: datetime, *, future: bool) -> datetime | Non
         return now + parse_duration(ahead[1])
     if ago := re.fullmatch(r"(.+) ago", typed, re.I):
         return now - parse_duration(ago[1])
-    if ":" in typed:  # a time of day
+    if ":" in typed:  # with a colon, the text is a time of day and not a duration
         return None
     try:
         duration = parse_duration(typed)

@@ -14,11 +14,12 @@ from durable_flow.joining import JoinedClient
 
 
 class Joiner:
-    """Makes the joined clients of one blocking client. Only the first needs the store's thread."""
+    """Implements `BlockingClient.joined`. Only its first call has to run in the store's thread."""
 
     def __init__(self, thread: StoreThread) -> None:
         self._thread = thread
-        self._last: tuple[Store, Guest] | None = None  # one value, because threads share it
+        # The open store and its `Guest`, in one tuple so that other threads see a matching pair.
+        self._last: tuple[Store, Guest] | None = None
 
     def join(self, connection: object) -> JoinedClient:
         """Implements `BlockingClient.joined`."""
@@ -32,9 +33,10 @@ class Joiner:
         return JoinedClient(self._guest().joined(connection))
 
     def _guest(self) -> Guest:
-        """Returns the writer on the application's connections, in any thread or event loop."""
+        """Returns the store's `Guest`, which writes on an application's connection anywhere."""
         if Simulator.of_caller() is not None:
-            return cast("Guest", self._thread.store)  # of which callers need only `joined`
+            # The simulated store is no `Guest`, but it has `joined`, which is all that callers use.
+            return cast("Guest", self._thread.store)
         try:
             open_store = self._thread.store
         except sqlite3.OperationalError as error:

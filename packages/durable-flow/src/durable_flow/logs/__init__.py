@@ -28,7 +28,8 @@ from durable_flow.runtime.run.current import current_run
 
 __all__ = ["is_repeat", "log_once"]
 
-_VERDICT = "_durable_is_repeat"  # on a record, which several handlers may filter
+# The attribute that caches the answer on a log record, which several handlers may filter.
+_VERDICT = "_durable_is_repeat"
 
 
 def log_once(record: logging.LogRecord, /) -> bool:
@@ -78,7 +79,8 @@ def _is_repeated_line(record: logging.LogRecord) -> bool:
         return False
     try:
         message = record.getMessage()
-    except Exception:  # the handler reports it, and the workflow goes on
+    # A bad format string is reported by the log handler, and must not fail the workflow.
+    except Exception:
         return False
     is_dropped = is_repeat(f"{record.name} {record.levelno} {message}")
     turns = turns_of(run)
@@ -128,7 +130,7 @@ def is_repeat(text: str, /) -> bool:
 
 
 def _will_run_again(turns: Turns) -> bool:
-    """Returns whether a later pass comes to the calling code of a pass that is closing.
+    """Returns whether code that runs while a pass unwinds will run again in a later pass.
 
     Tests: `test_an_error_while_the_workflow_suspends_is_logged`,
     `test_a_callback_logs_while_its_workflow_waits`.

@@ -1,4 +1,4 @@
 """The marker that `_repeats` writes and reads. A fork does not copy it."""
 
 LOGGED = "life:repeats:"
-"""Followed by a number: how often each new text was logged, by its digest."""
+"""The prefix of the numbered records that count how often each text was logged, by its digest."""

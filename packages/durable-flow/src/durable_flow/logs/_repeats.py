@@ -21,7 +21,8 @@ lazy from durable_flow.runtime._interface.histories import Inspection
 
 _MOST_NOTES = 1_000
 _MOST_TEXTS = 10_000  # in all notes together
-_MOST_WHILE_VARYING = 20  # texts in one note
+# The most texts in one note, if the texts differ from pass to pass, as with a time in them.
+_MOST_WHILE_VARYING = 20
 
 _FULL = (
     "%s: its history has no room for more notes of log lines, so new lines will repeat at each "
@@ -32,12 +33,16 @@ _FULL = (
 log = logging.getLogger("durable_flow")
 
 inline_request: ContextVar[str | None] = ContextVar("durable_inline_request", default=None)
-"""The id of the request that an entity's line is running itself, and so without a `Run`."""
+"""The id of the request that an entity handles directly, with `steps=False`, and so has no `Run`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class _Use:
-    """A use of a text that no note has yet. `written` counts the turn's records until then."""
+    """One use of a log text that is not recorded yet.
+
+    `written` is how many records the turn had written by then.
+    """
 
     digest: str
     count: int
@@ -52,18 +57,20 @@ class Repeats:
         self._records = records
         self._notes: list[dict[str, int]] = []
         while self._next_key in records:
-            self._notes.append(cast("dict[str, int]", records[self._next_key]))  # as written below
+            # The cast holds because `after_turn` writes these records.
+            self._notes.append(cast("dict[str, int]", records[self._next_key]))
         self._earlier = {digest: count for note in self._notes for digest, count in note.items()}
         self._counts: Counter[str] = Counter()
         self._new: list[_Use] = []
-        self.if_not_waiting: list[Callable[[], None]] = []  # called unless the turn ends at a wait
+        # Callbacks for the end of the turn, which are dropped if it ends at a wait.
+        self.if_not_waiting: list[Callable[[], None]] = []
 
     @property
     def _next_key(self) -> str:
         return f"{LOGGED}{len(self._notes) + 1}"
 
     def is_repeat(self, text: str) -> bool:
-        """Counts a text, and returns whether an earlier pass has had it as often."""
+        """Counts a use of a text, and returns whether an earlier pass has used it as often."""
         error = sys.exception()
         if error is not None and (revivals := self._count_revivals(error)):
             text = f"{text}\0{revivals}"
@@ -77,16 +84,16 @@ class Repeats:
         return False
 
     def _count_revivals(self, error: BaseException) -> int:
-        """Returns how many new rounds of attempts the calls behind an error have had.
+        """Returns how often a retry of the workflow has rerun the failed calls behind an error.
 
-        After each, the same text is about another failure.
+        After each retry, the same text is about another failure.
         Test: `test_a_failure_after_a_revival_is_logged_although_its_handler_waits`.
         """
         inspection = Inspection(self._records)
         return sum(inspection.call(step).reopenings for step in failed_steps_in(error))
 
     async def after_turn(self, *, is_waiting: bool) -> None:
-        """Writes the note of a turn, if a text was new. Safe to repeat."""
+        """Records the texts that were new in this turn, if any. Safe to repeat."""
         uses, self._new = self._new, []
         callbacks, self.if_not_waiting = self.if_not_waiting, []
         if not is_waiting:
@@ -95,7 +102,8 @@ class Repeats:
             uses = [use for use in uses if self._will_replay(use)]
         counts = list({use.digest: use.count for use in uses}.items())
         if counts and self._are_texts_varying():
-            # The earlier ones are from the replay, and will not come again either.
+            # Keep only the last texts. The earlier ones are from the replay, and they vary too, so
+            # they will not come again.
             counts = counts[-_MOST_WHILE_VARYING:] if self._has_advanced() else []
         if note := dict(counts[: self._room()]):
             await self._records.note(self._next_key, note)
@@ -115,7 +123,7 @@ class Repeats:
         return use.written < len(self._records.written) and not use.is_handling_error
 
     def _are_texts_varying(self) -> bool:
-        """Returns whether the last note has a text to which this pass has not come."""
+        """Returns whether texts vary between passes: the last note has one that this pass lacks."""
         return bool(self._notes) and not self._notes[-1].keys() <= self._counts.keys()
 
     def _has_advanced(self) -> bool:

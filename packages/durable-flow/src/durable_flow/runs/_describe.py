@@ -35,7 +35,7 @@ AS_STORED = Parsers(
 
 
 def check_store(store: object, call: str) -> None:
-    """Refuses what cannot read workflows, such as a joined or a blocking client."""
+    """Raises `Misconfigured` for a client that is no open store, such as a joined one."""
     if not can_schedule(store):
         raise Misconfigured(
             f"{call}() needs an open store, and was given a {type(store).__name__}: in blocking "
@@ -48,7 +48,8 @@ async def describe(
 ) -> AnyRun | None:
     """Returns a run, or `None` if the run is unknown. Without parsers the values are not read.
 
-    `started` is the time by which a list has sorted the run, which may since have begun again.
+    `started` is the start time by which a list has sorted the run. It is used in place of the
+    stored one, which `Again` may have changed since.
     """
     listed = await read_status(store, workflow)
     if listed is None or listed.first is None or not await _was_started(store, listed):
@@ -58,7 +59,8 @@ async def describe(
         wanted.append(keys.INPUT)
     records = await load_at_least(store.checkpointer, workflow, wanted)
     end = await _read_end(store, listed, needs_value=parsers is not None or keys.CANCEL in records)
-    is_gone = end is None and listed.state == "finished"  # just deleted, or begun again
+    # A finished run without an outcome has just been deleted, or has begun again.
+    is_gone = end is None and listed.state == "finished"
     if is_gone and not await has_record(store, workflow, keys.INPUT):
         return None
     key = workflow.partition("/")[2]
@@ -84,7 +86,10 @@ async def describe(
 
 
 async def _was_started(store: Store, listed: Listed) -> bool:
-    """A catalog also lists an id that has only a signal or a message from before its start."""
+    """Returns whether a listed id has been started.
+
+    A catalog also lists an id that only has a signal or a message from before its start.
+    """
     if listed.state in ("finished", "failed"):
         return True
     if listed.moved is not None and all(wait.key != keys.INPUT for wait in listed.waiting):
@@ -105,7 +110,11 @@ async def _read_end(
 
 
 async def _has_surely_succeeded(store: Store, workflow: str) -> bool:
-    """Only the outcome shows a cancellation for certain: a function may raise `Cancelled`."""
+    """Returns whether a finished run is known not to be cancelled, without loading its result.
+
+    This searches the outcome. A missing request to cancel proves nothing, since a function may
+    raise `Cancelled` itself.
+    """
     search = store.checkpointer
     if not agrees_with_load(search, "mentioning", ValueSearch):
         return False
@@ -125,7 +134,7 @@ def _status_of(end: Finished[object] | Failed | None, records: Mapping[str, obje
 
 
 async def _find_parent(store: Store, records: Mapping[str, object]) -> str | None:
-    """Skips the workflows into which `run.children` groups many children."""
+    """Returns a run's parent, skipping the internal workflows that group `run.children`."""
     parent = parent_of(records)
     while parent is not None and is_group(parent):
         parent = parent_of(await load_at_least(store.checkpointer, parent, [keys.PARENT]))

@@ -16,7 +16,9 @@ Result_co = TypeVar("Result_co", covariant=True)
 RunStatus = Literal["open", "succeeded", "failed", "cancelled", "timed_out"]
 """How a run has ended, or "open". A run has timed out if its own `deadline=` has cancelled it."""
 
-_VALUES = "_values"  # no field, so that `asdict`, `repr` and web frameworks leave the values out
+# The attribute of `RunInfo` for its `Values`. It is no dataclass field, so that `asdict`, `repr`
+# and web frameworks leave the values out.
+_VALUES = "_values"
 
 
 class Values:
@@ -31,7 +33,7 @@ class Values:
         self._parse_result = result
 
     def __reduce__(self) -> tuple[Callable[[], object], tuple[()]]:
-        # A cache can pickle the values, but not the workflow that parses them.
+        # Pickle the parsed values, since the workflow that parses them cannot be pickled.
         return partial(SimpleNamespace, input=self.input, result=self.result), ()
 
     @cached_property
@@ -85,7 +87,8 @@ class RunInfo(Generic[Input_co, Result_co]):  # noqa: UP046 - declares variance
             Misconfigured: The run came from `runs` without `values=True`.
             NotParsed: The stored input does not fit the type.
         """
-        return cast("Input_co", self._values_for("input").input)  # as the workflow is typed
+        # The cast holds because the value was parsed with the workflow's declared input type.
+        return cast("Input_co", self._values_for("input").input)
 
     @property
     def result(self) -> Result_co | None:
@@ -96,7 +99,8 @@ class RunInfo(Generic[Input_co, Result_co]):  # noqa: UP046 - declares variance
             NotParsed: The stored result does not fit the type.
             NotEncodable: The return value of a job could not be stored.
         """
-        return cast("Result_co | None", self._values_for("result").result)  # as above
+        # The cast holds because the value was parsed with the workflow's declared result type.
+        return cast("Result_co | None", self._values_for("result").result)
 
     def _values_for(self, name: str) -> Values:
         values: Values | None = vars(self).get(_VALUES)

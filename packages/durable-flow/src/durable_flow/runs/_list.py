@@ -1,4 +1,4 @@
-"""Lists the newest runs of a name."""
+"""Lists the runs of one workflow function, newest first, for `Workflow.runs`."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
@@ -26,7 +26,8 @@ type _Position = tuple[datetime, str]
 
 _AT_ONCE = 10  # runs that are described concurrently
 _BATCH = 1_000  # ids in one call of the store
-# Without an index each search reads every id, so it asks for more than a page, and then for more.
+# Without an index each search reads every id. So the first search asks for more than a page, and
+# each further one for `_GROWTH` times as many, up to `_MOST_SEARCHED`.
 _SPARE = 10
 _GROWTH = 20
 _MOST_SEARCHED = 20_000
@@ -34,7 +35,7 @@ _MOST_SEARCHED = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """The runs that a page shows. `prefix` is that of their ids."""
+    """The filters and the position of one page of runs. `prefix` applies to whole ids."""
 
     prefix: str
     tags: Mapping[str, str]
@@ -55,11 +56,11 @@ class Query:
     ) -> Self:
         """Reads the arguments of `Workflow.runs`. Raises: `TypeError`, `ValueError`."""
         of_runs = f"for the runs of {name!r}"
-        if not isinstance(cast("object", limit), int):  # as it may come from a query string
+        if not isinstance(cast("object", limit), int):  # a caller may pass text from a query string
             raise TypeError(f"limit= {of_runs} must be an int, not {shortened(limit)}")
         keys.check_limit(limit, f"limit= {of_runs}")
         prefix = "" if prefix is None else prefix
-        if not isinstance(cast("object", prefix), str):  # as above
+        if not isinstance(cast("object", prefix), str):  # callers may ignore the annotation
             raise TypeError(f"prefix= {of_runs} must be a str, not {shortened(prefix)}")
         of_ids = f"{name}/{as_name(prefix)}"
         keys.check_name(of_ids, f"prefix= {of_runs}")
@@ -73,7 +74,7 @@ async def list_runs(store: Store, query: Query, parsers: Parsers | None) -> list
     """Implements `Workflow.runs`."""
     check_store(store, "runs")
     if query.tags:
-        tags_in(store)  # which refuses a store without tags
+        tags_in(store)  # raises if the store has no tags
     found: list[AnyRun] = []
     async with aclosing(_candidates(store, query)) as batches:
         async for batch in batches:
@@ -88,7 +89,8 @@ async def list_runs(store: Store, query: Query, parsers: Parsers | None) -> list
 
 def _candidates(store: Store, query: Query) -> AsyncGenerator[Sequence[_Position]]:
     """Yields batches of the runs that may match, newest first."""
-    if has_catalog(store) and query.status == "failed":  # a catalog has an index of those
+    # A catalog has an index of the failed workflows.
+    if has_catalog(store) and query.status == "failed":
         return _from_catalog(store, query, "failed")
     if offers(store, StartOrder):
         return _from_order(store, query)
@@ -129,7 +131,7 @@ async def _from_catalog(
 async def _screen(
     store: Store, batch: Sequence[_Position], status: StatusFilter | None
 ) -> Sequence[_Position]:
-    """Leaves out, in one call, most runs that have another status."""
+    """Drops most of the runs that cannot have `status`, with a single call of the store."""
     search = store.checkpointer
     ids = [workflow for _, workflow in batch]
     if status == "cancelled" and agrees_with_load(search, "mentioning", ValueSearch):
@@ -151,7 +153,8 @@ async def _describe_each(
     parsers: Parsers | None,
 ) -> list[AnyRun]:
     async def describe_if_likely(workflow: str, started: datetime) -> AnyRun | None:
-        # Under a codec, `_screen` keeps every ended run. Its outcome alone costs one query.
+        # With a custom codec, `_screen` cannot search values, and keeps every ended run. So check
+        # the outcome first, which costs one query.
         if status == "cancelled":
             end = await durable_flow.runtime.result(store, workflow, unparsed)
             if not isinstance(end, Failed):

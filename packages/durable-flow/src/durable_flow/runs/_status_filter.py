@@ -8,7 +8,7 @@ from durable_flow.runs._info import RunStatus
 
 type StatusFilter = RunStatus | Literal["finished", "unfinished"]
 
-# As in `workflows(state=)` and `--state`
+# These words mean the same as in `workflows(state=)` and the CLI's `--state`.
 _GROUPS: dict[StatusFilter, tuple[RunStatus, ...]] = {
     "finished": ("succeeded", "cancelled", "timed_out"),
     "unfinished": ("open", "failed"),

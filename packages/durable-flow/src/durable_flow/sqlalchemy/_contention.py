@@ -15,7 +15,7 @@ from durable_flow.sqlalchemy._rates import keeping_rates, note_full_server
 
 @contextmanager
 def covering_engines() -> Generator[None]:
-    """Extends `waiting_for_databases` to all engines of the process."""
+    """Extends `waiting_for_databases` to all SQLAlchemy engines of the process."""
     with keeping_rates(), ExitStack() as stack:
         for name, listener in _LISTENERS.items():
             event.listen(Engine, name, listener)
@@ -62,7 +62,7 @@ def _execute(
         getattr(dialect, name)(cursor, statement, values, context)
 
     file = str(context.root_connection.engine.url.database)
-    # In autocommit, some of many rows may have been written.
+    # In autocommit, a failed `executemany` may have written some rows, so it cannot be repeated.
     is_one_commit = driver.isolation_level is not None or driver.in_transaction
     is_repeatable = name == "do_execute" or is_one_commit
     execute_on_sqlite(file, driver, statement, execute, is_repeatable=is_repeatable)

@@ -1,4 +1,4 @@
-"""Keeps the rates of a step that waits for an engine's connection. [RUN-STEP-RATE-CONNECTION]"""
+"""Keeps a step's rate limits while it waits for a pooled connection. [RUN-STEP-RATE-CONNECTION]"""
 
 import asyncio
 from collections.abc import Callable, Generator
@@ -14,7 +14,7 @@ from durable_flow.limit._late import AttemptRates, attempt_rates
 
 @contextmanager
 def keeping_rates() -> Generator[None]:
-    """Wraps the checkouts of all engines, because a pool has no event before its wait."""
+    """Patches `Engine.raw_connection` for the block, since a pool has no event before its wait."""
     original = Engine.raw_connection
 
     @wraps(original)
@@ -32,7 +32,7 @@ def keeping_rates() -> Generator[None]:
 
 
 def note_full_server() -> None:
-    """Says that a blocking engine waits for room on its server."""
+    """Tells the step's rate limits that a blocking engine waits for a free server connection."""
     if (rates := _rates_to_keep(is_async=False)) is not None:
         rates.note_wait()
 
@@ -49,7 +49,8 @@ def _connect_within(
     rates: AttemptRates, engine: Engine, connect: Callable[[], PoolProxiedConnection]
 ) -> PoolProxiedConnection:
     pool = engine.pool
-    # A pool does not tell its `max_overflow`. A wait that turns out short costs no slot.
+    # A pool does not expose `max_overflow`, so expect a wait as soon as its base size is in use. If
+    # the wait turns out short, it costs no slot of the rate limit.
     if isinstance(pool, QueuePool) and pool.checkedout() >= pool.size():
         rates.note_wait()
     checkout = _Checkout(connect, is_async=engine.dialect.is_async)
@@ -63,7 +64,7 @@ def _connect_within(
 
 
 class _Checkout:
-    """The `Checkout` of a pooled connection. With an async engine, it is used in a greenlet."""
+    """Implements the `Checkout` protocol for SQLAlchemy's pool. Async engines use a greenlet."""
 
     def __init__(self, connect: Callable[[], PoolProxiedConnection], *, is_async: bool) -> None:
         self.connection = connect()

@@ -11,7 +11,7 @@ from durable_flow.workflows._workflow_thread import WorkflowThread
 
 
 class BlockInThread:
-    """Has the workflow's task enter and leave an async block."""
+    """An async context manager as a plain one: the workflow's task enters and leaves it."""
 
     def __init__(self, thread: WorkflowThread, block: AbstractAsyncContextManager[None]) -> None:
         self._thread = thread
@@ -31,8 +31,10 @@ class BlockInThread:
 
 def read_here[A](items: Iterable[A]) -> Iterable[A]:
     """Reads a lazy iterable in the workflow's thread, which may block and call the run."""
-    is_in_memory = isinstance(items, (Sequence, set, frozenset))  # the engine refuses a set
+    # A set is returned as it is, so that the engine can refuse it.
+    is_in_memory = isinstance(items, (Sequence, set, frozenset))
     if is_in_memory:
         return items
     rest = iter(items)
-    return chain(list(islice(rest, SizeLimits().items + 1)), rest)  # it may never end
+    # The iterable may be endless, so read only enough to exceed the size limit.
+    return chain(list(islice(rest, SizeLimits().items + 1)), rest)

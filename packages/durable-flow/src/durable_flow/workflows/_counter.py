@@ -17,18 +17,18 @@ from durable_core.errors import Fenced
 from durable_flow.runtime import client
 from durable_flow.workflows._numbered_ids import counter_id
 
-# Stores list a claimed id as running. An expired claim is not listed, and may still write until
-# the next claim fences it. [CKP-RECORD-LAPSED]
+# The counter's claim expires at once, because stores list a claimed id as running. An expired claim
+# is not listed, and may still write until the next claim fences it. [CKP-RECORD-LAPSED]
 _INSTANT = timedelta(microseconds=1)
 
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """The last number that a caller has taken, and the reservation under that run's id."""
+    """The last run number taken, and the random token with which its caller reserved that id."""
 
     number: int
     reservation: str
-    is_taken_over: bool = False  # from a caller that had died or stalled
+    is_taken_over: bool = False  # whether another caller took the number first, and died or stalled
 
 
 class Counter:
@@ -44,7 +44,8 @@ class Counter:
 
     async def replace(self, old: Published[Count] | None, new: Count) -> bool:
         """Writes a count. Returns false if another caller has written since `old`, or may do so."""
-        if await self.read() != old:  # a claim would only fence the caller that is up to date
+        # Check before claiming: a claim by an outdated caller would fence one that is up to date.
+        if await self.read() != old:
             return False
         checkpointer = self._store.checkpointer
         holder = await checkpointer.claim(self._id, _INSTANT, _INSTANT)
@@ -54,10 +55,11 @@ class Counter:
             if await self.read() != old:
                 return False
             value = asdict(new)
-            streams = cast("Streams", checkpointer)  # or `read` had raised
+            streams = cast("Streams", checkpointer)  # `read` has raised if there are no streams
             await streams.publish(holder, "count", [value], keep=1)
         except Fenced:
             return False
         finally:
-            await checkpointer.release(holder)  # under a manual clock the claim does not expire
+            # Release the claim, because under a manual clock it would never expire.
+            await checkpointer.release(holder)
         return True

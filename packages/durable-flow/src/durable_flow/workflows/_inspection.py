@@ -25,7 +25,7 @@ from durable_flow.runtime.run import Run
 from durable_flow.workflows._blocking_run import BlockingRun
 
 _RUNS: tuple[type[object], ...] = (Run, BlockingRun)
-_OF_PLAIN_VALUES = ("builtins", "datetime", "decimal", "uuid")  # modules
+_OF_PLAIN_VALUES = ("builtins", "datetime", "decimal", "uuid")  # the modules of simple types
 
 
 class RunParameter:
@@ -54,7 +54,7 @@ class RunParameter:
             return
         try:
             annotation = _evaluate(self._function, self._parameter)
-        except Exception:  # it may name a class that is defined further down
+        except Exception:  # the annotation may name a class that is defined further down
             return
         self._check(annotation)
 
@@ -63,7 +63,8 @@ class RunParameter:
         if self._is_checked:
             return
         annotation: object = object
-        with suppress(Exception):  # nothing else needs it, so it may be anything
+        # Only this check reads the annotation, so one that cannot be evaluated is no error.
+        with suppress(Exception):
             annotation = parameter_annotation(self._function, self._parameter.name)
         self._check(annotation)
 
@@ -107,13 +108,14 @@ class RunParameter:
 def refuse_method(
     function: Callable[..., object], first: inspect.Parameter, second: inspect.Parameter
 ) -> None:
-    """Raises `Misconfigured` if the second parameter is annotated as a run.
+    """Raises `Misconfigured` if the second parameter is annotated as a run, as in a method.
 
-    The name `self` says nothing: a port of Celery's `bind=True` calls the run so.
+    A first parameter named `self` proves nothing: code ported from Celery's `bind=True` uses that
+    name for the run.
     """
     try:
         annotation = _evaluate(layers_of(function)[-1], second)
-    except Exception:  # it may name a class that is defined further down
+    except Exception:  # the annotation may name a class that is defined further down
         return
     if (get_origin(annotation) or annotation) in _RUNS:
         name = getattr(function, "__name__", "function")
@@ -131,7 +133,7 @@ def _evaluate(function: object, parameter: inspect.Parameter) -> object:
 
 
 def _passes_on(wrapper: object) -> bool:
-    """Returns whether a decorator's function takes `*args` first, and so names no run itself."""
+    """Returns whether a decorator's wrapper begins with `*args`, and so passes the run through."""
     try:
         own = signature_of(cast("Callable[..., object]", wrapper), follow_wrapped=False)
     except TypeError, ValueError:
@@ -173,7 +175,8 @@ def warn_if_beartype_replaces(function: Callable[..., object]) -> None:
     signature = signature_of(function)
     annotations = [one.annotation for one in signature.parameters.values()]
     annotations.append(signature.return_annotation)
-    is_annotated = any(one is not signature.empty for one in annotations)  # or the hook skips it
+    # The hook skips a function without annotations.
+    is_annotated = any(one is not signature.empty for one in annotations)
     if is_annotated and getattr(place, "name", "FIRST") != "FIRST":
         _warn_of_beartype_once(module)
 

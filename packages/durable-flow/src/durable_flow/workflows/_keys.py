@@ -49,7 +49,7 @@ def id_of(name: str, key: Key) -> str:
 
 
 async def find_id(store: client.Store, name: str, key: Key, to_id: Callable[[Key], str]) -> str:
-    """Takes a key or an id. A text that may be either is a key if a run has that key."""
+    """Returns the id for a key or an id. Text that may be either is a key if a run has that key."""
     if not isinstance(key, str) or not key.startswith(f"{name}/"):
         return to_id(key)
     as_id = to_id(key.partition("/")[2])
@@ -68,7 +68,7 @@ class IdWarning:
         self._has_warned = False
 
     def is_due(self, key: Key) -> bool:
-        """Returns whether to warn if no run has this key."""
+        """Returns whether the key looks like an id, and the warning has not been logged yet."""
         looks_like_id = isinstance(key, str) and key.startswith(f"{self._name}/")
         return looks_like_id and not self._has_warned
 

@@ -14,7 +14,7 @@ _thread = _Thread()
 
 
 class ConnectionWatch:
-    """Watches the threads that start from now on."""
+    """Detects ORM connections in the threads that start from now on."""
 
     def __init__(self) -> None:
         self._not_imported: list[str] = []

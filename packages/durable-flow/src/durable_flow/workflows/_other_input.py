@@ -27,7 +27,7 @@ from durable_flow.runtime.run.current import current_run
 type ReadInput = Callable[[str, object], Mapping[str, object]]
 """Parses the stored input of a workflow, and returns its values under their names in an error."""
 
-_ALL = 2**31 - 1  # records
+_ALL = 2**31 - 1  # a limit that is high enough to load all records
 
 
 class OtherInput(WithAttributes, DurableError):
@@ -64,7 +64,7 @@ class OtherInput(WithAttributes, DurableError):
 
 
 def refuse_differences(differences: Mapping[str, str]) -> None:
-    """Raises `OtherInput` if there is a workflow, given the part in which each one differs."""
+    """Raises `OtherInput` unless `differences` is empty. It maps ids to the parts that differ."""
     for workflow, part in differences.items():
         raise OtherInput(workflow, part, tuple(differences))
 
@@ -75,10 +75,10 @@ def differences_of(
     recorded: Sequence[Recorded],
     as_stored: Callable[[object], object] = plain,
 ) -> dict[str, str]:
-    """Returns the part that differs, for each start that has to be refused.
+    """Returns the part of the input that differs, for each start that has to be refused.
 
-    A step's earlier attempt may have made the first start, with an earlier time in its input. Then
-    no attempt could succeed, so nothing is refused there.
+    Inside a step or a workflow nothing is refused. An earlier attempt may have made the first
+    start, with an earlier time in its input, and then no attempt could ever succeed.
     """
     differences: dict[str, str] = {}
     for (workflow, given), kept in zip(starts, recorded, strict=True):
@@ -98,7 +98,7 @@ def differences_of(
 def accepted_among(
     starts: Sequence[tuple[str, object]], recorded: Sequence[Recorded], refused: Collection[str]
 ) -> list[str]:
-    """Returns the workflows that keep another input without an error."""
+    """Returns the workflows that already had another input, but whose start was not refused."""
     both = zip(starts, recorded, strict=True)
     return [workflow for (workflow, _), kept in both if not kept.first and workflow not in refused]
 
@@ -115,7 +115,7 @@ async def refuse_other_inputs(
     """
     if all(kept.first for kept in recorded):
         return
-    # a joined client need not show its codec
+    # A client that has joined a transaction may have no `roundtrip`, so fall back to `plain`.
     roundtrip = getattr(getattr(client, "checkpointer", client), "roundtrip", plain)
     if differences := differences_of(read, starts, recorded, roundtrip):
         continued = await _may_have_continued(client, list(differences))

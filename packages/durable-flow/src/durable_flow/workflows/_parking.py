@@ -1,4 +1,4 @@
-"""Whether the cache may keep a plain workflow, whose thread then stays *parked* at a wait.
+"""Decides whether a plain `def` workflow may be cached, with its thread blocked (*parked*).
 
 [RUN-BLOCKING-CACHED] A plain workflow is cached only with `cached=True`, and then like an async one
     without `defer_cleanup`. The workflow is replayed while it waits in parallel after a failed
@@ -32,12 +32,12 @@ _parked: WeakKeyDictionary[asyncio.AbstractEventLoop, set[Parking]] = WeakKeyDic
 
 
 def never_park(_find_guarded_line: Callable[[], str | None]) -> Obstacle:
-    """Is `Parking.find_obstacle` for a workflow without `cached=True`."""
+    """Always refuses to cache. Replaces `Parking.find_obstacle` without `cached=True`."""
     return _NOT_ASKED
 
 
 class Parking:
-    """One thread, which counts as parked from its first cached wait until its end."""
+    """Counts a workflow's thread against `_MOST_THREADS`, from its first cached wait to its end."""
 
     def __init__(self) -> None:
         self._connections = ConnectionWatch()
@@ -45,11 +45,11 @@ class Parking:
         self._parked = _parked.setdefault(asyncio.get_running_loop(), set())
 
     def note_call(self) -> None:
-        """In the thread: notes that it is about to block."""
+        """Checks for a database connection. The workflow's thread calls this before it blocks."""
         self._has_connection = self._connections.may_be_connected()
 
     def find_obstacle(self, find_guarded_line: Callable[[], str | None]) -> Obstacle | None:
-        """Returns why the workflow has to be replayed, and otherwise counts it as parked."""
+        """Returns why the workflow cannot be cached, or counts its thread and returns `None`."""
         if self._has_connection:
             return _HAS_CONNECTION
         if (guarded_line := find_guarded_line()) is not None:
@@ -60,5 +60,5 @@ class Parking:
         return None
 
     def leave(self) -> None:
-        """Notes that the thread ends."""
+        """Stops counting the thread, which ends."""
         self._parked.discard(self)

@@ -40,8 +40,9 @@ class WorkflowDecorator:
         version: int = 1,
     ) -> WorkflowDecorator: ...
 
-    # Async before plain, which would take the coroutine for the result. A function that only ever
-    # begins again has overloads of its own, because nothing determines its result.
+    # The async overloads come first, because the plain ones would take the coroutine for the
+    # result. A function that only returns `Again` has overloads of its own, because nothing
+    # determines its result type.
 
     @overload
     def __call__[E, A](
