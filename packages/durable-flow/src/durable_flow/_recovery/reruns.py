@@ -58,8 +58,8 @@ def _may_run_again(member: Member, step: str) -> bool:
 async def refusals_to_override(families: Families, one: Listed) -> list[str]:
     """Returns the workflows in which a forced retry has to override the worker's refusal.
 
-    These are the ones that it reaches, and that have made a call after their failure. Only a
-    workflow with that hazard counts: the operator has not been told about any other.
+    A worker refuses to retry a workflow that has made a call after its failure, because that call
+    may have been a refund. Only the refusals that the operator was warned of are overridden.
     """
     hazards = await find_hazards(families, one)
     acted = {hazard.workflow for hazard in hazards if hazard.cause == "later call"}

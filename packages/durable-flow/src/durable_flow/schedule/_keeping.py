@@ -1,7 +1,8 @@
 """Keeps the store's schedules as the jobs and the settings of a running worker declare them.
 
-A worker of another deploy may create, change, move or delete a schedule when it starts. Each worker
-undoes that while it runs, so those that remain after a deploy or a rollback have the last word.
+A worker of another deploy may create, change, move or delete a schedule when it starts. A running
+worker restores its own declaration in the cases that `mend` lists, so the workers that remain after
+a deploy or a rollback have the last word.
 
 Clauses: [RUN-SCHEDULE-KEPT]
 """

@@ -32,7 +32,11 @@ _MOST_FRAMES = 3  # stack frames that the log shows of a slow request
 
 
 class RequestThread:
-    """The thread of one pass. `raise_if_skipped` is called whenever the records are read again."""
+    """Runs an entity's function for one request in a thread.
+
+    While the function is slow, it reloads the request's records and calls `raise_if_skipped`, so
+    that an operator can skip a request that hangs.
+    """
 
     def __init__(
         self,

@@ -16,7 +16,9 @@ from durable_flow.runtime._engine.branches import Branch, branch, ticks
 
 
 class Reuse:
-    """Tracks why the names of calls were freed in one pass, to judge whether a repeat is a retry.
+    """Tells a retry from an accidental duplicate, when a workflow uses a call's name again.
+
+    A call that fails or is interrupted frees its name. This tracks when and why, for one pass.
 
     Attributes:
         freed: How many times a name was freed. After each time, a workflow may repeat earlier

@@ -275,7 +275,7 @@ class Cleanups:
         self.protected.pop(key, None)
 
     def add_shielded(self, key: str) -> None:
-        """Adds a step or a child in a shield, whose failure a retry may cure."""
+        """Notes that a step or a child is shielded, so a retry of the workflow may run it again."""
         self.shielded.add(key)
 
     def admit(self, key: str) -> None:

@@ -38,8 +38,9 @@ class Raised:
 class Unrecorded:
     """Holds the exceptions that steps have raised in one pass, until they are recorded.
 
-    Args:     protected: The steps that run in spite of a cancellation. [RUN-CANCEL-CLEANUP]
-    admitted: The calls that run in spite of a cancellation because of a shield. [RUN-CANCEL-SHIELD]
+    Args:
+        protected: The steps that run in spite of a cancellation. [RUN-CANCEL-CLEANUP]
+        admitted: The calls that a shield lets run in spite of a cancellation. [RUN-CANCEL-SHIELD]
 
     Attributes:
         errors: The last exception of each step, while unrecorded.

@@ -96,7 +96,10 @@ class Order:
     # 1. A call opens
 
     def is_alone(self, key: str) -> bool:
-        """Returns whether a recorded call can return immediately, as nothing else is running."""
+        """Returns whether a call needs no position in the order of parallel calls.
+
+        That is so if nothing else is running, and for an item of `run.each`.
+        """
         may_need_position = self.parking.open or key in self.log.known
         if not may_need_position and self._lane.is_quiet:
             return True

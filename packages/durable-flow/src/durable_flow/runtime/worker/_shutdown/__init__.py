@@ -1,5 +1,7 @@
 """How a worker stops: on a signal, and in spite of steps that do not end.
 
+The loop that goes through the stages of a shutdown is in `_loop.loop`.
+
 | module | job |
 | --- | --- |
 | `drain` | which steps still begin during a graceful shutdown |
