@@ -25,7 +25,7 @@ if TYPE_CHECKING:
         """Both a store and a client, since no type can say whether the caller is async."""
 
 
-def current_store() -> _StoreOrClient:
+def current_store() -> "_StoreOrClient":  # noqa: UP037 - or `inspect.signature` would raise
     """Returns the worker's store in a step or a job, to signal, send to or start other workflows.
 
     Every call is a separate commit, even in a transactional step, so a failover can lose the call

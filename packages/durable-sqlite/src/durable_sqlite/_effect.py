@@ -10,6 +10,8 @@ from durable_core.errors import Misconfigured
 
 if TYPE_CHECKING:
     from sqlite3 import _Parameters  # pyright: ignore[reportPrivateUsage] - of a cursor's own methods
+else:  # only the stubs have that name, and `inspect.signature` evaluates annotations
+    _Parameters = object
 
 
 def codes(names: str) -> frozenset[int]:

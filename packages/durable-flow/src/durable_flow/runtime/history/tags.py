@@ -16,7 +16,7 @@ from durable_core.errors import Misconfigured, shortened
 
 __all__ = ["TagValue", "changes_as_text", "tags_as_text", "tags_in"]
 
-type TagValue = str | int | UUID | Enum
+TagValue = str | int | UUID | Enum
 """The allowed values of a tag, which are stored as text."""
 
 
