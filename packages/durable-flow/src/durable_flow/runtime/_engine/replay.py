@@ -66,12 +66,15 @@ class Replay[E = Never]:
         self.records: Final = records
         # The interceptor comes from a test tool, and may switch some rules off. The cast drops its
         # type argument, which only `Steps` needs, so that a `Replay[E]` still counts as a `Replay`.
-        self.interceptor = cast("StepInterceptor[Never] | None", interceptor)
+        self.interceptor: StepInterceptor[Never] | None = cast(
+            "StepInterceptor[Never] | None", interceptor
+        )
         ends_sleeps = interceptor is None or not interceptor.sleeps_by_clock
         is_recorded_first = interceptor is None or interceptor.records_as_worker
         records_caught = interceptor is None or interceptor.records_caught_exceptions
 
-        cleanups = self.cleanups = Cleanups(calls, records)
+        cleanups = Cleanups(calls, records)
+        self.cleanups: Cleanups = cleanups
         log = OrderLog(records, ends_sleeps=ends_sleeps)
         self.order: Order = Order(
             calls, records, log, cleanups.protected, is_recorded_first=is_recorded_first

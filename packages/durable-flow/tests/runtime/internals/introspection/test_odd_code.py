@@ -12,7 +12,6 @@ from types import SimpleNamespace
 import pytest
 from asgiref.sync import async_to_sync
 
-from durable_core import Cancelled
 from durable_flow import runtime
 from durable_flow.runtime._introspection import exception_table, lazy_imports, sharing, unwinding
 from durable_flow.runtime._introspection.callers import owner_of_caller
@@ -76,9 +75,9 @@ def test_a_lazy_import_that_fails_stands_for_nothing():
     assert lazy_imports.resolved(namespace["gone"]) is None
 
 
-def test_a_name_that_the_runtime_has_yet_to_load_is_found(monkeypatch):
-    monkeypatch.delitem(vars(runtime), "Cancelled", raising=False)
-    assert lazy_imports.member_of(runtime, "Cancelled") is Cancelled
+def test_a_name_that_the_runtime_has_yet_to_load_is_found():
+    assert "Again" not in vars(runtime)
+    assert lazy_imports.member_of(runtime, "Again") is runtime.Again
 
 
 def test_the_getattr_of_another_package_is_not_run():

@@ -93,7 +93,7 @@ class RequiredCalls:
         self.held: dict[str, list[Call]] = {}
         # The names that were freed in this pass, and so may be used by another kind of call.
         self._freed: set[str] = set()
-        self.is_past_history = is_past_history
+        self.is_past_history: bool = is_past_history
         # The calls that are held or being checked, or that were cancelled during that.
         self._unadmitted: dict[str, None] = {}
         # The unchecked records that another kind of call may have left under a name in use. They
