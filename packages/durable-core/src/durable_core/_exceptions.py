@@ -219,7 +219,8 @@ class NotAsked(WithAttributes, DurableError):
 
     `signal`, `send`, `ask` and `cancel` raise it if the workflow is unknown or has finished. A
     message is also refused if the workflow has failed, and a value if it has the wrong type. Only
-    `answer` also raises it if the workflow is not waiting yet: an early signal is kept.
+    `answer` also raises it if the workflow is not waiting yet: an early signal is kept. A `signal`
+    without `once` for a wait that has an answer returns that answer, even from a finished workflow.
 
     Attributes:
         workflow: The id of the workflow.

@@ -91,7 +91,8 @@ async def signal(
 
     Raises:
         NotAsked: The workflow is unknown or has finished, or it waits for a bool, a number or a
-            text and the value is none. Nothing was changed.
+            text and the value is none. Nothing was changed. But if the wait has an answer, a
+            finished workflow returns that answer, unless you pass `once`.
         Misconfigured: Flow's engine has restarted or cancelled the workflow.
     """
     workflow, key, once = as_name(workflow), signal_of(as_name(key)), as_name(once)

@@ -116,7 +116,8 @@ async def signal(
 
     Raises:
         NotAsked: The workflow is unknown, has finished, or waits for another type. Nothing was
-            changed.
+            changed. But if the wait has an answer, a finished workflow returns that answer, unless
+            you pass `once` or a joined client.
         NotEncodable: The store's codec cannot encode the value.
         TooLarge: The value or the number of unread signals exceeds a size limit.
 
