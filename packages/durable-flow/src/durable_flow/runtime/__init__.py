@@ -22,42 +22,43 @@ The modules, each of which imports only those above it:
 """
 
 from durable_core.engines.exports import resolve_at_each_use as _resolve_at_each_use
-lazy from durable_core import Retry, Store, open, set_limits
-lazy from durable_core.backend.sizes import SizeLimits
-lazy from durable_core.codec import JsonCodec
-lazy from durable_core.contract import (
+lazy from durable_core import (
+    Cancelled,
     Catalog,
     Checkpointer,
     Client,
-    Durable,
-    Entry,
-    Failed,
-    Finished,
-    Listed,
-    Recorded,
-    Scheduler,
-)
-lazy from durable_core.errors import (
-    Cancelled,
     Contended,
     DetailedError,
+    Durable,
     DurableError,
     EffectTorn,
+    Entry,
+    Failed,
     Fenced,
+    Finished,
     GiveUp,
+    JsonCodec,
+    Listed,
     NeedsFlow,
     NoReply,
     NotAsked,
     NotEncodable,
     NotParsed,
     OutcomeUnknown,
+    Recorded,
+    Retry,
     RetryRefused,
+    Scheduler,
+    SizeLimits,
     StepFailed,
+    Store,
     Suspended,
     Swallowed,
     TooLarge,
+    open,
+    optional,
+    set_limits,
 )
-lazy from durable_core.parsing import optional
 lazy from durable_flow.runtime import client as client
 lazy from durable_flow.runtime import events as events
 lazy from durable_flow.runtime import execution as execution
