@@ -13,6 +13,8 @@ _PATTERN = (
     r"(?!\.(backend|frozen|simulation|history\.sealing|(codec|contract|errors|keys|parsing)[^.]))"
 )
 _RUNTIME = "durable_flow.runtime"
+# The release's own tests patch this private constant. It is no part of the step.
+_PATCHED_CONSTANT = "worker._loop._MOVED_CLOCK", "worker._loop.loop._MOVED_CLOCK"
 
 COMMAND = f"perl -pi -e 's/{_PATTERN}/{_RUNTIME}/g' $(git ls-files '*.py')"
 
@@ -49,4 +51,5 @@ def _upgrade_files(tree: Path) -> None:
     store = example_store(tree)
     for file in (*tree.rglob("*.py"), *tree.rglob("*.md")):
         if not file.is_relative_to(store):
-            file.write_text(upgrade(file.read_text("utf-8")), "utf-8")
+            upgraded_text = upgrade(file.read_text("utf-8"))
+            file.write_text(upgraded_text.replace(*_PATCHED_CONSTANT), "utf-8")
