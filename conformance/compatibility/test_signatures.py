@@ -30,8 +30,10 @@ ATTEMPTS = [
     f"{module}.Retry: parameter default was changed (attempts)"
     for module in ("durable_core", "durable_core.worker", "durable_flow")
 ]
+# The module only imported this package, which is still `durable_conformance.servers`.
+STRAY_IMPORT = ["durable_conformance.proxy.servers: is gone"]
 # By the release that they concern. A break has an upgrade step in the changelog.
-ACCEPTED = {"0.16.0.dev0": sorted(CANCELLABLE + ATTEMPTS)}
+ACCEPTED = {"0.16.0.dev0": sorted(CANCELLABLE + ATTEMPTS + STRAY_IMPORT)}
 # Only flow's own worker has read this entry point.
 UNDOCUMENTED_AND_GONE = {"durable-flow durable.bodies schedule"}
 

@@ -45,7 +45,7 @@ class Blocked(Value):
     listening: tuple[str, ...]
 
 
-type Outcome[T] = Completed[T] | Sleeping | Blocked
+Outcome = Completed[T_co] | Sleeping | Blocked
 """How a pass ended."""
 
 

@@ -43,7 +43,7 @@ class _AlchemyUrl(Protocol):
     def normalized_query(self) -> Mapping[str, Sequence[str]]: ...
 
 
-type StoreUrl = str | os.PathLike[str] | _PydanticUrl | _AlchemyUrl
+StoreUrl = str | os.PathLike[str] | _PydanticUrl | _AlchemyUrl
 """A store's URL: text, a path, a URL of pydantic such as `PostgresDsn`, or SQLAlchemy's `URL`."""
 
 

@@ -181,7 +181,7 @@ class Unstalled(Event):
     """One of the stalled steps has ended."""
 
 
-type Observer = Callable[[Event], object]
+Observer = Callable[[Event], object]
 """A function that receives each event."""
 
 
