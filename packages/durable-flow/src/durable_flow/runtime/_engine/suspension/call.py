@@ -17,7 +17,7 @@ from durable_flow.runtime._introspection.uncancellable import until_done
 class Call:
     """One call of the run. The call waits while there is a `wait`, and is in flight otherwise.
 
-    Libraries receive it as the gate hook's `GatedCall`, so its undocumented members are private.
+    It is the `GatedCall` of the gate hook. Members that the reference does not show are private.
 
     Attributes:
         key: The name of the call.
