@@ -2,8 +2,8 @@
 
     await asyncio.gather(run.step("a", a), run.step("c", c))  # the order says: b, c, a
 
-Here a deploy has removed the call that the order waits for, and the call is skipped
-[RUN-ORDER-CHANGED]. In other cases a timer has to fire [RUN-ORDER-TIMER].
+Here a deploy has removed the call that the order waits for, and the call is
+skipped [RUN-ORDER-CHANGED]. In other cases a timer has to fire [RUN-ORDER-TIMER].
 Test: `test_a_removed_step_is_skipped_once`.
 """
 
