@@ -118,7 +118,7 @@ async def _begin(durable: Durable[object], limit: int = 1) -> Turn:
 
 @shows("DUR-BEGIN", short=True)
 async def a_finished_workflow_gets_no_turn(bench: Bench) -> None:
-    """`begin` drops the wakeup of a finished workflow for good, and begins the next one instead."""
+    """`begin` drops the wakeup of a finished workflow permanently, and begins the next one."""
     turn = await begun(bench)
     await bench.durable.finish(turn, "done")
     for _ in range(2):
