@@ -10,13 +10,20 @@ from importlib.abc import Loader
 from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 
+_FLOW = "durable_flow"
 _RUNTIME = "durable_flow.runtime"
 
 
 class _RuntimeInCore(Loader):
-    """Answers an import of the runtime, or of a module in it, with core's module."""
+    """Answers an import of the runtime, or of a module in it, with core's module.
+
+    The first release has no flow, and today's cannot be imported with its core. So there, flow is
+    an empty package.
+    """
 
     def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
+        if name == _FLOW and _has_part(_FLOW, "runtime"):
+            return ModuleSpec(name, None, is_package=True)
         is_of_runtime = name == _RUNTIME or name.startswith(f"{_RUNTIME}.")
         return ModuleSpec(name, self) if is_of_runtime else None
 
@@ -25,15 +32,13 @@ class _RuntimeInCore(Loader):
         sys.modules[module.__name__] = import_module(former)
 
 
-def _core_has_the_full_engine() -> bool:
+def _has_part(package: str, part: str) -> bool:
     """Imports nothing, because benchmarks time the imports, and run other libraries alone."""
-    core = PathFinder.find_spec("durable_core")
-    if core is None:
-        return False
-    return PathFinder.find_spec("engines", core.submodule_search_locations) is None
+    found = PathFinder.find_spec(package)
+    return bool(found and PathFinder.find_spec(part, found.submodule_search_locations))
 
 
 def follow_the_installed_core() -> None:
     """Redirects the imports of the runtime, if this process has the core of such a release."""
-    if _core_has_the_full_engine():
+    if PathFinder.find_spec("durable_core") and not _has_part("durable_core", "engines"):
         sys.meta_path.insert(0, _RuntimeInCore())
