@@ -32,16 +32,18 @@ has examples. The exit code is 0 for success, 1 for an error, and 2 for wrong us
 | [Time](tools.md#durable_flow.inputs.parse_time) | `2h`, `monday 9am`, `2026-12-01`, `9:00 UTC` |
 | [Value](tools.md#durable_flow.inputs.parse_answer) | JSON, or in an answer `yes` or plain text |
 
-Unless you name a time zone, the CLI uses your machine's, and the console uses UTC. Both times in
-`--delay 1h --deadline 2h` count from now, whereas in Python the two durations add up.
+Unless you name a time zone, the CLI uses your machine's, and the console uses UTC.
 
-Only `--delay` reads `00:30:00` as 30 minutes, and `18:00:00` as 18 hours. Every other option that
-takes a time reads them as times of day. Write `30min` or `18:00`, which mean the same everywhere.
+`--delay 1h --deadline 2h` cancels the workflow two hours from now. In Python, `deadline=` counts
+from the end of the delay.
+
+Write `18:00` for a time of day, and `18h` for a duration. Avoid `18:00:00`, which `--delay` reads
+as 18 hours, and other options as 6 pm.
 
 ## Queues
 
-Without `--queue`, a list covers all queues, and a command finds a workflow in whichever queue it
-is. The exceptions are `fork` and a `delete` with filters, which use the queue `default`.
+Without `--queue`, a command finds workflows in all queues. Only `fork`, and `delete` with filters,
+use just the queue `default`.
 
 With `--queue`, a command covers only that queue. Lists then leave out finished workflows, because
 those do not belong to a queue.
@@ -55,11 +57,10 @@ _SHARED_HEAD = "A command takes one of these if its usage line names it:\n"
 _FILTERS_HEAD = """\
 ## Filters
 
-A command with `[FILTERS]` selects the workflows that match all of these. In `cancel`, `--reason` is
-not a filter: write `--error`.
+A command with `[FILTERS]` selects the workflows that match all of these. To filter `cancel` by
+an error's text, write `--error`, because its `--reason` says why you cancel.
 
 In a large store, combine `--contains` with a prefix or a state, or it may read every id.
-`--state cancelled` is slower than `finished`, which includes it, because it reads each result.
 """
 
 
