@@ -35,23 +35,23 @@ has examples. The exit code is 0 for success, 1 for an error, and 2 for wrong us
 Unless you name a time zone, the CLI uses your machine's, and the console uses UTC.
 
 `--delay 1h --deadline 2h` cancels the workflow two hours from now. In Python, `deadline=` counts
-from the end of the delay.
+from the end of the delay, so the same values give three hours.
 
 Write `18:00` for a time of day, and `18h` for a duration. Avoid `18:00:00`, which `--delay` reads
 as 18 hours, and other options as 6 pm.
 
 ## Queues
 
-Without `--queue`, a command finds workflows in all queues. Only `fork`, and `delete` with filters,
-use just the queue `default`.
+Without `--queue`, a command finds workflows in all queues. There are two exceptions: `fork` uses
+the queue `default`, and so does `delete` if you give it filters.
 
 With `--queue`, a command covers only that queue. Lists then leave out finished workflows, because
 those do not belong to a queue.
 
 ## Common options
 
-Every command that opens a store takes these. A command without an id also takes the URL as its
-argument.
+Every command that opens a store takes these. If its usage line ends in `[URL]`, you can leave out
+`--store`, as in `durable stats shop.db`.
 """
 _SHARED_HEAD = "A command takes one of these if its usage line names it:\n"
 _FILTERS_HEAD = """\

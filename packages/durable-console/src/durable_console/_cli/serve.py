@@ -40,7 +40,7 @@ _LOCAL = ("127.0.0.1", "localhost", "::1")
 @click.option(
     "--no-token",
     is_flag=True,
-    help="Admit every user and program on this machine. Only for a loopback address.",
+    help="Let everyone on this machine in, without a token. Only for a loopback address.",
 )
 @takes_store
 def console_(
