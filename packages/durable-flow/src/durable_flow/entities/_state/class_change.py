@@ -9,7 +9,7 @@
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import cached_property
-from typing import Annotated, NoExtraItems, cast, get_args, get_origin
+from typing import NoExtraItems, cast
 
 from durable_core.engines.values import (
     computed_keys,
@@ -18,6 +18,8 @@ from durable_core.engines.values import (
     is_mapping,
     is_root_model,
     is_typed_dict,
+    origin_of,
+    unwrap,
 )
 from durable_flow.entities._sending.dropped import annotations_in
 from durable_flow.entities._state.fields import Path, differing_parts, lost_fields, without
@@ -155,9 +157,7 @@ def _takes_any_key(kind: type[object]) -> bool:
 
 
 def _class_of(annotation: object) -> object:
-    if get_origin(annotation) is Annotated:
-        return _class_of(get_args(annotation)[0])
-    return get_origin(annotation) or annotation
+    return origin_of(unwrap(annotation))
 
 
 def _undeclared_keys(declared: object, stored: object) -> list[Path]:

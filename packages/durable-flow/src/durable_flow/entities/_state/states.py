@@ -27,7 +27,7 @@ from typing import Never, cast, get_origin
 from durable_core.backend.sizes import warn_once
 from durable_core.contract import Checkpointer
 from durable_core.engines.stores import least_size
-from durable_core.engines.values import fields_of
+from durable_core.engines.values import fields_of, unwrap
 from durable_core.errors import Misconfigured, NotEncodable, NotParsed
 from durable_core.parsing import as_declared, check_parser, parsed
 from durable_flow.entities._errors import UnknownToThisCode
@@ -282,8 +282,9 @@ def _warn_of_size(workflow: str, stored: object) -> None:
 
 def _new(declared: Callable[..., object]) -> object:
     """Returns a default state. `typing.Dict[str, int]` cannot be called, but its origin can."""
-    origin = cast("Callable[[], object]", get_origin(declared))
-    return origin() if origin in _CONTAINERS else declared()
+    kind = unwrap(declared)
+    origin = get_origin(kind)
+    return cast("Callable[[], object]", origin if origin in _CONTAINERS else kind)()
 
 
 def _can_change(state: object) -> bool:
