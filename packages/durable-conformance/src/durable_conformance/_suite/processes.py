@@ -282,7 +282,8 @@ async def it_is_read_when_the_decision_is_made(bench: Bench) -> None:
         claiming = asyncio.create_task(_claimed(bench, workflow))
         await sleep(bench.window.total_seconds() * 1.2)
         waited, moment = not claiming.done(), await bench.scheduler.now()
-        await application.commit()
+        # A store that has let the claim go first may refuse the commit as a conflict.
+        await (application.commit() if waited else application.rollback())
     holder = await answers(claiming, "a claim beside an application's transaction")
     if waited:
         holds(
