@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from durable_conformance import check
+from durable_conformance.__main__ import main
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.run import wants_long, wants_quick
 from durable_conformance._store_clauses import clause
@@ -52,6 +53,9 @@ class TestSome(Conformance):
 '''
 
 
+NO_PLUGINS = ("--disable-plugin-autoload",)
+ONLY_THE_KIT = (*NO_PLUGINS, "-p", "durable-conformance")
+
 BY_KEY = next(one for one in MUTANTS if str(one) == "CKP-LOAD-ORDER: by key")
 
 
@@ -83,34 +87,34 @@ def ran(
 
 
 def pytest_run(
-    folder: Path, *arguments: str, environment: Mapping[str, str] | None = None
+    folder: Path,
+    *arguments: str,
+    plugins: Sequence[str] = ONLY_THE_KIT,
+    environment: Mapping[str, str] | None = None,
 ) -> subprocess.CompletedProcess[str]:
     """Run pytest there, with warnings as errors and unknown markers refused."""
     strict = ["-q", "-W", "error", "--strict-markers", "--strict-config", "-p", "no:cacheprovider"]
-    if "asyncio" not in arguments:
-        strict += ["-p", "no:asyncio"]
-    return ran(folder, "pytest", *strict, *arguments, environment=environment)
+    return ran(folder, "pytest", *strict, *plugins, *arguments, environment=environment)
 
 
 def modes() -> Sequence[Sequence[str]]:
     """Give the ways in which a consumer may have pytest set up."""
-    found: list[Sequence[str]] = [("-p", "no:anyio", "-p", "no:xdist")]
+    found: list[Sequence[str]] = [ONLY_THE_KIT]
     if find_spec("pytest_asyncio"):
-        plain = ("-p", "asyncio", "-o", "asyncio_default_fixture_loop_scope=function")
-        found += [(*plain, "-o", "asyncio_mode=strict"), (*plain, "-o", "asyncio_mode=auto")]
-        found.append(
-            (*plain, "-o", "asyncio_mode=auto", "-o", "asyncio_default_test_loop_scope=session")
-        )
+        scope = ("-o", "asyncio_default_fixture_loop_scope=function")
+        found.append((*scope, "-o", "asyncio_mode=strict"))  # with every installed plugin
+        auto = ("-o", "asyncio_mode=auto", "-o", "asyncio_default_test_loop_scope=session")
+        found.append((*ONLY_THE_KIT, "-p", "asyncio", *scope, *auto))
     if find_spec("xdist"):
-        found.append(("-n", "2"))
+        found.append((*ONLY_THE_KIT, "-p", "xdist", "-n", "2"))
     return found
 
 
 @pytest.mark.slow  # other tests here run the kit as well
-@pytest.mark.parametrize("mode", [(), *modes()], ids=" ".join)
+@pytest.mark.parametrize("mode", modes(), ids=" ".join)
 def test_the_tests_run_whatever_plugins_there_are(folder: Path, mode: Sequence[str]) -> None:
     """They are plain functions, with event loops of their own."""
-    done = pytest_run(folder, "-k", "LOAD_EMPTY or WAKE_COUNT or covered", *mode)
+    done = pytest_run(folder, "-k", "LOAD_EMPTY or WAKE_COUNT or covered", plugins=mode)
     assert done.returncode == 0, done.stdout + done.stderr
     assert " clauses held, " in done.stdout
     assert "some: NOT TESTED:\n    several processes" in done.stdout
@@ -128,8 +132,7 @@ def test_a_vendored_copy_runs_without_the_plugin(folder: Path) -> None:
         folder,
         "-k",
         "CKP_LOAD",
-        "-p",
-        "no:durable-conformance",
+        plugins=NO_PLUGINS,
         environment={"PYTHONPATH": str(folder / "vendored")},
     )
     assert done.returncode == 0, done.stdout + done.stderr
@@ -187,6 +190,7 @@ def test_a_gap_that_is_closed_fails(folder: Path) -> None:
     assert "the declared gap is closed: remove it" in done.stdout
 
 
+@pytest.mark.slow
 def test_the_command_line_runs_a_harness_by_name(folder: Path) -> None:
     """By a file or a module; it writes each report, and its exit code is zero."""
     done = ran(
@@ -217,18 +221,21 @@ def test_the_exit_code_of_the_command_line(folder: Path, name: str, only: str, c
     assert done.returncode == code, done.stdout + done.stderr
 
 
-def test_the_command_line_lists_what_it_would_ask(folder: Path) -> None:
+def test_the_command_line_lists_what_it_would_ask(capsys, monkeypatch) -> None:
     """Each test with its promise."""
-    done = ran(folder, "durable_conformance", "--list", "--only", "CKP-LOAD-EMPTY")
-    assert done.returncode == 0
-    assert "test_CKP_LOAD_EMPTY_reading_creates_nothing: After load and history" in done.stdout
+    monkeypatch.setattr("sys.path", list(sys.path))
+    assert main(["--list", "--only", "CKP-LOAD-EMPTY"]) == 0
+    listed = capsys.readouterr().out
+    assert "test_CKP_LOAD_EMPTY_reading_creates_nothing: After load and history" in listed
 
 
 @pytest.mark.parametrize("only", ["nosuch", "ckp-record"])
-def test_the_command_line_refuses_to_run_no_test(folder: Path, only: str) -> None:
-    done = ran(folder, "durable_conformance", "test_some.py:SomeHarness", "--only", only)
-    assert done.returncode == 2
-    assert f"--only {only!r} selects no test" in done.stderr
+def test_the_command_line_refuses_to_run_no_test(only: str, capsys, monkeypatch) -> None:
+    monkeypatch.setattr("sys.path", list(sys.path))
+    with pytest.raises(SystemExit) as ended:
+        main([LabHarness.importable(), "--only", only])
+    assert ended.value.code == 2
+    assert f"--only {only!r} selects no test" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -95,6 +95,7 @@ def test_what_was_acknowledged_survives_a_kill(server: servers.RedisServer) -> N
     assert server.call("GET", "k") == b"v"
 
 
+@pytest.mark.slow
 def test_it_is_ready_when_it_has_loaded_its_data(server: servers.RedisServer) -> None:
     """`start` returns when commands are taken, not when the port is open."""
     server.call("EVAL", "for i = 1, 200000 do redis.call('SET', i, i) end", 0)

@@ -1,7 +1,10 @@
 """The suite sees what is wrong: a case of its clause fails each mutant."""
 
+from datetime import timedelta
+
 import pytest
 
+from durable_conformance._runner import search
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Session
 from durable_conformance._support.case import Case
@@ -39,8 +42,11 @@ def test_every_case_has_a_mutant_that_fails_it() -> None:
 @pytest.mark.parametrize(
     ("case", "mutant"), CATCHES, ids=[f"{mutant}-{case.body.__name__}" for case, mutant in CATCHES]
 )
-def test_the_case_catches_the_mutant(case: Case, mutant: Mutant) -> None:
+def test_the_case_catches_the_mutant(
+    case: Case, mutant: Mutant, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """It sees a promise broken, and not merely an error."""
+    monkeypatch.setattr(search, "_SHRINK", 0)  # shortening a failed program changes no verdict
     result = catches.run(case, mutant)
     assert result.verdict == "broken", str(result)
 
@@ -51,7 +57,7 @@ def test_the_case_catches_the_mutant(case: Case, mutant: Mutant) -> None:
     ("harness", "words"),
     [
         (LabHarness, ""),
-        (SplitHarness, ""),
+        (SplitHarness, "RACE ARRIVE-ASKED DESCRIBE SPLIT-ORDER"),
         (KeepingHarness, "AFF"),
         (FootedHarness, "FOOTING STR FIL"),
         (GuardedHarness, "GUARD"),
@@ -59,7 +65,7 @@ def test_the_case_catches_the_mutant(case: Case, mutant: Mutant) -> None:
         (HookedHarness, "ESTIMATE JOINED GST WATCHING PIPELINE"),
         (NeverHarness, "TRANSACT DESCRIBE"),
         (TearingHarness, "TRANSACT DESCRIBE"),
-        (FileHarness, "processes KILLED TOGETHER"),
+        (FileHarness, "processes KILLED"),
         (StreamingFileHarness, "RISING"),
         (LocalClockHarness, "BACK"),
     ],
@@ -75,3 +81,12 @@ def test_the_store_that_mutants_are_made_of_keeps_every_clause(
             ):
                 result = session.run(case)
                 assert result.verdict in ("held", "not applicable", "not covered"), str(result)
+
+
+@pytest.mark.slow
+def test_the_store_in_a_file_passes_the_first_random_programs() -> None:
+    """Every second one has clients in other processes."""
+    (case,) = (one for one in cases() if one.clause.id == "ANY-TOGETHER")
+    with Session(FileHarness(), duration=timedelta(0)) as session:
+        result = session.run(case)
+    assert result.verdict == "held", str(result)

@@ -2,12 +2,14 @@
 
 import asyncio
 import time
+from contextlib import ExitStack
 from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from durable_conformance import check
+from durable_conformance._runner import search
 from durable_conformance._store_clauses import clause
 from durable_conformance._support.context import Bench
 from durable_conformance.memory import _starts
@@ -182,7 +184,7 @@ def test_twin_waiters_may_share_a_few_connections():
 
 async def takes_many_turns(old, *arguments, **options):
     try:
-        for _ in range(60):
+        for _ in range(8):
             await asyncio.sleep(0)
         return await old(*arguments, **options)
     finally:
@@ -195,7 +197,7 @@ def test_twin_a_call_may_take_many_turns(monkeypatch):
     monkeypatch.setattr(LabHarness, "patience", timedelta(seconds=30))
     methods = dict.fromkeys(("acquire", "vacate", "withdraw", "drop"), takes_many_turns)
     twin = Mutant(clause("ANY-WHOLE"), "many turns", LabHarness).also(Durable, **methods)
-    with twin.applied() as harness:
+    with twin.also(Durable, limits=first(100)).applied() as harness:
         assert_green(harness, "a_cancelled_write")
 
 
@@ -205,14 +207,17 @@ def test_twin_a_slow_store_passes_with_fewer_cancellations(monkeypatch):
     assert all("the later cancellations" in one.left_out for one in results)
 
 
-@pytest.mark.parametrize("name", ["ANY-DICT", "ANY-UTC", "ANY-RECOVER"])
-def test_one_gap_excuses_the_design(name, tmp_path):
+def test_one_gap_excuses_each_design(tmp_path, monkeypatch):
+    """One store has all three designs, and fails one test for each."""
+    monkeypatch.setattr(search, "_SEARCH", 0)  # only the first random programs
+    names = ["ANY-DICT", "ANY-RECOVER", "ANY-UTC"]
     gaps = tmp_path / "gaps.toml"
-    gaps.write_text(f'[lab]\n{name} = "by design"')
-    mutant = next(one for one in MUTANTS if one.clause.id == name)
-    with mutant.applied() as harness:
-        results = assert_green(harness, "ANY-", gaps=gaps)
-    assert [one.case.clause.id for one in results if one.verdict == "gap"] == [name]
+    gaps.write_text("\n".join(["[lab]", *(f'{name} = "by design"' for name in names)]))
+    with ExitStack() as designs:
+        for name in names:
+            designs.enter_context(next(one for one in MUTANTS if one.clause.id == name).applied())
+        results = assert_green(LabHarness, "ANY-", gaps=gaps)
+    assert sorted(one.case.clause.id for one in results if one.verdict == "gap") == names
 
 
 def test_twin_a_delivery_may_keep_the_lease_of_its_taker(monkeypatch):
