@@ -7,11 +7,12 @@ from durable_conformance import Conformance
 from durable_conformance._runner.discovery import cases
 
 # A workflow from its start to its end, which has to work under any setting.
-BASIC = "DUR-ARRIVE DUR-BEGIN-ALL CKP-LOAD-ORDER CKP-RECORD-FIRST DUR-PAUSE DUR-FINISH DUR-DELETE"
+BASIC = "DUR-ARRIVE CKP-RECORD-FIRST DUR-FINISH"
 
 # What `SplitDurable` makes out of calls to a checkpointer and a scheduler.
 HALVES = (
-    "DUR-SPLIT-ORDER DUR-DELIVER DUR-TURN-FENCED DUR-FAIL DUR-HAND-BACK DUR-RESULT DUR-DESCRIBE"
+    "DUR-SPLIT-ORDER DUR-BEGIN-ALL DUR-PAUSE DUR-DELIVER DUR-FAIL DUR-HAND-BACK DUR-RESULT "
+    "DUR-DELETE DUR-DESCRIBE"
 )
 
 

@@ -26,7 +26,10 @@ class TestSplitPostgres(Conformance):
     gaps = GAPS
 
 
-@only("CKP-DISCARD-* DUR-RESTART STA-ONCE STR-READ TAG-* CAT-LIST CAT-SWEEP FIL-FINISHED")
+@only(
+    "CKP-DISCARD-ALL DUR-DELETE DUR-RESTART CAT-SWEEP",
+    "DUR-BEGIN-ALL STA-ONCE TAG-FIND CAT-LIST FIL-FINISHED",
+)
 class TestPartitioned(Conformance):
     """The statements that delete rows, or that read across workflows."""
 
@@ -34,25 +37,25 @@ class TestPartitioned(Conformance):
     gaps = GAPS
 
 
-@only(CONFLICTS, TRANSACTIONS)
+@only(TRANSACTIONS, "CKP-RECORD-CONCURRENT")
 class TestRepeatableRead(Conformance):
     harness = postgres.RepeatableReadHarness
     gaps = GAPS
 
 
-@only(CONFLICTS, TRANSACTIONS)
+@only(CONFLICTS, "CKP-TRANSACT-ATOMIC")
 class TestSerializable(Conformance):
     harness = postgres.SerializableHarness
     gaps = GAPS
 
 
-@only(WAITS, "CKP-TRANSACT-ONCE CKP-RECORD-CONCURRENT")
+@only(WAITS, "CKP-RECORD-CONCURRENT")
 class TestPoolOfOne(Conformance):
     harness = postgres.PoolOfOneHarness
     gaps = GAPS
 
 
-@only(WAITS, TRANSACTIONS)
+@only(WAITS, "CKP-TRANSACT-ATOMIC DUR-JOINED")
 class TestPgBouncer(Conformance):
     harness = postgres.PgBouncerHarness
     gaps = GAPS

@@ -17,12 +17,15 @@ REPLIES = (
 )
 
 # Calls that touch the keys of several workflows, which a cluster may keep in several slots.
-ACROSS_WORKFLOWS = "DUR-BEGIN DUR-WITH STA-ATOMIC CAT-SWEEP CAT-NEWEST PLC-MOST LIM-WAKE QUE-PAUSE"
+ACROSS_WORKFLOWS = (
+    "DUR-BEGIN DUR-BEGIN-ALL DUR-WITH DUR-DELETE STA-ATOMIC CAT-SWEEP CAT-NEWEST PLC-MOST LIM-WAKE "
+    "QUE-PAUSE"
+)
 
 pytestmark = pytest.mark.slow
 
 
-@only("SCH-* DUR-BEGIN DUR-HAND-BACK STA-DELAY QUE-PAUSE QUE-RESUME CAT-DUE")
+@only("SCH-* DUR-BEGIN DUR-PAUSE DUR-HAND-BACK DUR-DELETE STA-DELAY QUE-PAUSE QUE-RESUME CAT-DUE")
 class TestRedisStream(Conformance):
     harness = redis.RedisStreamHarness
     gaps = GAPS
@@ -52,7 +55,7 @@ class TestSplitRedis(Conformance):
     gaps = GAPS
 
 
-@only(REPLIES)
+@only(REPLIES, "DUR-BEGIN-ALL DUR-DELETE")
 class TestRedisCluster(Conformance):
     harness = redis.RedisClusterHarness
     gaps = GAPS
