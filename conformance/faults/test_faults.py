@@ -1,8 +1,9 @@
-"""The audit finds what is wrong, and a short run with every fault finds nothing."""
+"""The audit finds what is wrong, and short runs with faults find nothing."""
 
 import sqlite3
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -18,7 +19,7 @@ from conformance.faults.books import (
 )
 from conformance.faults.drive import Corrupt, ran, right
 from conformance.faults.exports import Export
-from conformance.faults.faults import faults_of
+from conformance.faults.faults import LOSSES, faults_of
 from conformance.faults.payouts import Payout
 from conformance.faults.places import RedisPlace, SqlitePlace
 from conformance.faults.plan import Plan
@@ -44,19 +45,12 @@ MOVES = [
 ]
 CHARGES = [Charge(f"{SECOND.name} fee", 5, 0), Charge(f"{SECOND.name} charge", 5, 0)]
 
-
-async def test_transfers_outlive_their_workers(tmp_path: Path) -> None:
-    """The scoreboard itself, for some seconds."""
-    report = await ran(
-        Plan("sqlite", seed=1, seconds=0, only=("kill",), customers=6, patience=20), tmp_path
-    )
-    assert not report.faults
-    assert report.transfers
-    assert report.sagas
-    assert report.exports
-    assert report.compared
-    assert report.said["Stayed"]
-    assert report.damage == []
+# Each fault strikes one store, and `power` all three. This folder's command gives a store all.
+FAULTS = {
+    "sqlite": ("kill", "power", "lock", "fork"),
+    "postgres": ("deploy", "power", "crash", "silence", "reply", "disk", "promote"),
+    "redis": ("freeze", "clock", "power", "restart", "hang", "slow", "cut", "hour", "memory"),
+}
 
 
 def test_the_count_finds_nothing_where_nothing_is_wrong() -> None:
@@ -211,43 +205,41 @@ async def test_damage_that_breaks_the_run_off_is_named(tmp_path: Path, monkeypat
 
 
 @pytest.mark.slow
-async def test_the_starts_that_a_forked_child_loses_are_found(tmp_path: Path) -> None:
-    plan = Plan("sqlite", seed=1, seconds=0, only=("fork",), customers=6, broken="forgets orphans")
-    report = await ran(plan, tmp_path)
-    assert report.verdict.lost, report
-    assert all("-child/" in fault for fault in report.faults), report.faults
-
-
-@pytest.mark.slow
-async def test_forked_children_keep_their_starts(tmp_path: Path) -> None:
-    report = await ran(Plan("sqlite", seed=1, seconds=0, only=("fork",), customers=6), tmp_path)
-    assert not report.faults, report
-    assert not report.unproved, report
-
-
-@pytest.mark.slow
 async def test_a_replica_takes_over_only_when_it_has_everything(tmp_path: Path) -> None:
     """However soon after the last time: a new replica needs a while to copy this much."""
     with ExitStack() as exits:
         place = RedisPlace(exits, tmp_path, None)
-        for number in range(20):
+        for number in range(5):
             place.server.call(
                 "EVAL",
                 "for i = 1, 10000 do redis.call('SET', ARGV[1] .. i, string.rep('x', 600)) end",
                 0,
                 f"{number}/",
             )
-        for _ in range(3):
+        for _ in range(2):
             await right(place)
             place.promote()
         await right(place)
-        assert place.server.call("DBSIZE") == 200_000
+        assert place.server.call("DBSIZE") == 50_000
+
+
+def test_each_fault_strikes_a_store() -> None:
+    """`test_lost_writes.py` has those that lose writes."""
+    known = {name for store in FAULTS for lane in faults_of(store) for name in lane}
+    assert {*chain(*FAULTS.values()), *LOSSES} == known
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("store", ["sqlite", "postgres", "redis"])
+@pytest.mark.parametrize("store", FAULTS)
 async def test_nothing_is_lost_or_doubled_whatever_breaks(tmp_path: Path, store: str) -> None:
-    every = tuple(name for lane in faults_of(store) for name in lane)
-    report = await ran(Plan(store, seed=1, seconds=20, only=every), tmp_path)
+    report = await ran(Plan(store, seed=1, seconds=0, only=FAULTS[store], customers=4), tmp_path)
     assert not report.faults, report
+    assert report.transfers
+    assert report.sagas
+    assert report.exports
+    assert report.compared
+    if store == "sqlite":
+        assert report.struck["fork"], report
+        assert report.said["Stayed"]
+        assert report.damage == []

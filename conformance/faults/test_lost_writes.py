@@ -13,10 +13,11 @@ from conformance.faults.books import Line, Verdict, judge_payouts, judge_purchas
 from conformance.faults.drive import ran, right
 from conformance.faults.faults import LOSSES, faults_of
 from conformance.faults.gaps import judge_assemblies, lost_notes
-from conformance.faults.losses import LOSSY, three_losses
+from conformance.faults.losses import LOSSY
 from conformance.faults.operators import free_parted_parents
 from conformance.faults.payouts import Payout
 from conformance.faults.places import PLACES, RedisPlace
+from conformance.faults.plan import Plan
 from conformance.faults.sagas import Purchase
 from conformance.faults.test_faults import CHARGES, MOVES, PAID, SECOND
 from durable_core import Failed, Finished, keys
@@ -196,11 +197,16 @@ async def test_the_operators_free_a_parted_parent_only_if_a_loss_excuses_it(
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize(("store", "fault"), LOSSY)
+@pytest.mark.parametrize(
+    ("store", "losses", "rounds"),
+    [("postgres", ["promote-lagging"], 2), ("redis", ["promote-lagging", "snapshot"], 1)],
+    ids=["postgres", "redis"],
+)
 async def test_lost_writes_leave_no_gap_and_no_mismatch(
-    tmp_path: Path, store: str, fault: str
+    tmp_path: Path, store: str, losses: list[str], rounds: int
 ) -> None:
-    report = await ran(three_losses(store, fault), tmp_path)
+    plan = Plan(store, seed=1, seconds=0, only=losses, customers=4, rounds=rounds)
+    report = await ran(plan, tmp_path)
     assert not report.faults, report
     assert report.losses is not None
     assert report.losses.setbacks, report

@@ -44,6 +44,13 @@ async def test_a_store_that_fences_refuses_the_late_writes(tmp_path: Path) -> No
     assert not report.faults, report
 
 
+async def test_the_starts_that_a_forked_child_loses_are_found(tmp_path: Path) -> None:
+    plan = Plan("sqlite", seed=1, seconds=0, only=("fork",), customers=6, broken="forgets orphans")
+    report = await ran(plan, tmp_path)
+    assert report.verdict.lost, report
+    assert all("-child/" in fault for fault in report.faults), report.faults
+
+
 async def run_until(has_found: Callable[[Verdict], object], plan: Plan, folder: Path) -> None:
     for seed in range(1, 6):
         room = folder / str(seed)
