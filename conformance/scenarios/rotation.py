@@ -5,6 +5,7 @@ from itertools import cycle
 import pytest
 
 SHARED_STORES = ("sqlite", "postgres", "redis")
+_SERVERS = ("postgres", "redis")
 
 
 def on_store(name):
@@ -14,5 +15,28 @@ def on_store(name):
 
 def on_stores_in_turn(*cases):
     """Returns parameters for `shared_place` and the values of a case, which may be a tuple."""
-    rows = (case if isinstance(case, tuple) else (case,) for case in cases)
-    return [(store, *row) for store, row in zip(cycle(SHARED_STORES), rows)]
+    return [(store, *row) for store, row in zip(cycle(SHARED_STORES), _rows(cases))]
+
+
+def in_memory_and_on(*stores):
+    """Runs a test of `place` in memory, and on these stores."""
+    cases = [_on(store) for store in ("memory", *stores)]
+    return pytest.mark.parametrize("place", cases, indirect=True)
+
+
+def mostly_in_memory(names, cases, **options):
+    """Parametrizes a test of `place`. All cases run in memory, and each other store gets one."""
+    rows = _rows(cases)
+    in_memory = [_on("memory", *row) for row in rows]
+    elsewhere = [_on(store, *row) for store, row in zip(SHARED_STORES, cycle(rows))]
+    return pytest.mark.parametrize(
+        f"place, {names}", in_memory + elsewhere, indirect=["place"], **options
+    )
+
+
+def _rows(cases):
+    return [case if isinstance(case, tuple) else (case,) for case in cases]
+
+
+def _on(store, *values):
+    return pytest.param(store, *values, marks=[pytest.mark.slow] if store in _SERVERS else [])

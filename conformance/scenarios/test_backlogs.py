@@ -2,6 +2,7 @@
 
 import pytest
 
+from conformance.scenarios.rotation import on_stores_in_turn
 from conformance.scenarios.test_signal_costs import note_reads
 from durable_core import Finished
 from durable_flow.runtime import Again, Worker, result, send, signal
@@ -12,7 +13,11 @@ LATE = 5
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("restart", ["again", "next run"])
+@pytest.mark.parametrize(
+    ("shared_place", "restart"),
+    on_stores_in_turn("again", "next run", "again"),
+    indirect=["shared_place"],
+)
 async def test_each_message_is_read_once_and_loaded_a_few_times(shared_place, monkeypatch, restart):
     seen = []
 

@@ -2,8 +2,7 @@
 
 import asyncio
 
-import pytest
-
+from conformance.scenarios.rotation import mostly_in_memory
 from durable_core import Finished
 from durable_flow.runtime import Worker, result, send, signal, start
 from durable_flow.store import current_store
@@ -37,7 +36,7 @@ async def listener(run):
     return [paid, [entry.value for entry in await run.pending("inbox", str, after=None)]]
 
 
-@pytest.mark.parametrize("notify", [with_store, with_client, in_own_loop, in_own_thread])
+@mostly_in_memory("notify", [with_store, with_client, in_own_loop, in_own_thread])
 async def test_what_a_repeated_step_sends_comes_once_and_outlives_it(durable, notify):
     async def caller(run):
         once = run.idempotency_key("notify")

@@ -1,8 +1,7 @@
 """A race of signals and messages that came before it, on every store. [RUN-ORDER-READ]"""
 
-import pytest
-
 from conformance.scenarios.applications.branches import first_of
+from conformance.scenarios.rotation import mostly_in_memory
 from durable_core import Finished
 from durable_flow.runtime import Worker, result, send, signal, start
 
@@ -51,10 +50,12 @@ async def after_each_write(durable, body, prepare):
     return ends
 
 
-@pytest.mark.parametrize("is_earlier_first", [True, False], ids=["twin", "later task"])
-@pytest.mark.parametrize(
-    ("earlier", "later"),
-    [("signal", "signal"), ("signal", "message"), ("message", "signal")],
+PAIRS = [("signal", "signal"), ("signal", "message"), ("message", "signal")]
+
+
+@mostly_in_memory(
+    "earlier, later, is_earlier_first",
+    [(*pair, is_first) for is_first in (False, True) for pair in PAIRS],
 )
 async def test_the_earlier_one_wins_after_a_crash_at_any_write(
     durable, earlier, later, is_earlier_first

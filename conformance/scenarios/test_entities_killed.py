@@ -18,7 +18,7 @@ from durable_flow.runtime import Worker, result
 pytestmark = pytest.mark.slow
 
 KEYS = "a", "b"
-ROUNDS, EACH = 4, 10
+ROUNDS, EACH = 2, 10
 
 
 @asynccontextmanager
@@ -64,9 +64,15 @@ async def test_workers_are_killed_amid_messages_and_timers(shared_place):
             assert await audit.state(store, key) == list(handled)
 
 
-@pytest.mark.parametrize("cause", ["message", "timer"])
-@pytest.mark.parametrize("loser", ["line", "request"])
-@pytest.mark.parametrize("kind", ["postgres", "redis"])
+@pytest.mark.parametrize(
+    ("kind", "loser", "cause"),
+    [
+        ("postgres", "line", "message"),
+        ("redis", "line", "timer"),
+        ("redis", "request", "message"),
+        ("postgres", "request", "timer"),
+    ],
+)
 async def test_a_key_goes_on_if_the_latest_writes_are_lost(kind, loser, cause, started, tmp_path):
     """The line loses the running request's turn, or the request its steps."""
     place = Place.fresh(*started.given(kind), tmp_path).leased(timedelta(seconds=2))

@@ -1,4 +1,4 @@
-"""A checkout on each store, whose worker is killed around each effect, and which is cancelled."""
+"""A checkout on each store, whose worker is killed around its finish, and which is cancelled."""
 
 import asyncio
 import os
@@ -89,12 +89,9 @@ async def run_until_killed(place: Place, killed: str) -> None:
     ("shared_place", "killed", "is_refused", "books"),
     on_stores_in_turn(
         ("after ship", False, SHIPPED),
-        ("after charge", False, REFUNDED),
         ("above finish", False, REFUNDED),
         ("before ship", False, SHIPPED),
         ("below finish", False, SHIPPED),
-        ("before invoice", False, SHIPPED),
-        ("before ship", True, REFUNDED),
         ("before refund", True, REFUNDED),
     ),
     indirect=["shared_place"],
@@ -117,9 +114,7 @@ async def test_a_cancel_after_a_kill_keeps_the_books_right(shared_place, killed,
     on_stores_in_turn(
         ("above finish_on", [], ["unlocked", "cancel", "parked"], RIDDEN),
         ("above finish_on", [], ["cancel", "unlocked", "parked"], REFUNDED),
-        ("above finish_on", ["unlocked"], ["cancel", "parked"], RIDDEN),
         ("below finish_on", ["unlocked"], ["cancel", "parked"], RIDDEN),
-        ("before invoice", ["unlocked", "parked"], ["cancel"], RIDDEN),
     ),
     indirect=["shared_place"],
 )

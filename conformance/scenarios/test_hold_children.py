@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 
+from conformance.scenarios.rotation import mostly_in_memory
 from durable_core import Cancelled, Finished, GiveUp
 from durable_flow import workflow
 from durable_flow.limit import Limit
@@ -40,7 +41,7 @@ async def following(run: Run) -> None:
     pass
 
 
-@pytest.mark.parametrize("how", ["fails", "is deleted"])
+@mostly_in_memory("how", ["fails", "is deleted"])
 async def test_the_next_workflow_begins_when_the_child_has_ended(durable, how):
     """RUN-HOLD-CHILDREN"""
     settle = partial(Worker(durable).settle, [deploy, region, following])

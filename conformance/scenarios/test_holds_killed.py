@@ -1,4 +1,4 @@
-"""Holds on each store, under real kills, cancellations, forks and `revive`."""
+"""Holds under real kills, cancellations, forks and `revive`."""
 
 import asyncio
 import os
@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from conformance.scenarios.place import Place
+from conformance.scenarios.rotation import on_store
 from durable_core import Cancelled, GiveUp, NotAsked
 from durable_flow import workflow
 from durable_flow.fork import fork
@@ -97,6 +98,7 @@ async def keep_a_worker(place: Place) -> None:
             worker.wait()
 
 
+@on_store("postgres")
 async def test_two_holders_never_overlap_and_no_slot_is_left(shared_place):
     """RUN-HOLD, RUN-HOLD-WHOLE, RUN-HOLD-CANCEL, RUN-HOLD-ENDS"""
     place = shared_place.leased(SECOND)

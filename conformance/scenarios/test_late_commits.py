@@ -25,9 +25,15 @@ async def until(condition):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_split", [False, True], ids=["whole", "split"])
-@pytest.mark.parametrize("fault", ["cut", "timeout"])
-@pytest.mark.parametrize("kind", ["postgres", "redis"])
+@pytest.mark.parametrize(
+    ("kind", "fault", "is_split"),
+    [
+        ("postgres", "cut", False),
+        ("postgres", "timeout", True),
+        ("redis", "cut", True),
+        ("redis", "timeout", False),
+    ],
+)
 async def test_a_commit_that_a_proxy_holds_back(started, tmp_path, kind, fault, is_split):
     """RUN-TRANSACT-DECIDED: the far proxy keeps the commit, and the near one cuts its sender."""
     place = Place.fresh(*started.given(kind), tmp_path)

@@ -1,9 +1,11 @@
 """Messages that land while a workflow finishes."""
 
 from datetime import timedelta
+from itertools import product
 
 import pytest
 
+from conformance.scenarios.rotation import mostly_in_memory
 from durable_core import Cancelled, Finished, NotAsked
 from durable_flow.runtime import Again, Run, Worker, cancel, result, revive, send, start, status
 
@@ -25,7 +27,7 @@ def before_each_finish(store, monkeypatch, interfere):
     monkeypatch.setattr(store, "finish", late_finish)
 
 
-@pytest.mark.parametrize("plain", [1, 2, 3])
+@mostly_in_memory("plain", [1, 2, 3])
 async def test_a_message_with_start_is_kept_after_late_plain_ones(durable, monkeypatch, plain):
     """RUN-SEND-UNREAD: it lands just before a finish that was refused `plain` times."""
     messages = [*["plain"] * plain, "with start"]
@@ -42,7 +44,7 @@ async def test_a_message_with_start_is_kept_after_late_plain_ones(durable, monke
     assert await result(durable, "actor") == Finished(messages)
 
 
-@pytest.mark.parametrize("begun", ["started", "sent", "cancelled"])
+@mostly_in_memory("begun", ["started", "sent", "cancelled"])
 async def test_a_steady_sender_does_not_keep_a_workflow_from_ending(durable, monkeypatch, begun):
     """RUN-SEND-UNREAD: a plain message lands before each attempt to finish."""
     sent = []
@@ -67,8 +69,7 @@ async def reader(run: Run):
     return [entry.value for entry in await run.receive("read", str, after=None)]
 
 
-@pytest.mark.parametrize("is_last", [False, True])
-@pytest.mark.parametrize("when", ["before", "restart"])
+@mostly_in_memory("when, is_last", product(["restart", "before"], [False, True]))
 async def test_each_cancel_covers_the_messages_before_it(durable, monkeypatch, when, is_last):
     """RUN-SEND-CANCEL: the second comes before a worker has looked, or as it begins a run."""
     restart = durable.restart

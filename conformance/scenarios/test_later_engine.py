@@ -1,9 +1,10 @@
-"""On every store, nobody hears of a workflow that a later engine has marked. [RUN-WORK-MARKED]"""
+"""Nobody hears of a workflow that a later engine has marked. [RUN-WORK-MARKED]"""
 
 from datetime import timedelta
 
 import pytest
 
+from conformance.scenarios.rotation import in_memory_and_on
 from durable_core import Retry
 from durable_flow import BlockingClient, Run, entity, workflow
 from durable_flow.limit import Limit
@@ -58,6 +59,7 @@ async def order(run: Run) -> None:
 
 
 @pytest.mark.parametrize("is_child", [False, True], ids=["parent", "child"])
+@in_memory_and_on("sqlite")
 async def test_neither_parent_nor_child_is_told(durable, is_child, is_cancelled):
     await start(durable, "order/1")
     await settle(durable, [order, shipment])

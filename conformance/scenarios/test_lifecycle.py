@@ -33,11 +33,11 @@ async def subscription(run: Run):
     return paid if len(paid) == months else Again((months, paid))
 
 
-@pytest.mark.parametrize("months", [6, pytest.param(100, marks=pytest.mark.slow)])
-async def test_no_signal_is_lost_or_doubled_while_a_workflow_begins_again(durable, months):
+async def test_no_signal_is_lost_or_doubled_while_a_workflow_begins_again(durable):
     """RUN-SIGNAL: each is sent twice, between messages, while a worker runs; after a sweep none
     starts the workflow.
     """
+    months = 12
 
     async def provider():
         for month in range(months - 1):

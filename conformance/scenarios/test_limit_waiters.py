@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 
+from conformance.scenarios.rotation import mostly_in_memory
 from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
@@ -49,7 +50,7 @@ async def waiters(store):
 
 
 @pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0)], ids=["replayed", "cached"])
-@pytest.mark.parametrize("fate", ["gives up", "cancelled", "cancelled def", "deleted"])
+@mostly_in_memory("fate", ["deleted", "cancelled", "gives up", "cancelled def"])
 async def test_the_last_waiter_is_woken_when_the_slot_is_free(durable, fate, cache):
     """RUN-STEP-WITHDRAW, LIM-DELETED: those before it have left the list, and sleep on."""
     may_end = asyncio.Event()
@@ -86,7 +87,7 @@ async def test_the_last_waiter_is_woken_when_the_slot_is_free(durable, fate, cac
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("waiter", ["step", "hold"])
+@mostly_in_memory("waiter", ["step", "hold"])
 async def test_a_free_slot_passes_over_waiters_that_no_worker_runs(durable, monkeypatch, waiter):
     """RUN-STEP-ABSENT: with the store's own timers alone, the last one would sleep for minutes."""
     monkeypatch.setattr("durable_flow.limit._slots._PATIENCE", timedelta(seconds=0.1))

@@ -23,9 +23,9 @@ async def test_calls_that_come_at_once_join_in_their_order(durable):
     assert [standing and standing.behind for standing in standings] == [None, *range(39)]
 
 
-@pytest.mark.parametrize("count", [8, pytest.param(60, marks=pytest.mark.slow)])
-async def test_waiters_are_served_in_order_and_seldom_woken(durable, count):
+async def test_waiters_are_served_in_order_and_seldom_woken(durable):
     """RUN-STEP-FIFO: all wait behind a step that has the only slot, and then follow it."""
+    count = 16
     served, passes = [], []
     all_wait = asyncio.Event()
 

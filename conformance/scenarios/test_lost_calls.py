@@ -1,4 +1,4 @@
-"""Every writing method, when its request or its reply is lost.
+"""Every writing method, when its reply is lost, and some when their request is.
 
 `transact` has tests of its own in each store.
 """
@@ -72,6 +72,14 @@ FIRST = {
     "sweep": "finish",
 }
 ADD_AGAIN = {"append", "deliver", "publish"}  # when their caller repeats them
+# A lost request has had no effect, whichever call it was.
+LOST = {"reply": CALLS, "request": ["record", "append", "begin", "finish"]}
+CASES = [
+    (store, lost, call)
+    for store in ("postgres", "redis")
+    for lost, calls in LOST.items()
+    for call in calls
+]
 
 
 def opened(place: Place) -> AbstractAsyncContextManager[Store]:
@@ -126,9 +134,7 @@ def comparable(answer: object) -> object:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("call", CALLS)
-@pytest.mark.parametrize("lost", ["request", "reply"])
-@pytest.mark.parametrize("place", ["postgres", "redis"], indirect=True)
+@pytest.mark.parametrize(("place", "lost", "call"), CASES, indirect=["place"])
 async def test_a_call_that_loses_its_connection_has_its_effect_once(
     place: Place, lost: str, call: str
 ) -> None:

@@ -1,4 +1,4 @@
-"""A workflow's values, children, requests, patches and tags, on each store and in each form."""
+"""A workflow's values, children, requests, patches and tags, in each form."""
 
 import asyncio
 from contextlib import suppress
@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from conformance.scenarios.rotation import in_memory_and_on
 from durable_core import Finished, NoReply, NotAsked
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
@@ -48,6 +49,7 @@ def running(durable, form, function, plain, **others):
     return Worker(durable, cache=cache).running({"w": body, **others})
 
 
+@in_memory_and_on("sqlite")
 async def test_changed_values_are_read_again_as_they_came(durable, form):
     """RUN-OWN-COPY: a message, and a signal that `Again` must not keep."""
 
@@ -75,6 +77,7 @@ async def test_changed_values_are_read_again_as_they_came(durable, form):
         assert await result(durable, "w/1", wait=PATIENCE) == Finished([{"lines": [1]}, {}])
 
 
+@in_memory_and_on("redis")
 async def test_an_actor_refuses_drops_and_serves_requests(durable, form):
     """RUN-ASK-REFUSED, RUN-ASK-DROPPED: each caller learns which it was."""
 
@@ -109,6 +112,7 @@ async def lose_child(run: Run):
 
 
 @pytest.mark.parametrize("ending", ["again", "delete"])
+@in_memory_and_on("redis")
 async def test_a_child_ends_with_its_parent(durable, form, ending):
     """RUN-CHILD-ORPHAN: after it has lost a race, and while the parent waits for it."""
 
@@ -154,6 +158,7 @@ async def test_a_child_that_is_cancelled_while_it_starts_ends(durable):
                 assert (await result(durable, f"leaf/order/{number}", wait=PATIENCE)).cancelled
 
 
+@in_memory_and_on("postgres")
 async def test_a_fork_has_the_tags_and_the_read_answers_of_its_fork_point(durable, form):
     """RUN-PATCHED, RUN-FORK-OPTIONS: the patch is deployed after the source has finished."""
 

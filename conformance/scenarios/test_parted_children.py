@@ -13,6 +13,8 @@ from click.testing import CliRunner
 
 import durable_core
 import durable_flow.runtime
+from conformance.scenarios.place import Place
+from conformance.scenarios.rotation import SHARED_STORES, in_memory_and_on
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_conformance.testing import replay
@@ -110,6 +112,12 @@ class Shop:
 
 
 @pytest.fixture
+def place(request, started, tmp_path):
+    """The memory store, unless a test names another."""
+    return Place.fresh(*started.given(getattr(request, "param", "memory")), tmp_path)
+
+
+@pytest.fixture
 def shop(durable, place, monkeypatch):
     return Shop(durable, place.open, monkeypatch)
 
@@ -117,6 +125,7 @@ def shop(durable, place, monkeypatch):
 # A lost report
 
 
+@in_memory_and_on(*SHARED_STORES)
 async def test_the_parent_gets_the_result_and_the_child_does_not_run_again(shop):
     await shop.begin()
     with shop.losing_reports():
@@ -188,6 +197,7 @@ async def test_a_cancelled_parent_cleans_up(shop, cleanup_fails, is_dropped):
 
 
 @pytest.mark.parametrize("queue", ["", "far"])
+@in_memory_and_on("postgres")
 async def test_the_child_starts_as_its_call_says(shop, queue):
     options = {"queue": queue or None, "tags": {"customer": "42"}, "deadline": WEEK}
     shop.functions["order"] = lambda run: shop.order(run, **options)
@@ -219,6 +229,7 @@ async def test_a_wake_that_may_have_another_purpose_starts_nothing(shop, reason)
 
 @pytest.mark.parametrize("kept", [keys.PARENT, keys.INPUT])
 @pytest.mark.parametrize("has_gone_on", [False, True])
+@in_memory_and_on("redis")
 async def test_half_of_a_start_is_completed(shop, kept, has_gone_on):
     shop.patch.setattr(reuniting, "_SHORTEST_RETENTION", timedelta(0))
     await shop.begin()
@@ -234,6 +245,7 @@ async def test_half_of_a_start_is_completed(shop, kept, has_gone_on):
 
 
 @pytest.mark.parametrize("is_seen", [True, False])
+@in_memory_and_on("sqlite", "redis")
 async def test_a_link_that_is_lost_during_the_start_needs_no_operator(shop, is_seen):
     checkpointer = shop.store.checkpointer
     load = checkpointer.load
@@ -481,6 +493,7 @@ async def test_twin_a_dropped_child_is_neither_named_nor_started(shop, cancellab
     assert await status(shop.store, SHIPMENT) is None
 
 
+@in_memory_and_on(*SHARED_STORES)
 async def test_healthy_children_are_asked_for_in_bulk(shop):
     @shop.define
     async def order(run):

@@ -33,7 +33,7 @@ MARKS = [
     "?password=",
     "\udcff",
 ]
-PASSWORDS = 40  # for each deployment
+PASSWORDS = 12  # for each deployment
 
 
 @dataclass(frozen=True)

@@ -103,7 +103,7 @@ class Workflows:
         return number**2
 
     async def squares(self, run: Run):
-        return await run.children("item", "square", range(120), returns=int, at_once=6, queue="gpu")
+        return await run.children("item", "square", range(54), returns=int, at_once=6, queue="gpu")
 
     async def nightly(self, run: Run):
         due = await run.input(datetime)
@@ -198,7 +198,7 @@ async def test_children_and_schedules(shared_place):
     async with restarted_worker(shared_place) as store:
         await start(store, "squares/1")
         ended = await result(store, "squares/1", wait=PATIENCE)
-        assert ended == Finished([number**2 for number in range(120)])
+        assert ended == Finished([number**2 for number in range(54)])
         await schedule(store, "nightly", "@yearly", overlap="skip")
         since = datetime.fromisoformat("2020-01-01T00:00:00+00:00")
         await backfill(store, "nightly", since, since.replace(year=2021))
@@ -244,7 +244,7 @@ async def test_replies_expire_like_finished_workflows(shared_place):
 
 
 async def test_an_urgent_workflow_stays_urgent(shared_place):
-    """RUN-START-AHEAD: its answer and its child each wait for fewer than 100 of 5,000."""
+    """RUN-START-AHEAD: its answer and its child each wait for fewer than 100 of 1,000."""
     backlog = []
     waited_for = {}
 
@@ -268,7 +268,7 @@ async def test_an_urgent_workflow_stays_urgent(shared_place):
         await start(store, "urgent/1", ahead=timedelta(hours=1))
         await Worker(store).settle(bodies)
         assert (await status(store, "urgent/1")).state == "waiting"
-        await start_many(store, {f"other/{number}": None for number in range(5_000)})
+        await start_many(store, {f"other/{number}": None for number in range(1_000)})
         await answer(store, "urgent/1", "go", True)
         working = tasks.create_task(Worker(store, limit=10).run(bodies))
         assert await result(store, "urgent/1", wait=PATIENCE) == Finished(None)

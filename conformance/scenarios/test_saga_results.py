@@ -7,6 +7,7 @@ import pickle
 import pytest
 
 import durable_core
+from conformance.scenarios.rotation import in_memory_and_on
 from durable_conformance.memory import MemoryDurable
 from durable_core import GiveUp, JsonCodec, NotParsed
 from durable_flow import Saga, workflow
@@ -82,6 +83,7 @@ each_ending = pytest.mark.parametrize(
 
 
 @each_ending
+@in_memory_and_on("redis")
 async def test_each_reader_tells_an_undone_saga_from_an_abandoned_one(durable, cause, ending):
     """RUN-SAGA-RESULT"""
     await check_each_reader(durable, cause, ending)

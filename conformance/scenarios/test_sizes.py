@@ -1,4 +1,4 @@
-"""The size limits at every entry point, on every store. [RUN-SIZE]"""
+"""The size limits at every entry point. [RUN-SIZE]"""
 
 import asyncio
 import re
@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 
 from conformance.scenarios.place import Effect
+from conformance.scenarios.rotation import in_memory_and_on, mostly_in_memory
 from durable_core import Failed, Finished, Retry, SizeLimits, TooLarge, set_limits
 from durable_flow import workflow
 from durable_flow._bridge.connection import run_here
@@ -252,7 +253,7 @@ async def fails_for_good(store, body):
     assert re.search(f"'large.*'w/1'.*{REFUSAL}", failed.reason)
 
 
-@pytest.mark.parametrize("kind", steps_with([]))
+@mostly_in_memory("kind", steps_with([]))
 async def test_a_step_that_gives_too_much_runs_once(durable, kind):
     """RUN-SIZE-STEP"""
     runs = []
@@ -318,6 +319,7 @@ async def continues_with_too_much(run):
     ],
     ids=["result", "Again", "child", "children", "default"],
 )
+@in_memory_and_on("sqlite")
 async def test_a_workflow_that_passes_on_too_much_fails_at_once(durable, body, named):
     set_limits(durable, SMALL)
     failed = await ended(durable, body)
@@ -334,6 +336,7 @@ async def test_a_long_error_is_shortened_and_not_refused(durable):
     assert effect.runs == 1
 
 
+@in_memory_and_on("sqlite")
 async def test_the_limit_holds_for_each_child_and_not_for_all_together(durable):
     async def parent(run):
         return len(await run.children("part", "part", ["x" * 100] * 60, returns=str))

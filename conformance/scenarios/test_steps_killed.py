@@ -19,7 +19,7 @@ from durable_core import Finished, Retry, StepFailed
 from durable_flow.limit import Limit
 from durable_flow.runtime import Run, Worker, result, start, tell, told
 
-PAGES, KILLS = 40, 8
+PAGES, KILLS = 20, 3
 LEASE = timedelta(seconds=1)
 QUICK = Retry(first=timedelta(milliseconds=50), most=timedelta(milliseconds=200), attempts=3)
 

@@ -1,9 +1,10 @@
-"""The groups of `run.children` hand their slots to the one with stuck children, on every store."""
+"""The groups of `run.children` hand their slots to the one with stuck children."""
 
 from functools import partial
 
 import pytest
 
+from conformance.scenarios.rotation import in_memory_and_on
 from durable_core import Finished
 from durable_flow.runtime import Run, Worker, result, signal, start
 
@@ -13,6 +14,7 @@ SELLERS = list(range(54))  # three groups
 STUCK = [0, 3, 6, 9]  # all in the first
 
 
+@in_memory_and_on("redis")
 async def test_stuck_children_of_one_group_use_all_slots(durable):
     """RUN-CHILDREN-STUCK"""
     waiting = {}

@@ -10,6 +10,7 @@ from datetime import timedelta
 import pytest
 
 import durable_flow
+from conformance.scenarios.rotation import in_memory_and_on
 from durable_core.contract import Start
 from durable_flow import BlockingClient, Finished, OtherInput, Run, Worker, workflow
 from durable_flow.runtime import start_many, status
@@ -59,6 +60,7 @@ async def test_it_is_woken_in_the_queue_of_the_start(durable):
 @pytest.mark.parametrize(
     "option", [{"delay": HOUR}, {"ahead": HOUR}, {"tags": {"a": "b"}}, {"note": 1}], ids=min
 )
+@in_memory_and_on("sqlite")
 async def test_twin_it_does_not_run_without_the_options_of_a_start(durable, option):
     await durable.checkpointer.supply(W, "input", "book")
     await durable.start_many([Start(W, "book", **option)])

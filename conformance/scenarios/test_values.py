@@ -8,6 +8,7 @@ from typing import NamedTuple
 import pytest
 
 from conformance.scenarios.place import Effect, Place, advance, claimed, recorded, same
+from conformance.scenarios.rotation import mostly_in_memory
 from durable_core.contract import Durable, Recorded
 from durable_core.errors import NotEncodable
 from durable_core.keys import MAX_BYTES
@@ -178,7 +179,7 @@ async def test_an_equal_encoding_is_a_tie(durable: Durable[object]) -> None:
     assert await durable.checkpointer.supply("w", "k", {"b": 2}) == Recorded(value, False)
 
 
-@pytest.mark.parametrize("answer", [None, False, 0, ""])
+@mostly_in_memory("answer", [None, False, 0, ""])
 async def test_an_empty_answer_is_an_answer(durable: Durable[object], answer: object) -> None:
     """It is not taken for one that has not come."""
 

@@ -2,8 +2,7 @@
 
 from datetime import timedelta
 
-import pytest
-
+from conformance.scenarios.rotation import mostly_in_memory
 from durable_core import Finished, Recorded
 from durable_flow.runtime import Again, Worker, answer, result, signal, start
 
@@ -24,9 +23,7 @@ async def pass_reminder(durable):
     await Worker(durable).settle({"expense": expense})
 
 
-@pytest.mark.parametrize(
-    ("deliver", "is_between"), [(signal, True), (signal, False), (answer, False)]
-)
+@mostly_in_memory("deliver, is_between", [(signal, True), (signal, False), (answer, False)])
 async def test_a_later_wait_gets_the_signal_of_its_iteration(durable, deliver, is_between):
     await start(durable, W, False)
     await Worker(durable).settle({"expense": expense})

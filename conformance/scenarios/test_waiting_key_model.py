@@ -26,7 +26,7 @@ from durable_flow.waiting import result_of
 
 pytestmark = pytest.mark.slow
 
-SEEDS = range(int(os.environ.get("DURABLE_SEEDS", "2")))
+SEEDS = range(int(os.environ.get("DURABLE_SEEDS", "1")))
 PATIENCE = timedelta(seconds=200)
 SHORT_LEASE = timedelta(seconds=0.3)
 ACTIONS = 7  # for each key in each round

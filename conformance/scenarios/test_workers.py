@@ -14,6 +14,7 @@ import pytest
 from polling import until
 
 from conformance.scenarios.place import Place
+from conformance.scenarios.rotation import on_store
 from durable_core.contract import Durable, Failed, Finished
 from durable_flow.runtime.client import start
 
@@ -94,6 +95,7 @@ def fleet(shared_place: Place) -> Generator[Fleet]:
 
 
 @pytest.mark.slow
+@on_store("postgres")
 async def test_a_slow_pass_that_renews_is_nobody_elses(fleet: Fleet) -> None:
     """For longer than its lease, with another worker on the queue: one effect, one attempt.
 
@@ -113,7 +115,8 @@ async def test_a_slow_pass_that_renews_is_nobody_elses(fleet: Fleet) -> None:
         assert (fleet.steps(), fleet.attempts()) == (["first first", "first second"], {"1"})
 
 
-@pytest.mark.parametrize("shared_place", ["sqlite", "postgres", "redis"], indirect=True)
+@pytest.mark.slow
+@on_store("redis")
 async def test_a_killed_workers_workflow_is_taken_up(fleet: Fleet) -> None:
     """Once its window is over, and not its budget; what was recorded is replayed.
 
@@ -130,6 +133,8 @@ async def test_a_killed_workers_workflow_is_taken_up(fleet: Fleet) -> None:
         assert fleet.steps() == ["first first", "first second", "other second"]
 
 
+@pytest.mark.slow
+@on_store("sqlite")
 async def test_a_stopped_workers_pass_ends_soon_after_it_wakes(fleet: Fleet) -> None:
     """Its body is cancelled by the next renewal, it records nothing, and the worker goes on
     working.
@@ -152,8 +157,11 @@ async def test_a_stopped_workers_pass_ends_soon_after_it_wakes(fleet: Fleet) -> 
         assert await asyncio.to_thread(first.wait, 60) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    "number", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.slow)]
+    ("shared_place", "number"),
+    [("postgres", signal.SIGTERM), ("sqlite", signal.SIGINT)],
+    indirect=["shared_place"],
 )
 async def test_a_signal_hands_the_work_over_at_once(fleet: Fleet, number: signal.Signals) -> None:
     """After the grace time the pass is cancelled and given on as the same attempt; exit code 0.
@@ -183,12 +191,9 @@ async def test_a_signal_hands_the_work_over_at_once(fleet: Fleet, number: signal
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("killer", "processes"),
-    [
-        pytest.param("bad/1", 1, marks=pytest.mark.slow),
-        ("bad/1", 2),
-        pytest.param("exit/1", 1, marks=pytest.mark.slow),
-    ],
+    ("shared_place", "killer", "processes"),
+    [("redis", "bad/1", 2), ("sqlite", "exit/1", 1)],
+    indirect=["shared_place"],
 )
 async def test_the_killer_is_given_up_and_none_of_the_innocents_is(
     fleet: Fleet, killer: str, processes: int
@@ -222,6 +227,8 @@ async def test_the_killer_is_given_up_and_none_of_the_innocents_is(
         assert sum(f"GaveUp {killer}" in line for line in fleet.lines()) == 1
 
 
+@pytest.mark.slow
+@on_store("sqlite")
 async def test_deleted_in_a_crash_loop(fleet: Fleet) -> None:
     """The delete waits for nobody, and the workflow never comes back."""
     async with fleet.place.open() as durable:

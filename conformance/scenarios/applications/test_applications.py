@@ -1,4 +1,4 @@
-"""Every application keeps its business rule under crashes, outages, cancellations and deploys."""
+"""Applications keep their business rules under crashes, outages, cancellations and deploys."""
 
 from dataclasses import replace
 from operator import attrgetter
@@ -23,16 +23,22 @@ from conformance.scenarios.applications.timed_sweep import TimedSweep
 from conformance.scenarios.applications.world import Fault, Kind, Moment, Phase, service
 
 PAIRS = 5  # in each setting; this folder's command tries all
-TIMINGS = 8  # for each interactive application, and fewer for the others
+TIMINGS = 4  # for each interactive application, and fewer for the others
+# One or two of each subject. This folder's command tries each fault on all applications.
+UNDER_EACH_FAULT = [
+    "order",
+    "plain_trip_with_an_exit_stack",
+    "training_that_drains",
+    "reservation",
+    "tour_in_a_task_group",
+    "order_with_a_child",
+    "order_inside_a_payment",
+]
+# Those with a known break are left to `conformance/compatibility/try_business_rules.py`.
+TIMED = [one for one in (*APPLICATIONS, *INTERACTIVE) if not one.break_when_timed]
 
 # A killed worker leaves tasks behind, which may be collected while they wait.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-
-
-def each_of(applications, known="known_break"):
-    """Those with a known break are left to `conformance/compatibility/try_business_rules.py`."""
-    sound = [one for one in applications if not getattr(one, known)]
-    return pytest.mark.parametrize("application", sound, ids=attrgetter("name"))
 
 
 def check(application, pairs):
@@ -101,13 +107,13 @@ def test_a_step_of_a_killed_worker_has_no_effect():
 
 
 @pytest.mark.slow
-@each_of(APPLICATIONS)
-def test_it_keeps_its_rule_under_faults(application):
-    check(application, PAIRS)
+@pytest.mark.parametrize("name", UNDER_EACH_FAULT)
+def test_it_keeps_its_rule_under_faults(name):
+    check(application_named(name), PAIRS)
 
 
 @pytest.mark.slow
-@each_of([*APPLICATIONS, *INTERACTIVE], "break_when_timed")
+@pytest.mark.parametrize("application", TIMED, ids=attrgetter("name"))
 def test_it_keeps_its_rule_when_steps_take_time(application):
     timings = TIMINGS if application in INTERACTIVE else TIMINGS // 3
     assert_no_break(TimedSweep(application, timings).run())

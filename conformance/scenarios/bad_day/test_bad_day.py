@@ -33,13 +33,10 @@ BAD_ENDS = {
 }
 
 
-@pytest.fixture(params=["sqlite", "postgres", "redis"])
-def url(request, tmp_path):
-    if request.param == "sqlite":
-        yield f"sqlite:///{tmp_path}/day.db"
-    else:
-        with getattr(servers, request.param)() as server:
-            yield server.url
+@pytest.fixture
+def url():
+    with servers.postgres() as server:
+        yield server.url
 
 
 def open_snapshot(url, exits):
@@ -122,8 +119,7 @@ async def test_a_bad_day(url, tmp_path):
         with ExitStack() as exits:
             mails = await enqueue_backlog(store)
             early_exports = await enqueue_exports(store, "early")
-            if url.startswith("postgres"):
-                open_snapshot(url, exits)
+            open_snapshot(url, exits)
             old = exits.enter_context(day.workers("old"))
             urgent = await work_beside_the_backlog(store, day, early_exports)
             late_exports = await enqueue_exports(store, "late")

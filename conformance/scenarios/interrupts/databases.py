@@ -123,4 +123,3 @@ class Redis(Database):
 
 
 STORES = ("sqlite", "postgres", "redis")
-POSTGRES_SETTINGS = ("postgres_shared_pool", "postgres_serializable")

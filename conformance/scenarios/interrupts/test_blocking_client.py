@@ -64,9 +64,13 @@ def engine(database, driver):
     engine.dispose()
 
 
-@pytest.mark.parametrize("error", [KeyboardInterrupt, TimeLimit])
 @pytest.mark.parametrize(
-    ("kind", "driver"), [("sqlite", "pysqlite"), ("postgres", "psycopg"), ("postgres", "psycopg2")]
+    ("kind", "driver", "error"),
+    [
+        ("sqlite", "pysqlite", KeyboardInterrupt),
+        ("postgres", "psycopg", KeyboardInterrupt),
+        ("postgres", "psycopg2", TimeLimit),
+    ],
 )
 async def test_a_commit_keeps_the_rows_and_no_half_start(error, engine, client, database, observer):
     def request_commits(key, signal):

@@ -7,27 +7,29 @@ import pytest
 import durable_flow.runtime
 from conformance.scenarios.interrupts.checks import check_later_writes, new_key, trial, until_gone
 from conformance.scenarios.interrupts.client_calls import CALLS
-from conformance.scenarios.interrupts.databases import POSTGRES_SETTINGS, STORES
 from conformance.scenarios.interrupts.interrupting import all_cancellations
 
-KINDS = STORES + POSTGRES_SETTINGS
-IN_EVERY_RUN = ("workflows", "send-start")
-ONE_OF_EACH_PATH = ("start", "send-start", "signal", "result", "workflows")  # through the drivers
+IN_EVERY_RUN = [("workflows", "sqlite"), ("send-start", "sqlite")]
+# Each path through the drivers meets both servers. The other functions are made of such calls.
+ON_SERVERS = [
+    ("start", "postgres"),
+    ("send-start", "postgres_serializable"),
+    ("signal", "postgres_shared_pool"),
+    ("result", "postgres"),
+    ("workflows", "postgres_serializable"),
+    *((name, "redis") for name in ("start", "send-start", "signal", "result", "workflows")),
+]
 
 
-def kinds_for(name):
-    if name in ONE_OF_EACH_PATH:
-        return KINDS
-    # Most methods of a workflow only pass their arguments on to the function of their name.
-    is_repetition = name.startswith("Workflow.") and name.removeprefix("Workflow.") in CALLS
-    is_composite = name.startswith("Entity.")  # of many calls, each of which has its own case
-    return ["sqlite"] if is_repetition or is_composite else STORES
+def is_repetition(name):
+    """Most methods of a workflow only pass their arguments on to the function of their name."""
+    return name.startswith("Workflow.") and name.removeprefix("Workflow.") in CALLS
 
 
+ON_SQLITE = [(name, "sqlite") for name in CALLS if not is_repetition(name)]
 CASES = [
-    pytest.param(name, kind, marks=() if name in IN_EVERY_RUN else pytest.mark.slow)
-    for name in CALLS
-    for kind in kinds_for(name)
+    pytest.param(*case, marks=() if case in IN_EVERY_RUN else pytest.mark.slow)
+    for case in ON_SQLITE + ON_SERVERS
 ]
 
 
@@ -45,8 +47,9 @@ async def test_later_writes_are_stored(name, database, store, observer):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("name", ["start", "result"])
+@pytest.mark.parametrize(
+    ("name", "kind"), [("start", "sqlite"), ("start", "postgres"), ("result", "redis")]
+)
 async def test_concurrent_calls_return_and_are_stored(name, store, observer):
     async def send():
         workflow = f"order/{new_key()}"
@@ -62,8 +65,9 @@ async def test_concurrent_calls_return_and_are_stored(name, store, observer):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("name", ["start", "result"])
+@pytest.mark.parametrize(
+    ("name", "kind"), [("start", "sqlite"), ("result", "postgres"), ("start", "redis")]
+)
 async def test_the_first_call_of_a_store_may_be_cancelled(name, database, observer):
     call = CALLS[name]
     for cancellation in all_cancellations():

@@ -6,14 +6,14 @@ import pytest
 
 import durable_flow.runtime
 from conformance.scenarios.interrupts.checks import new_key, trial
-from conformance.scenarios.interrupts.databases import STORES
 from conformance.scenarios.interrupts.interrupting import all_cancellations
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("option", ["key", "waiting_key"])
-@pytest.mark.parametrize("kind", STORES)
+@pytest.mark.parametrize(
+    ("option", "kind"), [("key", "sqlite"), ("waiting_key", "postgres"), ("waiting_key", "redis")]
+)
 async def test_the_repeat_is_stored(option, job, observer):
     for cancellation in all_cancellations():
         async with trial(cancellation):

@@ -13,13 +13,7 @@ from conformance.scenarios.interrupts.checks import new_key, trial
 from conformance.scenarios.interrupts.databases import insert
 from conformance.scenarios.interrupts.interrupting import all_cancellations
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.parametrize(
-        ("kind", "driver"),
-        [("sqlite", "aiosqlite"), ("postgres", "psycopg"), ("postgres", "asyncpg")],
-    ),
-]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -30,7 +24,7 @@ async def sessions(database, driver):
     await engine.dispose()
 
 
-@pytest.fixture(params=["start", "send", "adelay"])
+@pytest.fixture
 def write(request, store, job):
     """A function that starts the workflow `mail/<key>` in a session."""
 
@@ -68,6 +62,15 @@ async def commits(session):
     return True
 
 
+@pytest.mark.parametrize(
+    ("kind", "driver", "write"),
+    [
+        ("sqlite", "aiosqlite", "start"),
+        ("postgres", "psycopg", "adelay"),
+        ("postgres", "asyncpg", "send"),
+    ],
+    indirect=["write"],
+)
 async def test_a_commit_that_returns_has_kept_the_rows(sessions, write, database, observer):
     for cancellation in all_cancellations():
         async with trial(cancellation):
@@ -81,6 +84,15 @@ async def test_a_commit_that_returns_has_kept_the_rows(sessions, write, database
             assert await state_of(observer, key) in ((None, "due") if is_committed else (None,))
 
 
+@pytest.mark.parametrize(
+    ("kind", "driver", "write"),
+    [
+        ("sqlite", "aiosqlite", "send"),
+        ("postgres", "psycopg", "start"),
+        ("postgres", "asyncpg", "start"),
+    ],
+    indirect=["write"],
+)
 async def test_nothing_outlives_a_rollback(sessions, write, database, observer):
     for cancellation in all_cancellations():
         async with trial(cancellation):

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from conformance.scenarios.interrupts.checks import check_later_writes, new_key, trial, until_gone
-from conformance.scenarios.interrupts.databases import POSTGRES_SETTINGS, insert
+from conformance.scenarios.interrupts.databases import insert
 from conformance.scenarios.interrupts.interrupting import all_cancellations
 
 pytestmark = pytest.mark.slow
@@ -36,14 +36,16 @@ async def pipeline(key, cursor):
         await cursor.execute(insert(key))
 
 
-ON_POSTGRES = [
-    (kind, effect)
-    for kind in ("postgres", *POSTGRES_SETTINGS)
-    for effect in (execute, executemany, savepoint, pipeline)
-]
-
-
-@pytest.mark.parametrize(("kind", "effect"), [("sqlite", blocking), *ON_POSTGRES])
+@pytest.mark.parametrize(
+    ("kind", "effect"),
+    [
+        ("sqlite", blocking),
+        ("postgres", execute),
+        ("postgres", pipeline),
+        ("postgres_shared_pool", savepoint),
+        ("postgres_serializable", executemany),
+    ],
+)
 async def test_a_repeat_leaves_the_row_exactly_once(effect, database, store, observer):
     """After a row without a record, the repeat would violate the primary key."""
     for cancellation in all_cancellations():

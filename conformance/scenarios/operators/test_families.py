@@ -7,12 +7,26 @@ import pytest
 from conformance.scenarios.operators.library import FAMILIES
 from conformance.scenarios.operators.search import Search, shortest_unexcused
 
+# One or two of each subject. This folder's command plays all families.
+PLAYED = [
+    "parent_and_child",
+    "at_most_once",
+    "child_that_refunds",
+    "child_in_a_cleanup",
+    "saga_of_steps",
+    "block_of_steps",
+    "block_of_a_child",
+    "finish_of_a_checkout",
+    "counted_cleanup",
+    "job_with_on_failure",
+]
+
 
 @pytest.mark.slow
-@pytest.mark.parametrize("family", FAMILIES.values(), ids=str)
-def test_no_command_makes_a_family_go_wrong(family):
+@pytest.mark.parametrize("name", PLAYED)
+def test_no_command_makes_a_family_go_wrong(name):
     """With one command after the start. This folder's command plays several in a row."""
-    search = Search(family, depth=1)
+    search = Search(FAMILIES[name], depth=1)
     wrong = [str(fault) for fault in shortest_unexcused(search.faults())]
     gc.collect()  # a warning about what a move leaves behind belongs to this test
     assert not wrong, "\n".join(wrong)

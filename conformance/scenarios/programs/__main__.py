@@ -17,6 +17,7 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("programs", type=int)
 parser.add_argument("--first", type=int, default=0, help="the first seed")
 parser.add_argument("--asks", action="store_true", help="some steps ask an entity instead")
+parser.add_argument("--sends", action="store_true", help="some steps send a message instead")
 parser.add_argument("--unchanged", action="store_true", help="no deploy changes a step")
 parser.add_argument("--store", choices=HARNESSES, help="run brief programs on it, in real time")
 arguments = parser.parse_args()
@@ -28,7 +29,9 @@ wrong = 0
 with ExitStack() as exits:
     started = Started(exits)
     for seed in range(arguments.first, arguments.first + arguments.programs):
-        program = generate(seed, is_brief=bool(arguments.store), has_asks=arguments.asks)
+        program = generate(
+            seed, is_brief=bool(arguments.store), has_asks=arguments.asks, has_sends=arguments.sends
+        )
         program = program.unchanged() if arguments.unchanged else program
         try:
             if arguments.store:

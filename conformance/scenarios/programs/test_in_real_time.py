@@ -14,20 +14,17 @@ from conformance.scenarios.programs.generator import generate
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
 
-@pytest.mark.parametrize("seed", [0, pytest.param(2, marks=pytest.mark.slow)])
-def test_a_program_does_the_same_on_each_store(place, seed):
-    check_in_real_time(generate(seed, is_brief=True), place)
+def test_a_program_does_the_same_on_each_store(place):
+    check_in_real_time(generate(0, is_brief=True), place)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, 2])
-def test_a_program_with_asks_does_the_same_on_each_store(place, seed):
-    check_in_real_time(generate(seed, is_brief=True, has_asks=True), place)
+def test_a_program_with_asks_does_the_same_on_each_store(shared_place):
+    check_in_real_time(generate(2, is_brief=True, has_asks=True), shared_place)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [100, 102])
-def test_a_program_does_the_same_on_uvloop(started, tmp_path, seed):
+def test_a_program_does_the_same_on_uvloop(started, tmp_path):
     uvloop = pytest.importorskip("uvloop", reason="uvloop does not run on this system")
     place = Place.fresh(*started.given("memory"), tmp_path)
-    check_in_real_time(generate(seed, is_brief=True), place, uvloop.new_event_loop)
+    check_in_real_time(generate(100, is_brief=True), place, uvloop.new_event_loop)

@@ -26,7 +26,7 @@ class Story:
     """A function of a `Stage`, and how to test it.
 
     Attributes:
-        is_recovery: The manual, a log line or the console advises it. It runs on real stores too.
+        is_recovery: The manual, a log line or the console advises it. It can run on real stores.
         is_repetitive: Of calls that differ only in numbers, only the first and last are disturbed.
     """
 

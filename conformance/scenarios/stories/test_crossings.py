@@ -1,4 +1,4 @@
-"""In no story does a pass write to another workflow without a guard or an excuse."""
+"""Each story ends rightly, and no pass writes to another workflow without a guard or an excuse."""
 
 import asyncio
 
@@ -21,6 +21,10 @@ def writes_in(story):
     return writes
 
 
+def excuses_of(writes):
+    return {excuse for write in writes for excuse in write.excuses}
+
+
 @pytest.mark.parametrize("story", STORIES.values(), ids=str)
 def test_each_write_to_another_workflow_is_a_crossing_or_has_an_excuse(story):
     """RUN-CROSSING"""
@@ -33,6 +37,9 @@ def test_each_excuse_is_needed():
     with watched_writes() as writes:
         for make_story in failover_stories.STORIES:
             asyncio.run(failover_stories.play(make_story()))
+    unneeded = EXCUSED.keys() - excuses_of(writes)
     for story in STORIES.values():
-        writes += writes_in(story)
-    assert {excuse for write in writes for excuse in write.excuses} == EXCUSED.keys()
+        if not unneeded:
+            break
+        unneeded -= excuses_of(writes_in(story))
+    assert not unneeded

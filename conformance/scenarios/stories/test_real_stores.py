@@ -1,4 +1,4 @@
-"""Each advised recovery works in real time, with workers on SQLite, Postgres or Redis."""
+"""Advised recoveries work in real time, with workers on SQLite, Postgres or Redis."""
 
 from contextlib import AsyncExitStack
 
@@ -15,15 +15,29 @@ from durable_redis import LuaEffect
 
 pytestmark = pytest.mark.slow
 
-RECOVERIES = [story for story in STORIES.values() if story.is_recovery]
+# These lean on the store. `try_recoveries.py` has all of them.
+RECOVERIES = [
+    "fix_the_codec_and_revive_the_child",
+    "raise_a_size_limit_and_revive",
+    "resume_a_paused_queue",
+    "cancel_then_delete_and_start_again",
+    "revived_job_fails_again",
+    "raise_the_limit",
+    "fork_failed_workflow",
+    "supply_unknown_outcome",
+    "revive_child_then_parent",
+    "pause_and_resume_schedule",
+    "retry_the_failed_child_of_a_saga",
+    "result_of_revived_workflow",
+]
 
 
 @pytest.mark.parametrize(
-    ("shared_place", "story"), on_stores_in_turn(*RECOVERIES), indirect=["shared_place"], ids=str
+    ("shared_place", "name"), on_stores_in_turn(*RECOVERIES), indirect=["shared_place"]
 )
-async def test_a_recovery_works_on_real_workers(story, shared_place):
+async def test_a_recovery_works_on_real_workers(name, shared_place):
     async with AsyncExitStack() as exits:
-        await RealStage(shared_place, exits).perform(story)
+        await RealStage(shared_place, exits).perform(STORIES[name])
 
 
 async def mend_a_torn_effect(stage: Stage):

@@ -1,4 +1,4 @@
-"""Each promise about time holds beside each other feature."""
+"""Promises about time hold beside other features."""
 
 import pytest
 
@@ -8,11 +8,13 @@ from conformance.scenarios.times.promises import PROMISES, slot_behind_a_cancell
 from conformance.scenarios.times.surroundings import SURROUNDINGS, alone
 from conformance.scenarios.times.trial import Trial
 
-# The main promises meet every surrounding in each run, and their variants only a few.
-MAIN = "backoff worker_* sleep timeout_of_a_wait deadline_in_a_backoff rate_a_second slots"
-QUICK = crossed(MAIN, "*") | crossed("*", "alone own_limit job_with_a_key cancel_in_a_shield")
+# In the quick tier, each promise and each surrounding appears. `try_every_pair.py` has all pairs.
+QUICK = crossed("backoff", "*") | crossed("*", "alone job_with_a_key")
+MAIN = "worker_backoff sleep timeout_of_a_wait deadline_in_a_backoff rate_a_second slots"
+SLOW = crossed(MAIN, "*") | crossed("*", "cancel_in_a_shield")
 CASES = [
-    pytest.param(*pair, marks=() if pair in QUICK else pytest.mark.slow) for pair in sorted(PAIRS)
+    pytest.param(*pair, marks=() if pair in QUICK else pytest.mark.slow)
+    for pair in sorted(PAIRS & (QUICK | SLOW))
 ]
 
 
@@ -24,10 +26,14 @@ def run_trial(promise, surrounding):
         runner.run(run())
 
 
-@pytest.mark.parametrize(("promise", "surrounding"), CASES)
-def test_the_promise_holds(promise, surrounding, monkeypatch):
+def check_pair(promise, surrounding, monkeypatch):
     monkeypatch.setattr(virtual_time, "_LONGEST", 8000)  # the default policy takes 107 minutes
     run_trial(PROMISES[promise], SURROUNDINGS[surrounding])
+
+
+@pytest.mark.parametrize(("promise", "surrounding"), CASES)
+def test_the_promise_holds(promise, surrounding, monkeypatch):
+    check_pair(promise, surrounding, monkeypatch)
 
 
 def test_a_cleanup_gets_the_slot_behind_a_cancelled_step():
