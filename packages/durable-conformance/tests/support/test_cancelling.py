@@ -61,20 +61,6 @@ async def test_a_call_that_cleans_up_is_cancelled_once_twice_and_at_every_turn()
     assert counts[:3] == [1, 2, 5]
 
 
-async def test_a_stride_thins_out_only_the_repeated_cancellations():
-    async def stubborn():
-        for _ in range(8):
-            with suppress(asyncio.CancelledError):
-                await asyncio.sleep(0)
-
-    once, repeated = [], []
-    for cancellation in cancellations(first=1, stride=4):
-        await cancellation.interrupt(stubborn)
-        (once if type(cancellation) is Cancellation else repeated).append(cancellation.turn)
-    assert once[:8] == list(range(8))
-    assert repeated == [1, 1, 5, 5]
-
-
 async def test_the_event_loop_is_left_as_it_was():
     loop = asyncio.get_running_loop()
     call_soon = loop.call_soon

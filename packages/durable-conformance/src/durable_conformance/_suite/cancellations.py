@@ -35,7 +35,6 @@ from durable_core.contract import CountEstimator, Durable, Finisher, QueueEstima
 
 _SHORT_WAIT = timedelta(milliseconds=10)
 _PATIENCES = 3  # a quick run's time limit, as a multiple of the harness's `patience`
-_QUICK_STRIDE = 4  # a quick run on a real clock cancels repeatedly at one in so many turns
 
 
 class _Position(IntEnum):
@@ -50,26 +49,14 @@ class _Position(IntEnum):
         return f"while the {self.name.lower()} of three concurrent calls was {cancellation}"
 
 
-def _with_repeats(bench: Bench, number: int) -> Iterator[Cancellation]:
-    """Returns the cancellations of the `number`-th call. Each may cost a new connection."""
-    if bench.manual or not bench.is_quick:
-        return cancellations()
-    bench.leave_out(f"{_QUICK_STRIDE - 1} in {_QUICK_STRIDE} repeated cancellations of a call")
-    # Calls share most of their code, so neighbours take different turns.
-    return cancellations(first=number % _QUICK_STRIDE, stride=_QUICK_STRIDE)
-
-
 def _rounds[T](
     bench: Bench,
     calls: Iterable[T],
-    is_cancelled_again: Callable[[T], bool] = lambda _: True,
+    series_of: Callable[[T], Iterator[Cancellation]] = lambda _: cancellations(),
 ) -> Iterator[dict[T, Cancellation]]:
     """Yields the next cancellation of each call, until none is left or the time is up."""
     is_time_up = bench.allow(_PATIENCES * bench.harness.patience.total_seconds())
-    series = {
-        call: _with_repeats(bench, number) if is_cancelled_again(call) else at_each_turn()
-        for number, call in enumerate(calls)
-    }
+    series = {call: series_of(call) for call in calls}
     while due := {call: one for call in series if (one := next(series[call], None))}:
         if is_time_up():
             bench.leave_out(f"the later cancellations of {len(due)} of {len(series)} calls")
@@ -88,12 +75,12 @@ def _rounds_at_positions[T](
 ) -> Iterator[dict[tuple[T, _Position], Cancellation]]:
     """Like `_rounds`, for pairs of a call and its `_Position` among three concurrent ones."""
 
-    def is_cancelled_again(plan: tuple[T, _Position]) -> bool:
+    def series_of(plan: tuple[T, _Position]) -> Iterator[Cancellation]:
         _, position = plan
         # Each cancellation may cost a new connection, so only one position is cancelled repeatedly.
-        return position is _Position.MIDDLE or bench.long
+        return cancellations() if position is _Position.MIDDLE or bench.long else at_each_turn()
 
-    return _rounds(bench, plans, is_cancelled_again)
+    return _rounds(bench, plans, series_of)
 
 
 async def _cancel(name: str, call: Call, cancellation: Cancellation) -> None:

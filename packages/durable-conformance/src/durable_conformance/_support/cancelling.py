@@ -121,14 +121,11 @@ def at_each_turn(kind: type[Cancellation] = Cancellation) -> Iterator[Cancellati
             return
 
 
-def cancellations(*, first: int = 0, stride: int = 1) -> Iterator[Cancellation]:
-    """Like `at_each_turn`, and adds repeated cancellations if the call outlasts the first.
-
-    Those begin at the turn `first`, and at every `stride`-th turn after it.
-    """
+def cancellations() -> Iterator[Cancellation]:
+    """Like `at_each_turn`, and adds repeated cancellations if the call outlasts the first."""
     for once in at_each_turn():
         yield once
-        if once.cleanup_turns and once.turn in range(first, _MOST_TURNS, stride):
+        if once.cleanup_turns:
             # Consecutive turns tend to share a cleanup, so each interrupts it at another point.
             delay = 1 + once.turn % once.cleanup_turns
             yield _Twice(once.turn, once.turn + delay)

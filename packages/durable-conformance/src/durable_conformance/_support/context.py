@@ -59,7 +59,7 @@ class Bench:
         self._durable: Durable[object]
         self.description: Description
         self.left_out = ""
-        self.is_quick = quick
+        self._is_quick = quick
         self._exits = exits
         self._names = 0
 
@@ -238,7 +238,7 @@ class Bench:
     def allow(self, seconds: float) -> Callable[[], bool]:
         """Returns a function that says whether `seconds` have passed, in a quick run only."""
         deadline = time.monotonic() + seconds
-        return lambda: self.is_quick and time.monotonic() > deadline
+        return lambda: self._is_quick and time.monotonic() > deadline
 
     def leave_out(self, what: str, why: str = "for lack of time (--quick)") -> None:
         """Has the summary list a part of the case as not tested."""
