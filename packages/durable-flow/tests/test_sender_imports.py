@@ -1,7 +1,9 @@
 """A process that only sends loads no engine, and one that runs passes loads it before the first."""
 
+import shutil
 import subprocess
 import sys
+from functools import partial
 
 import pytest
 
@@ -100,16 +102,29 @@ resize.enqueue()
 """
 
 
+def run_in(folder, program):
+    """Runs a program in a fresh interpreter, and returns the words that it prints."""
+    (folder / "shop.py").write_text(program)
+    command = [sys.executable, "-c", "import shop"]
+    return subprocess.check_output(command, cwd=folder, text=True, timeout=120).split()
+
+
 @pytest.fixture
 def run_program(tmp_path):
-    """Runs a program in a fresh interpreter, and returns the words that it prints."""
+    return partial(run_in, tmp_path)
 
-    def run(program):
-        (tmp_path / "shop.py").write_text(program)
-        command = [sys.executable, "-c", "import shop"]
-        return subprocess.check_output(command, cwd=tmp_path, text=True, timeout=120).split()
 
-    return run
+@pytest.fixture(scope="module")
+def folder_of_sender(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("sender")
+    run_in(folder, CLIENT + DECLARATIONS + SENDS)
+    return folder
+
+
+@pytest.fixture
+def _after_sends(folder_of_sender, tmp_path):
+    for file in folder_of_sender.glob("store.db*"):
+        shutil.copy(file, tmp_path)
 
 
 @pytest.fixture
@@ -140,14 +155,14 @@ def test_a_program_with_only_jobs_loads_no_other_feature(loaded_among, client):
     assert not loaded_among(ENGINES + FEATURES, program)
 
 
+@pytest.mark.usefixtures("_after_sends")
 def test_a_client_deletes_a_key_of_an_entity_that_its_program_does_not_import(run_program):
-    run_program(CLIENT + DECLARATIONS + SENDS)
     program = CLIENT + "client.delete('basket/ada')\nprint(client.status('basket/ada'))"
     assert run_program(program) == ["None"]
 
 
+@pytest.mark.usefixtures("_after_sends")
 def test_the_runtime_deletes_a_key_of_an_entity_that_its_program_does_not_import(run_program):
-    run_program(CLIENT + DECLARATIONS + SENDS)
     program = """
 import asyncio
 import durable_flow.runtime as runtime
@@ -258,8 +273,8 @@ with ThreadPoolExecutor(len(uses)) as threads:
     assert run_program(CLIENT + program) == ["8"]
 
 
+@pytest.mark.usefixtures("_after_sends")
 def test_a_worker_handles_the_key_of_an_entity_that_its_program_does_not_import(run_program):
-    run_program(CLIENT + DECLARATIONS + SENDS)
     program = """
 import asyncio
 import durable_flow.runtime as runtime

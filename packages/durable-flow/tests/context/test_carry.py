@@ -10,6 +10,7 @@ from contextvars import ContextVar
 from datetime import timedelta
 
 import pytest
+from combining import in_turn
 from job_bench import Bench
 
 import durable_core
@@ -67,8 +68,10 @@ DELAYS = {
 }
 
 
-@pytest.mark.parametrize("options", DELAYS.values(), ids=DELAYS)
-@pytest.mark.parametrize("function", [context, async_context])
+@in_turn(
+    pytest.mark.parametrize("options", DELAYS.values(), ids=DELAYS),
+    pytest.mark.parametrize("function", [context, async_context]),
+)
 def test_a_job_has_the_context_of_its_call(either, options, function):
     """RUN-CONTEXT"""
     job = either.declare(function)
@@ -86,8 +89,10 @@ STARTS = {
 }
 
 
-@pytest.mark.parametrize("begin", STARTS.values(), ids=STARTS)
-@pytest.mark.parametrize("flow", [report, blocking_report], ids=["async", "def"])
+@in_turn(
+    pytest.mark.parametrize("begin", STARTS.values(), ids=STARTS),
+    pytest.mark.parametrize("flow", [report, blocking_report], ids=["async", "def"]),
+)
 def test_a_workflow_has_the_context_of_its_start(bench, begin, flow):
     """RUN-CONTEXT"""
     begin(bench, flow)

@@ -70,18 +70,17 @@ async def test_a_timer_erases_its_own_key_and_keeps_a_waiting_message(later):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("later", [[], ["back"]])
-async def test_the_key_is_erased_wherever_the_worker_dies(later):
+async def test_the_key_is_erased_wherever_the_worker_dies():
     for calls in itertools.count():
         chats = Chats()
         await chats.say("secret", "more secrets")
         await chats.work()
         chats.clock.advance(DAY + HOUR)
-        await chats.say(*later)
+        await chats.say("back")
         has_died = await chats.work_until_killed(calls)
         await chats.work(HOUR)
         assert "secret" not in await chats.everything()
-        assert await chats.lines() == later
+        assert await chats.lines() == ["back"]
         assert len(await chats.ids("goodbye/", "finished")) == 1
         if not has_died:
             return

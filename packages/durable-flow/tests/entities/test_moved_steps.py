@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_turn
 from entity_bench import HOUR, ONE_ATTEMPT, Bench, Mortal
 
 from durable_core import Fenced
@@ -139,8 +140,10 @@ async def check_refused_until_the_steps_are_back(bench, version):
     assert (bench.paid, await bench.payouts()) == ({"of the step"}, [500])
 
 
-@pytest.mark.parametrize("ending", ENDINGS)
-@pytest.mark.parametrize("target", ["workflow", "outbox", "ledger"])
+@in_turn(
+    pytest.mark.parametrize("ending", ENDINGS),
+    pytest.mark.parametrize("target", ["workflow", "outbox", "ledger"]),
+)
 async def test_a_request_that_may_have_paid_is_refused_without_steps(target, ending, caplog):
     """RUN-ENTITY-MOVED"""
     bench = await left_open(ending)
@@ -372,8 +375,10 @@ async def test_an_each_that_a_timeout_has_ended_is_not_left_out():
     await check_paid_by_then(bench)
 
 
-@pytest.mark.parametrize("ending", ["retried", "interrupted", "killed"])
-@pytest.mark.parametrize("call", ["step", "each", "task"])
+@in_turn(
+    pytest.mark.parametrize("ending", ["retried", "interrupted", "killed"]),
+    pytest.mark.parametrize("call", ["step", "each", "task"]),
+)
 async def test_unchanged_code_goes_on(call, ending):
     """RUN-ENTITY-MOVED: also with an answer that it never asks for."""
     bench, tasks = Payouts(), []

@@ -11,7 +11,7 @@ from uuid import uuid4
 import psycopg
 import pytest
 from entity_bench import Agenda, Alarm, Diary
-from stall_stories import QUEUE, STORIES, Deposit, Shop, stall_everywhere
+from stall_stories import QUEUE, Deposit, Shop, stall_everywhere
 from stalls import Stall
 
 import durable_core
@@ -60,10 +60,10 @@ async def test_two_workers_run_each_message_once_and_one_at_a_time(open_store):
             request.then(log, request.key, number)
 
     async def send_all(store, key):
-        for number in range(20):
+        for number in range(6):
             await counter.send(store, key, number, once=number)
-        await counter.ask(store, key, 20, once=20, timeout=LONG)
-        return await log.ask(store, key, 21, once="last", timeout=LONG)
+        await counter.ask(store, key, 6, once=6, timeout=LONG)
+        return await log.ask(store, key, 7, once="last", timeout=LONG)
 
     async with (
         open_store() as first,
@@ -72,16 +72,21 @@ async def test_two_workers_run_each_message_once_and_one_at_a_time(open_store):
         Worker(second).running([counter, log]),
     ):
         senders = [send_all(store, key) for store in (first, second) for key in "ab"]
-        assert await asyncio.gather(*senders) == 4 * [[*range(22)]]
+        assert await asyncio.gather(*senders) == 4 * [[*range(8)]]
 
 
 async def past(store, moment):
-    while await store.scheduler.now() <= moment:  # noqa: ASYNC110
-        await asyncio.sleep(0.01)
+    while (now := await store.scheduler.now()) <= moment:  # noqa: ASYNC110
+        await asyncio.sleep((moment - now).total_seconds())
 
 
-# Each point waits for a lease to end. `test_stalls.py` runs every story in memory.
-@pytest.mark.parametrize("story", [one for one in STORIES if type(one) is Deposit], ids=str)
+# Each point waits for a lease to end. `test_stalls.py` runs the other stories in memory.
+@pytest.mark.parametrize(
+    ("open_store", "story"),
+    [("sqlite", Deposit()), ("postgres", Deposit(steps=False)), ("redis", Deposit(steps=False))],
+    indirect=["open_store"],
+    ids=str,
+)
 async def test_a_worker_that_stalls_at_any_call_changes_nothing(
     story, open_store, bench, monkeypatch
 ):

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 
 import pytest
+from combining import in_turn
 from timed_world import in_virtual_time, now, seconds
 
 from conformance.scenarios.programs.virtual_time import VirtualClock
@@ -103,8 +104,10 @@ def longest_round(duration):
     return (KEYS * of_key + CHORES) / SLOTS + of_key
 
 
-@pytest.mark.parametrize("duration", [0.3, 3])
-@pytest.mark.parametrize("is_endless", [False, True], ids=["backlog", "to itself"])
+@in_turn(
+    pytest.mark.parametrize("duration", [0.3, 3]),
+    pytest.mark.parametrize("is_endless", [False, True], ids=["backlog", "to itself"]),
+)
 @in_virtual_time
 async def test_a_job_waits_one_slice_for_each_busy_key(duration, is_endless):
     """RUN-ENTITY-PLACE: the keys always have more to do."""

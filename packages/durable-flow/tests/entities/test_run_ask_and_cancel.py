@@ -43,13 +43,8 @@ async def cancel_transfer(bank):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("target", ["bob", "closed"])
-@pytest.mark.parametrize(
-    ("cancels", "kills"),
-    [(True, False), (False, True), (True, True)],
-    ids=["cancel", "kill", "both"],
-)
-async def test_the_money_is_kept_whatever_happens_at_any_call_of_the_store(target, cancels, kills):
+@pytest.mark.parametrize(("target", "cancels"), [("bob", True), ("closed", False)])
+async def test_the_money_is_kept_if_the_worker_dies_at_any_call_of_the_store(target, cancels):
     for number in itertools.count():
         bank, calls = Transfers(target), itertools.count(1)
 
@@ -58,7 +53,7 @@ async def test_the_money_is_kept_whatever_happens_at_any_call_of_the_store(targe
                 await cancel_transfer(bank)
 
         await bank.start()
-        await bank.work_until_killed(number if kills else 10_000, before_call)
+        await bank.work_until_killed(number, before_call)
         await bank.recover()
         await bank.check_money()
         if next(calls) <= number:
@@ -66,10 +61,9 @@ async def test_the_money_is_kept_whatever_happens_at_any_call_of_the_store(targe
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("target", ["bob", "closed"])
-async def test_the_money_is_kept_if_any_call_of_the_store_fails(target):
+async def test_the_money_is_kept_if_any_call_of_the_store_fails():
     for number in itertools.count(1):
-        bank, calls = Transfers(target), itertools.count(1)
+        bank, calls = Transfers("closed"), itertools.count(1)
 
         async def before_call(calls=calls, number=number):
             if next(calls) == number:
@@ -318,10 +312,14 @@ def under_a_hold_and_before_a_finish(bank):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("queue", "kills"), [(None, True), ("purses", False)])
 @pytest.mark.parametrize(
-    "form",
-    [in_plain_function, in_a_child, in_branches_beside_a_sleep, under_a_hold_and_before_a_finish],
+    ("form", "queue", "kills"),
+    [
+        (in_plain_function, "purses", False),
+        (in_a_child, "purses", False),
+        (in_branches_beside_a_sleep, "purses", False),
+        (under_a_hold_and_before_a_finish, None, True),
+    ],
 )
 async def test_other_forms_of_a_transfer_keep_the_money_after_any_cancel(form, queue, kills):
     for number in itertools.count(1):

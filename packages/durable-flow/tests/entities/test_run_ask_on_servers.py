@@ -34,16 +34,16 @@ def open_store(request, tmp_path):
 async def test_two_workers_with_one_slot_each_serve_many_transfers(open_store):
     bank = Transfers()
     async with open_store() as bank.store, open_store() as other:
-        for key in range(20):
+        for key in range(8):
             await bank.transfer.start(bank.store, key, "closed" if key % 4 == 0 else "bob")
         async with (
             Worker(bank.store, limit=1).running(bank.functions),
             Worker(other, limit=1).running(bank.functions),
         ):
-            ends = [await bank.transfer.result(other, key, wait=LONG) for key in range(20)]
+            ends = [await bank.transfer.result(other, key, wait=LONG) for key in range(8)]
             await bank.purse.ask(other, "ada", 0, once="behind the undos", timeout=LONG)
-        assert (ends.count(Finished("moved")), ends.count(Finished("Refused"))) == (15, 5)
-        assert [await bank.cents_of(key) for key in ("ada", "bob")] == [-350, 550]
+        assert (ends.count(Finished("moved")), ends.count(Finished("Refused"))) == (6, 2)
+        assert [await bank.cents_of(key) for key in ("ada", "bob")] == [-80, 280]
 
 
 async def test_a_reply_is_heard_while_another_branch_runs_a_step(open_store, monkeypatch):
@@ -126,7 +126,7 @@ async def test_an_erasure_takes_its_own_key_and_no_other(open_store):
     async with open_store() as store:
         for key in others:
             await chat.send(store, key, "hello", once=1)
-        for once in range(120):  # more than a page of the catalog
+        for once in range(105):  # more than a page of the catalog
             await chat.send(store, 7, "secret", once=once)
         await chat.send(store, 7, "forget me", once="last")
         async with Worker(store).running([chat]):

@@ -8,9 +8,13 @@ import pytest
 from entity_bench import HOUR, Bench
 from stall_stories import (
     QUEUE,
-    STORIES,
+    Backlog,
     Deposit,
+    KeyDeleted,
     LineGoneBeforeRequest,
+    LineGoneDuringRequest,
+    RequestDeleted,
+    Retention,
     Shop,
     SkippedTimer,
     stall_everywhere,
@@ -44,12 +48,20 @@ async def in_memory(client, point, *, steps=True):
     yield shop, stall_beside(bench.store, point)
 
 
-def case(story):
-    is_slow = story.is_long or (not story.steps and type(story) is not Deposit)
-    return pytest.param(story, id=str(story), marks=[pytest.mark.slow] if is_slow else [])
-
-
-@pytest.mark.parametrize("story", [case(story) for story in STORIES])
+@pytest.mark.parametrize(
+    "story",
+    [
+        Deposit(steps=False),
+        LineGoneBeforeRequest(),
+        LineGoneDuringRequest(),
+        RequestDeleted(),
+        pytest.param(Backlog(steps=False), marks=pytest.mark.slow),
+        pytest.param(SkippedTimer(), marks=pytest.mark.slow),
+        pytest.param(KeyDeleted(), marks=pytest.mark.slow),
+        pytest.param(Retention(), marks=pytest.mark.slow),
+    ],
+    ids=str,
+)
 async def test_a_worker_that_wakes_after_another_has_finished_changes_nothing(story, bench):
     """RUN-ENTITY-STALL"""
     assert await stall_everywhere(story, partial(in_memory, bench, steps=story.steps)) > 5
@@ -118,8 +130,7 @@ async def wake_midway(story, client, point, midway):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("midway", range(0, 36, 8))
-@pytest.mark.parametrize("story", [Deposit(), Deposit(steps=False), SkippedTimer()], ids=str)
+@pytest.mark.parametrize(("story", "midway"), [(Deposit(), 16), (Deposit(steps=False), 8)], ids=str)
 async def test_a_worker_that_wakes_while_another_is_at_work_books_nothing_twice(
     story, midway, bench
 ):

@@ -16,6 +16,7 @@ from uuid import UUID, uuid4
 import msgspec
 import pydantic
 import pytest
+from combining import in_turn
 from entity_bench import Bench
 from pydantic import (
     BaseModel,
@@ -146,8 +147,7 @@ def places_of(kind):
 PLACES = list(places_of(Excluded))
 
 
-@pytest.mark.parametrize("place", PLACES)
-@pytest.mark.parametrize("kind", LOSING)
+@in_turn(pytest.mark.parametrize("place", PLACES), pytest.mark.parametrize("kind", LOSING))
 async def test_a_new_part_with_a_value_that_is_not_stored_fails_the_request(kind, place):
     """RUN-ENTITY-WHOLE"""
     declared, put, path = places_of(kind)[place]
@@ -157,8 +157,7 @@ async def test_a_new_part_with_a_value_that_is_not_stored_fails_the_request(kind
     assert re.search(rf"'order/7'.* state{re.escape(path)}\._?count\b", await bench.failure())
 
 
-@pytest.mark.parametrize("place", PLACES)
-@pytest.mark.parametrize("kind", LOSING)
+@in_turn(pytest.mark.parametrize("place", PLACES), pytest.mark.parametrize("kind", LOSING))
 async def test_twin_such_a_value_may_stay_at_its_default(kind, place):
     declared, put, _ = places_of(kind)[place]
     assert len(await Changes().run(declared, lambda state: put(state, kind()), repr)) == 2
@@ -302,8 +301,12 @@ async def test_any_other_loss_fails_the_request(declared, change, path):
     assert re.search(f"'order/7'.* state{path}", await bench.failure())
 
 
-@pytest.mark.parametrize("generate", [uuid4, datetime.now, lambda: {"id": uuid4(), "seen": set()}])
-@pytest.mark.parametrize("is_nested", [False, True])
+@in_turn(
+    pytest.mark.parametrize(
+        "generate", [uuid4, datetime.now, lambda: {"id": uuid4(), "seen": set()}]
+    ),
+    pytest.mark.parametrize("is_nested", [False, True]),
+)
 async def test_a_generated_value_that_is_not_stored_fails_the_request(generate, is_nested):
     """RUN-ENTITY-WHOLE: each request would get another, and lose what it has put inside."""
 
@@ -397,8 +400,10 @@ class Emptied(BaseModel):
         return {}
 
 
-@pytest.mark.parametrize("place", ["list", "models", "deep", "Any", "Any in a model"])
-@pytest.mark.parametrize("kind", [Conditional, Shortened, Emptied])
+@in_turn(
+    pytest.mark.parametrize("place", ["list", "models", "deep", "Any", "Any in a model"]),
+    pytest.mark.parametrize("kind", [Conditional, Shortened, Emptied]),
+)
 async def test_a_field_that_its_serializer_changes_fails_the_request(kind, place):
     declared, put, _ = places_of(kind)[place]
     bench = Changes()

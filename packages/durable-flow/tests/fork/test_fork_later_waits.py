@@ -3,6 +3,7 @@
 from datetime import timedelta
 
 import pytest
+from combining import in_pairs
 
 from durable_conformance.testing import MemoryDurable
 from durable_core import Finished
@@ -24,10 +25,12 @@ async def settled(store, workflow):
     return await result(store, workflow)
 
 
-@pytest.mark.parametrize("begins_again", [False, True])
-@pytest.mark.parametrize("once", [None, "event"])
-@pytest.mark.parametrize(
-    ("before", "amount"), [("escalated", 5), ("amount (durable:wait 2)", 7), ("reminded", 5)]
+@in_pairs(
+    pytest.mark.parametrize("begins_again", [False, True]),
+    pytest.mark.parametrize("once", [None, "event"]),
+    pytest.mark.parametrize(
+        ("before", "amount"), [("escalated", 5), ("amount (durable:wait 2)", 7), ("reminded", 5)]
+    ),
 )
 async def test_a_fork_keeps_a_signal_between_two_waits_unless_it_is_for_the_fork_point(
     before, amount, once, begins_again

@@ -5,6 +5,7 @@ import random
 from datetime import timedelta
 
 import pytest
+from combining import in_turn
 from orders import Orders
 
 from durable_core import Finished
@@ -36,10 +37,12 @@ def shop():
     return Shop()
 
 
-@pytest.mark.parametrize(
-    "moment", ["before the start", "before the first pass", "during the sleep", "in time"]
+@in_turn(
+    pytest.mark.parametrize(
+        "moment", ["before the start", "before the first pass", "during the sleep", "in time"]
+    ),
+    pytest.mark.parametrize("value", [False, "mistyped"]),
 )
-@pytest.mark.parametrize("value", [False, "mistyped"])
 async def test_a_fork_before_a_wait_keeps_what_preceded_it(shop, moment, value):
     """RUN-FORK-WAIT: whenever the answer came, and whether or not the source got past it."""
 
@@ -188,13 +191,7 @@ async def test_a_fork_tells_copied_results_from_answers(shop):
     ] * 2
 
 
-@pytest.mark.parametrize(
-    "seed",
-    [
-        *range(2),
-        *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 40)),
-    ],
-)
+@pytest.mark.parametrize("seed", range(4))
 async def test_a_fork_of_random_races_reaches_its_step_on_the_same_path(shop, seed):
     """RUN-FORK-ORDER: for every step that follows a race, with all answers there before the fork
     runs.

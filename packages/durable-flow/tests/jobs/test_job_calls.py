@@ -4,6 +4,7 @@ import functools
 from datetime import timedelta
 
 import pytest
+from combining import in_turn
 
 from durable_core import Finished
 from durable_flow import workflow
@@ -25,22 +26,26 @@ def usual(user, tenant="default", *, dry=False): ...
 def variadic(first=0, /, second=0, *rest, third=0, **others): ...
 
 
-@pytest.mark.parametrize(
-    ("function", "args", "kwargs"),
-    [
-        (usual, [7], {}),
-        (usual, [7], {"tenant": "acme"}),
-        (usual, [7, "acme"], {}),
-        (usual, [7, "default"], {"dry": False}),
-        (usual, [], {"user": 7, "dry": True}),
-        (usual, [7, "acme"], {"dry": True}),
-        (variadic, [], {}),
-        (variadic, [], {"second": 2, "first": 1}),
-        (variadic, [1], {"second": 2, "other": 3}),
-        (variadic, [1, 2, 3, 4], {"third": 5}),
-    ],
+@in_turn(
+    pytest.mark.parametrize(
+        ("function", "args", "kwargs"),
+        [
+            (usual, [7], {}),
+            (usual, [7], {"tenant": "acme"}),
+            (usual, [7, "acme"], {}),
+            (usual, [7, "default"], {"dry": False}),
+            (usual, [], {"user": 7, "dry": True}),
+            (usual, [7, "acme"], {"dry": True}),
+            (variadic, [], {}),
+            (variadic, [], {"second": 2, "first": 1}),
+            (variadic, [1], {"second": 2, "other": 3}),
+            (variadic, [1, 2, 3, 4], {"third": 5}),
+        ],
+    ),
+    pytest.mark.parametrize(
+        "options", [{}, {"key": 1}, {"waiting_key": 1}, {"delay": timedelta(1)}]
+    ),
 )
-@pytest.mark.parametrize("options", [{}, {"key": 1}, {"waiting_key": 1}, {"delay": timedelta(1)}])
 def test_a_decorator_sees_the_call_as_it_was_made(either, function, args, kwargs, options):
     job = either.job(spied(function), name="job")
     handle = job.options(**options).delay(*args, **kwargs)

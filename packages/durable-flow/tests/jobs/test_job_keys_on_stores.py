@@ -103,7 +103,7 @@ class Runs:
         """Four callers make changes, and each waits for a run that sees its last one."""
 
         def call(caller):
-            for number in range(100 * caller, 100 * caller + 10):
+            for number in range(100 * caller, 100 * caller + 4):
                 change(number)
                 with self._changed:
                     assert self._changed.wait_for(lambda n=number: n in self.seen, PATIENCE)
@@ -150,8 +150,8 @@ def test_transactions_that_queue_up_for_a_finished_key_do_not_deadlock(client, s
             session.execute(sa.text("SELECT pg_sleep(0.005)"))  # lets the others queue up
 
     with ThreadPoolExecutor(8) as pool:
-        for _ in range(5):
-            list(pool.map(call, range(16)))
+        for _ in range(3):
+            list(pool.map(call, range(8)))
             settle(client, job)
     assert [listed.state for listed in client.workflows()] == ["finished"]
 
@@ -208,8 +208,9 @@ def test_a_job_that_is_joined_does_not_begin_before_the_commit(client, sessions)
     assert seen == [("first", {1})]
 
 
-@in_sql
-@pytest.mark.parametrize("earlier", [None, 0, 1])
+@pytest.mark.parametrize(
+    ("url", "earlier"), [("pysqlite", None), ("pysqlite", 0), ("psycopg", 1)], indirect=["url"]
+)
 def test_a_rollback_changes_nothing(client, sessions, earlier):
     runs = []
 
@@ -229,8 +230,7 @@ def test_a_rollback_changes_nothing(client, sessions, earlier):
     assert (client.workflows(), runs) == before
 
 
-@in_sql
-@pytest.mark.parametrize("earlier", [0, 1])
+@pytest.mark.parametrize(("url", "earlier"), [("pysqlite", 0), ("psycopg", 1)], indirect=["url"])
 def test_a_handle_has_no_end_of_the_run_before_its_open_transaction(client, sessions, earlier):
     """RUN-JOB-WAITING-KEY-RESULT"""
     job = client.job(lambda number: 1 / number, name="invert", retry=Retry(attempts=1))

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
+from combining import in_turn
 from timed_world import in_virtual_time, now, seconds
 
 from conformance.scenarios.programs.virtual_time import VirtualClock
@@ -73,10 +74,12 @@ class Office:
         return max(sum(0 <= one - first < period for one in self.sent) for first in self.sent)
 
 
-@pytest.mark.parametrize(
-    "options", [{}, {"at_most_once": True}, {"retry": Retry(attempts=1, count_lost=True)}]
+@in_turn(
+    pytest.mark.parametrize(
+        "options", [{}, {"at_most_once": True}, {"retry": Retry(attempts=1, count_lost=True)}]
+    ),
+    pytest.mark.parametrize("limit", [RATE, Limit("mail", at_once=8, per_second=2, per_hour=20)]),
 )
-@pytest.mark.parametrize("limit", [RATE, Limit("mail", at_once=8, per_second=2, per_hour=20)])
 @in_virtual_time
 async def test_steps_keep_their_rate_after_a_wait_for_a_thread(limit, options):
     """RUN-STEP-RATE-LATE"""

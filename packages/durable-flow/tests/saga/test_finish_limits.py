@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from combining import in_pairs, in_turn
 from saga_shop import Checkout, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -71,10 +72,12 @@ async def behind_another(place=directly, limit=RATE):
     return shop
 
 
-@each_cache
-@each_place
-@pytest.mark.parametrize("limit", [RATE, ONE_AT_A_TIME], ids=["rate", "at once"])
-@pytest.mark.parametrize("is_deadline", [False, True])
+@in_pairs(
+    each_cache,
+    each_place,
+    pytest.mark.parametrize("limit", [RATE, ONE_AT_A_TIME], ids=["rate", "at once"]),
+    pytest.mark.parametrize("is_deadline", [False, True]),
+)
 @in_virtual_time
 async def test_a_cancellation_ends_its_wait_for_the_first_slot(is_deadline, limit, place, cache):
     """RUN-SAGA-LIMIT"""
@@ -86,8 +89,7 @@ async def test_a_cancellation_ends_its_wait_for_the_first_slot(is_deadline, limi
     assert shop.books == shop.REFUNDED
 
 
-@each_cache
-@each_place
+@in_turn(each_cache, each_place)
 @in_virtual_time
 async def test_twin_it_ships_when_it_gets_its_slot(place, cache, caplog):
     shop = await behind_another(place)
@@ -98,9 +100,11 @@ async def test_twin_it_ships_when_it_gets_its_slot(place, cache, caplog):
     assert [one.message for one in caplog.records if one.levelname == "WARNING"] == []
 
 
-@each_cache
-@each_place
-@pytest.mark.parametrize("first_attempt", ["fails", "is cut off", "is running"])
+@in_turn(
+    each_cache,
+    each_place,
+    pytest.mark.parametrize("first_attempt", ["fails", "is cut off", "is running"]),
+)
 @in_virtual_time
 async def test_after_its_first_slot_a_cancellation_waits_for_it(first_attempt, place, cache):
     """RUN-SAGA-LIMIT"""

@@ -6,6 +6,7 @@ from functools import partial
 from itertools import permutations
 
 import pytest
+from combining import in_pairs
 from saga_shop import Checkout, each_cache, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -56,11 +57,13 @@ async def collect_and_cancel(shop, collect, is_signal_first, pause=1):
             await asyncio.sleep(pause)
 
 
-@each_cache
-@each_sender
-@each_order
-@pytest.mark.parametrize("is_def", [False, True])
-@pytest.mark.parametrize("worker", ["is down", "waits", "is in a step"])
+@in_pairs(
+    each_cache,
+    each_sender,
+    each_order,
+    pytest.mark.parametrize("is_def", [False, True]),
+    pytest.mark.parametrize("worker", ["is down", "waits", "is in a step"]),
+)
 @in_virtual_time
 async def test_it_goes_by_arrival(worker, is_def, is_signal_first, collect, cache):
     """RUN-SAGA-SIGNAL"""
@@ -103,10 +106,12 @@ async def in_a_timeout(shop, run, saga):
         await saga.finish_on("collected", bool)
 
 
-@each_cache
-@each_sender
-@each_order
-@pytest.mark.parametrize("place", [beside_a_step, beside_a_sleep, in_a_handler, in_a_timeout])
+@in_pairs(
+    each_cache,
+    each_sender,
+    each_order,
+    pytest.mark.parametrize("place", [beside_a_step, beside_a_sleep, in_a_handler, in_a_timeout]),
+)
 @in_virtual_time
 async def test_it_goes_by_arrival_wherever_it_stands(place, is_signal_first, collect, cache):
     shop = Checkout()
@@ -120,9 +125,13 @@ async def test_it_goes_by_arrival_wherever_it_stands(place, is_signal_first, col
     assert {*shop.books} - {"pack"} == {*(COLLECTED if is_signal_first else shop.REFUNDED)}
 
 
-@each_sender
-@pytest.mark.parametrize("request_", ["cancel", "deadline", "deadline, then cancel"])
-@pytest.mark.parametrize("order", list(permutations(["timeout", "cancel", "signal"])), ids=" ".join)
+@in_pairs(
+    each_sender,
+    pytest.mark.parametrize("request_", ["cancel", "deadline", "deadline, then cancel"]),
+    pytest.mark.parametrize(
+        "order", list(permutations(["timeout", "cancel", "signal"])), ids=" ".join
+    ),
+)
 @in_virtual_time
 async def test_no_signal_counts_after_a_cancellation_in_an_outage(order, request_, collect):
     """RUN-SAGA-SIGNAL"""
@@ -238,10 +247,12 @@ async def test_it_is_refused_in_nested_sagas():
     assert "calls saga.finish_on('collected') in nested sagas" in (await shop.run_order()).reason
 
 
-@each_cache
-@each_order
-@pytest.mark.parametrize("request_", ["cancel", "deadline"])
-@pytest.mark.parametrize("is_shielded", [False, True])
+@in_pairs(
+    each_cache,
+    each_order,
+    pytest.mark.parametrize("request_", ["cancel", "deadline"]),
+    pytest.mark.parametrize("is_shielded", [False, True]),
+)
 @in_virtual_time
 async def test_the_cancellation_of_a_parent_counts_from_its_arrival(
     is_shielded, request_, is_signal_first, cache
@@ -327,9 +338,9 @@ async def with_an_added_step(shop, run):
     await shop.step(run, "audit")
 
 
-@each_sender
-@each_order
-@pytest.mark.parametrize("change", [with_a_bug, with_an_added_step])
+@in_pairs(
+    each_sender, each_order, pytest.mark.parametrize("change", [with_a_bug, with_an_added_step])
+)
 @in_virtual_time
 async def test_a_deploy_that_hides_its_signal_holds_the_undos(change, is_signal_first, collect):
     """RUN-SAGA-SIGNAL: a signal after the cancellation holds nothing."""

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_pairs
 from saga_shop import Checkout, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -68,9 +69,11 @@ def is_collected(shop):
     return money == COLLECTED
 
 
-@pytest.mark.parametrize("place", PLACES)
-@pytest.mark.parametrize("request_", ["cancel", "deadline"])
-@pytest.mark.parametrize("is_answer_first", [False, True])
+@in_pairs(
+    pytest.mark.parametrize("place", PLACES),
+    pytest.mark.parametrize("request_", ["cancel", "deadline"]),
+    pytest.mark.parametrize("is_answer_first", [False, True]),
+)
 @in_virtual_time
 async def test_it_is_refused_after_a_cancellation_that_no_worker_has_seen(
     is_answer_first, request_, place
@@ -89,9 +92,9 @@ async def test_it_is_refused_after_a_cancellation_that_no_worker_has_seen(
     assert await counts(shop) == is_answer_first
 
 
-@each_cache
-@pytest.mark.parametrize("place", PLACES)
-@pytest.mark.parametrize("pause", [0, 2])
+@in_pairs(
+    each_cache, pytest.mark.parametrize("place", PLACES), pytest.mark.parametrize("pause", [0, 2])
+)
 @in_virtual_time
 async def test_it_is_refused_while_a_worker_handles_the_cancellation(pause, place, cache):
     shop = rental(place)

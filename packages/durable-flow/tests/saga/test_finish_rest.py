@@ -5,6 +5,7 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
+from combining import in_pairs
 from saga_shop import Checkout, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -73,9 +74,13 @@ def with_rest(rest):
     return shop
 
 
-@each_cache
-@pytest.mark.parametrize("after", [5, 15], ids=["in the finish", "below"])
-@pytest.mark.parametrize("rest", [steps, sleep, child, children, branches, patch, hold, inner_saga])
+@in_pairs(
+    each_cache,
+    pytest.mark.parametrize("after", [5, 15], ids=["in the finish", "below"]),
+    pytest.mark.parametrize(
+        "rest", [steps, sleep, child, children, branches, patch, hold, inner_saga]
+    ),
+)
 @in_virtual_time
 async def test_a_cancel_stops_nothing_below_it(rest, after, cache):
     """RUN-SAGA-PAST"""
@@ -194,9 +199,11 @@ async def test_no_deploy_undoes_a_block_that_waits_below_it():
     assert shop.books == shop.SHIPPED
 
 
-@each_cache
-@pytest.mark.parametrize("down", ["ship", "invoice", "nothing"])
-@pytest.mark.parametrize("is_cancelled", [False, True])
+@in_pairs(
+    each_cache,
+    pytest.mark.parametrize("down", ["ship", "invoice", "nothing"]),
+    pytest.mark.parametrize("is_cancelled", [False, True]),
+)
 @in_virtual_time
 async def test_the_block_runs_to_its_end_although_the_saga_beside_it_is_undone(
     down, is_cancelled, cache

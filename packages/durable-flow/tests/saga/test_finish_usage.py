@@ -7,6 +7,7 @@ from datetime import timedelta
 from unittest import mock
 
 import pytest
+from combining import in_turn
 from saga_shop import Checkout, each_cache, is_undone
 from sqlalchemy import create_engine, orm, text
 from timed_family import ORDER
@@ -23,8 +24,7 @@ from durable_flow.saga import Saga
 from durable_flow.sqlalchemy import transactional
 
 
-@each_cache
-@pytest.mark.parametrize("slow", ["charge", "ship", "invoice"])
+@in_turn(each_cache, pytest.mark.parametrize("slow", ["charge", "ship", "invoice"]))
 @in_virtual_time
 async def test_it_works_in_a_def_workflow(slow, cache):
     shop = Checkout()

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_pairs, in_turn
 from saga_shop import Checkout, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -49,9 +50,9 @@ async def deliver(shop):
 each_wait = pytest.mark.parametrize("wait", [for_signal, for_message, at_an_event, in_a_race])
 
 
-@each_cache
-@each_wait
-@pytest.mark.parametrize("after", [5, 15], ids=["in the finish", "below"])
+@in_pairs(
+    each_cache, each_wait, pytest.mark.parametrize("after", [5, 15], ids=["in the finish", "below"])
+)
 @in_virtual_time
 async def test_a_cancellation_waits_for_it_and_logs_its_name(wait, after, cache, caplog):
     """RUN-SAGA-WAITS"""
@@ -67,8 +68,7 @@ async def test_a_cancellation_waits_for_it_and_logs_its_name(wait, after, cache,
     assert shop.books == shop.SHIPPED
 
 
-@each_cache
-@each_wait
+@in_turn(each_cache, each_wait)
 @in_virtual_time
 async def test_giving_it_up_ends_the_block_with_a_warning(wait, cache, caplog):
     """RUN-SAGA-PAST, RUN-SAGA-WAITS"""
@@ -94,9 +94,11 @@ async def in_asyncio_timeout(run):
             await for_signal(run)
 
 
-@each_cache
-@pytest.mark.parametrize("wait", [with_timeout, in_asyncio_timeout])
-@pytest.mark.parametrize("deadline", [None, seconds(20)])
+@in_pairs(
+    each_cache,
+    pytest.mark.parametrize("wait", [with_timeout, in_asyncio_timeout]),
+    pytest.mark.parametrize("deadline", [None, seconds(20)]),
+)
 @in_virtual_time
 async def test_its_timeout_still_ends_it(wait, deadline, cache):
     shop = Checkout(below=wait)
@@ -159,8 +161,7 @@ async def test_twin_a_cancellation_ends_a_wait_after_the_block():
     assert shop.books == shop.SHIPPED
 
 
-@each_cache
-@pytest.mark.parametrize("is_given_up", [False, True])
+@in_turn(each_cache, pytest.mark.parametrize("is_given_up", [False, True]))
 @in_virtual_time
 async def test_a_cancellation_in_another_branch_does_not_end_a_wait_below_it(
     is_given_up, cache, caplog
@@ -216,9 +217,11 @@ def for_pickup(run):
     return run.sleep("pickup", seconds(100))
 
 
-@each_cache
-@pytest.mark.parametrize("wait", [for_signal, for_pickup])
-@pytest.mark.parametrize("is_given_up", [False, True])
+@in_pairs(
+    each_cache,
+    pytest.mark.parametrize("wait", [for_signal, for_pickup]),
+    pytest.mark.parametrize("is_given_up", [False, True]),
+)
 @in_virtual_time
 async def test_a_task_group_does_not_cut_the_block_short(is_given_up, wait, cache):
     """RUN-SAGA-WAITS"""

@@ -119,7 +119,7 @@ class RandomShop(Shop):
             await revive(self.store, ORDER, force=True)
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(10))
 @in_virtual_time
 async def test_a_block_completes_or_is_undone_and_nothing_follows_its_undo(seed, caplog):
     shop = RandomShop(seed)

@@ -5,6 +5,7 @@ from contextlib import suppress
 from functools import partial
 
 import pytest
+from combining import in_turn
 from saga_shop import Shop, each_cache, is_undone
 from timed_family import ONCE, ORDER
 from timed_world import in_virtual_time, seconds
@@ -105,8 +106,10 @@ async def test_a_retry_after_a_bug_completes_the_block():
     assert shop.done == ["charge", "ship"]
 
 
-@pytest.mark.parametrize("cached", [False, True])
-@pytest.mark.parametrize("ending", ["failure", "cancel", "bug"])
+@in_turn(
+    pytest.mark.parametrize("cached", [False, True]),
+    pytest.mark.parametrize("ending", ["failure", "cancel", "bug"]),
+)
 @in_virtual_time
 async def test_a_def_workflow_is_undone_alike(ending, cached):
     shop = Shop(down={"ship", "refund"})

@@ -1,6 +1,7 @@
 """A deploy refuses an order that may have shipped. Following the saga's advice completes it."""
 
 import pytest
+from combining import in_turn
 from saga_shop import Checkout
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -64,11 +65,13 @@ async def block(shop, change):
     assert "restore the code" in reason or "Roll back" in reason
 
 
-@pytest.mark.parametrize(
-    "at_finish", [cut_off, retrying, signalled, signalled_in_time, signalled_with_id]
+@in_turn(
+    pytest.mark.parametrize(
+        "at_finish", [cut_off, retrying, signalled, signalled_in_time, signalled_with_id]
+    ),
+    pytest.mark.parametrize("change", [refuse, check_and_refuse, fail_a_step]),
+    pytest.mark.parametrize("remedy", ["rollback", "patch"]),
 )
-@pytest.mark.parametrize("change", [refuse, check_and_refuse, fail_a_step])
-@pytest.mark.parametrize("remedy", ["rollback", "patch"])
 @in_virtual_time
 async def test_a_rollback_or_a_patch_completes_the_order(remedy, change, at_finish):
     """RUN-SAGA-BLOCKED"""

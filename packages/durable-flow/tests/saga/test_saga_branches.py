@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_pairs, in_turn
 from saga_shop import Shop, each_cache, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -52,8 +53,7 @@ WAITS = {
 }
 
 
-@each_cache
-@pytest.mark.parametrize("wait", WAITS)
+@in_turn(each_cache, pytest.mark.parametrize("wait", WAITS))
 @in_virtual_time
 async def test_a_branch_that_only_waits_holds_up_no_undo(wait, cache, caplog):
     async def waiting(run):
@@ -129,10 +129,12 @@ async def test_the_cleanup_of_a_branch_runs_before_the_undos(join, is_running):
     assert [one for one in shop.done if one != "pack"] == ["charge", "unlock", "refund"]
 
 
-@each_cache
-@each_join
-@pytest.mark.parametrize("neighbour", ["saga", "step"])
-@pytest.mark.parametrize("wait", ["signal", "event", "own failure"])
+@in_pairs(
+    each_cache,
+    each_join,
+    pytest.mark.parametrize("neighbour", ["saga", "step"]),
+    pytest.mark.parametrize("wait", ["signal", "event", "own failure"]),
+)
 @in_virtual_time
 async def test_a_saga_beside_a_failing_one_is_undone_too(join, neighbour, wait, cache):
     shop = Shop(down={"ship", "ship b", "refund b"})
@@ -160,8 +162,7 @@ async def test_a_saga_beside_a_failing_one_is_undone_too(join, neighbour, wait, 
     )
 
 
-@each_join
-@pytest.mark.parametrize("has_bug", [False, True])
+@in_turn(each_join, pytest.mark.parametrize("has_bug", [False, True]))
 @in_virtual_time
 async def test_a_cancel_undoes_each_of_several_sagas(join, has_bug):
     shop = Shop(down={"refund b"})
@@ -288,8 +289,10 @@ async def test_twin_a_block_completes_after_it_has_caught_an_inner_undone(is_und
     assert shop.done[3:] == ["refund b", *["refund"] * is_undone_later]
 
 
-@pytest.mark.parametrize("is_cancelled", [False, True])
-@pytest.mark.parametrize("shape", ["semaphore", "pool", "long each", "race"])
+@in_turn(
+    pytest.mark.parametrize("is_cancelled", [False, True]),
+    pytest.mark.parametrize("shape", ["semaphore", "pool", "long each", "race"]),
+)
 @in_virtual_time
 async def test_queued_work_does_not_begin_after_the_undo(shape, is_cancelled, caplog):
     async def body(run):
@@ -366,8 +369,10 @@ async def bug_after_a_while(run):
     raise KeyError("address")
 
 
-@pytest.mark.parametrize("place", ["member", "body", "inner group", "beside the body"])
-@pytest.mark.parametrize("is_cancelled", [False, True])
+@in_turn(
+    pytest.mark.parametrize("place", ["member", "body", "inner group", "beside the body"]),
+    pytest.mark.parametrize("is_cancelled", [False, True]),
+)
 @in_virtual_time
 async def test_a_bug_in_a_group_around_the_saga_undoes_nothing(place, is_cancelled):
     shop, has_bug = Shop(lambda run: run.awaiting("packed", bool), down={"refund"}), True
@@ -401,10 +406,12 @@ async def test_a_bug_in_a_group_around_the_saga_undoes_nothing(place, is_cancell
     assert shop.done == ["charge", *["refund"] * is_cancelled]
 
 
-@each_cache
-@pytest.mark.parametrize("place", ["member", "body"])
-@pytest.mark.parametrize(
-    ("failing", "handler"), [("saga", "apologize"), ("step", "report"), ("veto", "report")]
+@in_pairs(
+    each_cache,
+    pytest.mark.parametrize("place", ["member", "body"]),
+    pytest.mark.parametrize(
+        ("failing", "handler"), [("saga", "apologize"), ("step", "report"), ("veto", "report")]
+    ),
 )
 @in_virtual_time
 async def test_a_group_raises_undone_only_if_the_saga_itself_fails(failing, handler, place, cache):
@@ -471,8 +478,9 @@ async def test_the_log_names_an_undo_that_a_bug_beside_the_saga_holds_up(caplog)
     assert shop.done == ["charge", "refund"]
 
 
-@each_cache
-@pytest.mark.parametrize("shape", ["plain", "saga in a task", "step in a task"])
+@in_turn(
+    each_cache, pytest.mark.parametrize("shape", ["plain", "saga in a task", "step in a task"])
+)
 @in_virtual_time
 async def test_a_cancel_undoes_a_saga_in_an_except_block(shape, cache, caplog):
     shop = Shop(down={"ship"})

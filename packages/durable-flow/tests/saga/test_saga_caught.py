@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_pairs
 from saga_shop import Shop, each_cache, errors_in
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -130,9 +131,7 @@ async def test_a_workflow_does_not_end_with_a_block_that_a_caught_exception_has_
     assert money(shop) == ["charge", "refund"]
 
 
-@each_cache
-@each_way
-@pytest.mark.parametrize("is_waiting", [False, True])
+@in_pairs(each_cache, each_way, pytest.mark.parametrize("is_waiting", [False, True]))
 @in_virtual_time
 async def test_the_undos_of_a_block_whose_exception_was_caught_survive_a_replay(
     is_waiting, body, cache

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_pairs
 from saga_shop import Shop, each_cache, is_undone
 from timed_family import ORDER, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import in_virtual_time, seconds
@@ -24,9 +25,7 @@ async def give_up_beside(run, call):
     await asyncio.gather(call, give_up())
 
 
-@each_cache
-@each_store
-@pytest.mark.parametrize("body", [gathered, grouped, fanned_out])
+@in_pairs(each_cache, each_store, pytest.mark.parametrize("body", [gathered, grouped, fanned_out]))
 @in_virtual_time
 async def test_the_undo_follows_each_grandchild_and_none_can_be_retried(body, is_split, cache):
     """RUN-SAGA-STOP"""

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_turn
 from saga_shop import Shop, is_undone
 from timed_family import ORDER, send
 from timed_world import in_virtual_time, seconds
@@ -91,11 +92,13 @@ async def test_a_removed_undo_stays_owed_until_it_is_given_up():
     assert shop.done == ["charge", "unlock"]
 
 
-@pytest.mark.parametrize(
-    ("added", "is_cancelled"),
-    [("audit", False), (lambda run: run.now("audited"), True), (bug, False), (bug, True)],
+@in_turn(
+    pytest.mark.parametrize(
+        ("added", "is_cancelled"),
+        [("audit", False), (lambda run: run.now("audited"), True), (bug, False), (bug, True)],
+    ),
+    pytest.mark.parametrize("position", [0, 1]),
 )
-@pytest.mark.parametrize("position", [0, 1])
 @in_virtual_time
 async def test_an_added_step_neither_runs_nor_hides_an_undo(position, added, is_cancelled):
     shop = await owing_a_refund()
@@ -296,8 +299,9 @@ RESHAPED = {
 }
 
 
-@pytest.mark.parametrize("change", RESHAPED)
-@pytest.mark.parametrize("is_owed", [False, True])
+@in_turn(
+    pytest.mark.parametrize("change", RESHAPED), pytest.mark.parametrize("is_owed", [False, True])
+)
 @in_virtual_time
 async def test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_restored(
     change, is_owed
@@ -354,8 +358,10 @@ async def test_a_fork_knows_whether_a_block_had_completed(before, is_complete):
     assert ("refund" in shop.done) != is_complete
 
 
-@pytest.mark.parametrize("guards", [[], [["undo mail", give_up]]])
-@pytest.mark.parametrize("following", [[*LOCK, wait, "send"], [[*LOCK, wait, "send"]]])
+@in_turn(
+    pytest.mark.parametrize("guards", [[], [["undo mail", give_up]]]),
+    pytest.mark.parametrize("following", [[*LOCK, wait, "send"], [[*LOCK, wait, "send"]]]),
+)
 @in_virtual_time
 async def test_a_decision_without_names_does_not_capture_the_next_block(guards, following):
     shop = Shop()
@@ -413,11 +419,19 @@ async def nap(run):
     await run.sleep("nap", seconds(100))
 
 
-@pytest.mark.parametrize(
-    ("undone", "healthy"),
-    [([give_up], [wait]), (PAY, [nap]), (PAY, [insist]), (PAY, [wait]), (PAY, [(wait, "weigh")])],
+@in_turn(
+    pytest.mark.parametrize(
+        ("undone", "healthy"),
+        [
+            ([give_up], [wait]),
+            (PAY, [nap]),
+            (PAY, [insist]),
+            (PAY, [wait]),
+            (PAY, [(wait, "weigh")]),
+        ],
+    ),
+    pytest.mark.parametrize("is_owed", [False, True]),
 )
-@pytest.mark.parametrize("is_owed", [False, True])
 @in_virtual_time
 async def test_a_deploy_that_reorders_parallel_sagas_undoes_no_healthy_one(
     undone, healthy, is_owed

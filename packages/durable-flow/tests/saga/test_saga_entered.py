@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_turn
 from killing import World
 from saga_shop import Shop, each_cache
 from timed_family import ORDER
@@ -70,9 +71,11 @@ class Deployed(Shop):
         return await self.after(0)
 
 
-@each_cache
-@pytest.mark.parametrize(
-    "code", [waiting, with_a_late_undo, beside_a_completed_block, after_an_undone_block]
+@in_turn(
+    each_cache,
+    pytest.mark.parametrize(
+        "code", [waiting, with_a_late_undo, beside_a_completed_block, after_an_undone_block]
+    ),
 )
 @in_virtual_time
 async def test_a_failure_above_an_open_block_is_abandoned(code, cache):

@@ -1,6 +1,7 @@
 """An undo that keeps failing is reported, and an optional one is left out."""
 
 import pytest
+from combining import in_turn
 from saga_shop import Shop, each_cache, errors_in, is_undone
 from timed_family import ONCE
 from timed_world import in_virtual_time, seconds
@@ -92,8 +93,10 @@ async def test_twin_an_optional_undo_that_recovers_is_not_left_out():
     assert left_out_in(await shop.records()) == []
 
 
-@each_cache
-@pytest.mark.parametrize("down", [["unlabel"], ["ship", "unlabel"]], ids=["before", "during"])
+@in_turn(
+    each_cache,
+    pytest.mark.parametrize("down", [["unlabel"], ["ship", "unlabel"]], ids=["before", "during"]),
+)
 @in_virtual_time
 async def test_a_cancellation_ends_without_an_optional_undo(down, cache):
     shop = shop_with_label(down, retry=Retry(seconds(5), attempts=3))

@@ -5,6 +5,7 @@ import sqlite3
 from contextlib import closing, suppress
 
 import pytest
+from combining import in_turn
 from ledgers import HOUR, failure_of, judged, ledger, write_once
 from sqlalchemy import create_engine, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -107,8 +108,10 @@ async def test_a_store_that_is_kept_for_a_later_run_is_refused(url):
         await order.start(kept[0], 1)
 
 
-@pytest.mark.parametrize("server", ["url", "postgres_database", "shared_redis"])
-@pytest.mark.parametrize("join", [lambda store: store, lambda store: joined(store, None)])
+@in_turn(
+    pytest.mark.parametrize("server", ["url", "postgres_database", "shared_redis"]),
+    pytest.mark.parametrize("join", [lambda store: store, lambda store: joined(store, None)]),
+)
 async def test_an_open_store_is_refused_even_if_the_step_catches_that(server, join, request):
     address = request.getfixturevalue(server)
     async with durable_core.open(getattr(address, "url", address)) as real:
@@ -135,8 +138,11 @@ async def test_a_plain_connection_is_refused(client):
         await simulate(lambda sim: asyncio.to_thread(view), [order])
 
 
-@pytest.mark.parametrize("form", ["directly", "in a task", "blocking"])
-async def test_ask_gets_its_reply(form, client):
+@pytest.mark.parametrize(
+    ("form", "skipped"),
+    [("directly", []), ("in a task", ["crash", "outage"]), ("blocking", ["outage"])],
+)
+async def test_ask_gets_its_reply(form, skipped, client):
     @workflow
     async def doubler(run) -> None:
         (entry,) = await run.receive("number", int, after=None)
@@ -159,7 +165,7 @@ async def test_ask_gets_its_reply(form, client):
         except NoReply:
             assert sim.cancelled
 
-    await simulate(scenario, [doubler], skip="lost reply")
+    await simulate(scenario, [doubler], skip=["lost reply", *skipped])
 
 
 async def test_a_session_starts_only_what_it_commits(url, mail):

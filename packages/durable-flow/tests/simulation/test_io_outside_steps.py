@@ -11,6 +11,7 @@ from datetime import timedelta
 from textwrap import dedent, indent
 
 import pytest
+from combining import in_turn
 
 import durable_core
 from durable_conformance.testing import crash_everywhere, simulate
@@ -137,15 +138,17 @@ async def test_twin_without_the_option_it_says_nothing(shop, head):
     assert shop.payments()
 
 
-@each_form
-@pytest.mark.parametrize(
-    "body",
-    [
-        "log.error('paid')",
-        "pay_once(cents)",
-        "pay()  # durable: ignore[DUR102]",
-        "if not is_repeat('a'):\n    pay()",
-    ],
+@in_turn(
+    each_form,
+    pytest.mark.parametrize(
+        "body",
+        [
+            "log.error('paid')",
+            "pay_once(cents)",
+            "pay()  # durable: ignore[DUR102]",
+            "if not is_repeat('a'):\n    pay()",
+        ],
+    ),
 )
 async def test_twin_harmless_io_passes(shop, head, body):
     shop.write(head, body)
@@ -213,8 +216,10 @@ WRONG = {
 }
 
 
-@pytest.mark.parametrize("head", [ASYNC, ENTITY], ids=["workflow", "entity"])
-@pytest.mark.parametrize("name", WRONG)
+@in_turn(
+    pytest.mark.parametrize("head", [ASYNC, ENTITY], ids=["workflow", "entity"]),
+    pytest.mark.parametrize("name", WRONG),
+)
 async def test_each_place_is_named(shop, name, head):
     shop.write(head, WRONG[name])
     await shop.assert_named()
@@ -293,15 +298,16 @@ class TestTimers:
         await shop.assert_named("order/7/")
 
 
-@each_form
-@pytest.mark.parametrize("handler", ["pass", "raise", "raise GiveUp('no')"])
+@in_turn(each_form, pytest.mark.parametrize("handler", ["pass", "raise", "raise GiveUp('no')"]))
 async def test_io_that_raises_is_named_whatever_becomes_of_the_error(shop, head, handler):
     shop.write(head, f"try:\n    bank.execute('no')  # here\nexcept BaseException:\n    {handler}")
     await shop.assert_named()
 
 
-@pytest.mark.parametrize("head", [ENTITY, NO_STEPS], ids=["steps", "no steps"])
-@pytest.mark.parametrize("caught", [(), (Exception,)])
+@in_turn(
+    pytest.mark.parametrize("head", [ENTITY, NO_STEPS], ids=["steps", "no steps"]),
+    pytest.mark.parametrize("caught", [(), (Exception,)]),
+)
 async def test_it_is_named_if_the_request_never_ends(shop, head, caught):
     shop.write(head, "bank.execute('no')  # here")
 
@@ -313,8 +319,8 @@ async def test_it_is_named_if_the_request_never_ends(shop, head, caught):
     await shop.assert_named("order/7/a", scenario)
 
 
-@pytest.mark.slow
-async def test_it_is_named_if_a_later_step_is_retried_forever(shop):
+async def test_it_is_named_if_a_later_step_is_retried_forever(shop, monkeypatch):
+    monkeypatch.setattr("durable_flow.testing._simulation.injection._MOST_FAILURES", 5)
     down = "async def down() -> None: raise ConnectionError"
     shop.write(ENTITY, "pay()  # here\nawait run.step('down', down)", above=down)
 

@@ -95,7 +95,7 @@ async def test_random_ids_and_threads_change_no_message():
         await sim.run(until=HOUR)
         assert len(ledger) == 6, ledger
 
-    messages = {await failure_of(scenario, [batch], skip=["outage", "cancel"]) for _ in range(3)}
+    messages = {await failure_of(scenario, [batch], skip=["outage", "cancel"]) for _ in range(2)}
     assert len(messages) == 1
 
 

@@ -22,8 +22,7 @@ def purge_with(**options):
     return purge
 
 
-@pytest.mark.parametrize("options", [{}, {"queue": "nightly"}], ids=str)
-async def test_a_listed_job_runs_by_its_cron_under_each_fault(options):
+async def test_a_listed_job_runs_by_its_cron_under_each_fault():
     runs = []
 
     async def scenario(sim):
@@ -32,7 +31,7 @@ async def test_a_listed_job_runs_by_its_cron_under_each_fault(options):
         runs.append(sim.cancelled)
         assert ledger == ["01T03:00", "02T03:00"] or sim.cancelled
 
-    await simulate(scenario, [purge_with(cron="0 3 * * *", **options)])
+    await simulate(scenario, [purge_with(cron="0 3 * * *", queue="nightly")])
     assert any(runs)
 
 

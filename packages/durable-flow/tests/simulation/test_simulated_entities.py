@@ -189,8 +189,9 @@ async def test_an_entity_can_be_run_until_it_ends():
     await simulate(scenario, ALL, skip=FAULTS)
 
 
-@pytest.mark.slow
-async def test_a_recurring_timer_does_not_keep_run_from_ending():
+async def test_a_recurring_timer_does_not_keep_run_from_ending(monkeypatch):
+    monkeypatch.setattr("durable_flow.testing._simulation.workers._MOST_SCHEDULED", 10)
+
     async def scenario(sim):
         await subscription.send(sim.store, 7, "begin", once=1)
         await sim.run(until=subscription.id(7))

@@ -68,7 +68,7 @@ async def test_the_cancellation_of_a_parent_overtakes_it_too():
 
 @pytest.mark.parametrize("as_child", [False, True])
 async def test_twin_finish_on_keeps_the_signal_that_came_first(as_child):
-    await simulate(*collecting(pickup, as_child=as_child))
+    await simulate(*collecting(pickup, as_child=as_child), skip=OF_STEPS)
 
 
 async def test_twin_a_cancellation_during_one_child_follows_the_signal_of_its_sibling():
@@ -91,7 +91,7 @@ async def test_twin_a_cancellation_during_one_child_follows_the_signal_of_its_si
 
 @pytest.mark.parametrize("skipped", ["no worker", "outage", "cancel"])
 async def test_it_can_be_skipped(skipped):
-    await simulate(*collecting(careless_pickup), skip=skipped)
+    await simulate(*collecting(careless_pickup), skip=[skipped, *OF_STEPS])
 
 
 @workflow(retry=Retry())

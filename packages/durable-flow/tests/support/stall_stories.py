@@ -150,11 +150,9 @@ class Story:
     Attributes:
         unguarded: On a store that guards no crossing, the places between the last check of a claim
             and a call that then does harm.
-        is_long: Whether the worker makes many calls.
     """
 
     unguarded = frozenset()
-    is_long = False
 
     def __init__(self, *, steps=True):
         self.steps = steps
@@ -181,8 +179,6 @@ class Deposit(Story):
 class Backlog(Story):
     """The line goes on with other messages, of which one is refused."""
 
-    is_long = True
-
     async def prepare(self, shop):
         await shop.send(5, -99, 7)
 
@@ -192,28 +188,21 @@ class Backlog(Story):
         assert await shop.read() == (12, [5, 7])
 
 
-class Timer(Story):
-    is_long = True
-
-    async def prepare(self, shop):
-        await shop.purse.send(shop.store, shop.key, Due(5), once="due")
-
-    async def check(self, shop):
-        assert await shop.read() == (5, [5])
-
-
-class SkippedTimer(Timer):
+class SkippedTimer(Story):
     """The line deletes the skipped request, and starts another one with its id."""
 
     unguarded = frozenset({"before delete"})
 
     async def prepare(self, shop):
         shop.faults.add(5)
-        await super().prepare(shop)
+        await shop.purse.send(shop.store, shop.key, Due(5), once="due")
         await shop.work()
         (failed,) = await shop.requests("failed")
         await cancel(shop.store, failed)
         shop.faults.clear()
+
+    async def check(self, shop):
+        assert await shop.read() == (5, [5])
 
 
 class KeyDeleted(Story):
@@ -287,20 +276,6 @@ class Retention(Story):
 
     async def check(self, shop):
         assert await shop.read() == (5, [5])
-
-
-STORIES = [
-    Deposit(),
-    Backlog(),
-    Timer(),
-    SkippedTimer(),
-    KeyDeleted(),
-    LineGoneBeforeRequest(),
-    LineGoneDuringRequest(),
-    RequestDeleted(),
-    Retention(),
-]
-STORIES += [type(one)(steps=False) for one in STORIES if type(one) is not LineGoneDuringRequest]
 
 
 async def stall_everywhere(story, open_shop, *, is_guarded=False):

@@ -4,6 +4,7 @@ from datetime import timedelta
 from unittest.mock import AsyncMock
 
 import pytest
+from combining import in_turn
 
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere, skip_time
 from durable_core import Failed, Finished
@@ -27,9 +28,11 @@ def part_with(reserve, retry, days):
     return part
 
 
-@pytest.mark.parametrize("days", [0, 2])
-@pytest.mark.parametrize(
-    ("retry", "before"), [(None, []), (Retry(), []), (Retry(), [ConnectionError])]
+@in_turn(
+    pytest.mark.parametrize("days", [0, 2]),
+    pytest.mark.parametrize(
+        ("retry", "before"), [(None, []), (Retry(), []), (Retry(), [ConnectionError])]
+    ),
 )
 async def test_the_step_runs_as_often_as_on_a_worker(retry, before, days):
     outcomes = [*before, GiveUp("sold out"), "reserved"]
@@ -68,8 +71,10 @@ def refunded_unless_shipped(ended):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("tells", [True, False])
-@pytest.mark.parametrize("retry", [None, Retry()])
+@in_turn(
+    pytest.mark.parametrize("tells", [True, False]),
+    pytest.mark.parametrize("retry", [None, Retry()]),
+)
 async def test_check_accepts_a_saga_that_follows(retry, tells):
     @workflow
     async def order(run: Run) -> None:

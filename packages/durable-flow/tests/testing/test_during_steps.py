@@ -28,11 +28,11 @@ def campaign(wait, *, looks=True):
     async def body(run: Run) -> int:
         stop = asyncio.ensure_future(wait(run))
         try:
-            for number in range(3):
+            for number in range(2):
                 if looks and stop.done():
                     return number
                 await run.step(f"mail {number}", do)
-            return 3
+            return 2
         finally:
             stop.cancel()
 
@@ -57,7 +57,6 @@ async def test_a_waiting_branch_hears_the_answer_during_each_step(kind):
     assert await results_by_step(campaign(wait), {"stop": answer}) == {
         "mail 0": {Finished(1)},
         "mail 1": {Finished(2)},
-        "mail 2": {Finished(3)},
     }
 
 

@@ -14,6 +14,7 @@ from contextlib import ExitStack, closing
 from textwrap import dedent, indent
 
 import pytest
+from combining import in_turn
 
 import durable_core
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere, skip_time
@@ -104,21 +105,23 @@ async def test_a_worker_repeats_it_unless_it_is_a_step(shop, body, rows):
     assert len(shop.names["database"].execute("SELECT * FROM orders").fetchall()) == rows
 
 
-@pytest.mark.parametrize("head", ["async def", "def"])
-@pytest.mark.parametrize(
-    ("line", "kind"),
-    [
-        ("peer.sendall(b'x')", NETWORK),
-        ("database.cursor().execute('SELECT 1')", DATABASE),
-        ("subprocess.run('exit', shell=True)", PROCESS),
-        ("journal.write('x')", FILE),
-        ("report.write_text('x')", FILE),
-        ("report.touch()", FILE),
-        ("tempfile.mkdtemp(dir=report.parent)", FILE),
-        ("os.close(tempfile.mkstemp(dir=report.parent)[0])", FILE),
-        ("with open(report, 'a') as file: print('x', file=file)", FILE),
-        ("shutil.copyfile(journal.name, report)", FILE),
-    ],
+@in_turn(
+    pytest.mark.parametrize("head", ["async def", "def"]),
+    pytest.mark.parametrize(
+        ("line", "kind"),
+        [
+            ("peer.sendall(b'x')", NETWORK),
+            ("database.cursor().execute('SELECT 1')", DATABASE),
+            ("subprocess.run('exit', shell=True)", PROCESS),
+            ("journal.write('x')", FILE),
+            ("report.write_text('x')", FILE),
+            ("report.touch()", FILE),
+            ("tempfile.mkdtemp(dir=report.parent)", FILE),
+            ("os.close(tempfile.mkstemp(dir=report.parent)[0])", FILE),
+            ("with open(report, 'a') as file: print('x', file=file)", FILE),
+            ("shutil.copyfile(journal.name, report)", FILE),
+        ],
+    ),
 )
 async def test_each_kind_is_named(shop, line, kind, head):
     await shop.assert_named(shop.workflow(f"{line}  # here", head), kind)
@@ -163,9 +166,11 @@ async def test_each_place_is_named(shop, name):
     await shop.assert_named(shop.workflow(WRONG[name]), answers={"paid": True}, raise_once=True)
 
 
-@pytest.mark.parametrize("head", ["async def", "def"])
-@pytest.mark.parametrize("stage", range(4))
-@pytest.mark.parametrize("call", ["step(str(stage), ship)", "sleep(str(stage), DAY)"])
+@in_turn(
+    pytest.mark.parametrize("head", ["async def", "def"]),
+    pytest.mark.parametrize("stage", range(4)),
+    pytest.mark.parametrize("call", ["step(str(stage), ship)", "sleep(str(stage), DAY)"]),
+)
 async def test_a_cleanup_that_depends_on_the_progress_is_named(shop, call, stage, head):
     wait = "await " if head == "async def" else ""
     body = f"""

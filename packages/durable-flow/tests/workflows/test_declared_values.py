@@ -17,6 +17,7 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 import pytest
+from combining import in_turn
 from hiding_codecs import Reversing
 from pydantic import BaseModel
 
@@ -133,8 +134,7 @@ class Pickle:
         return pickle.loads(encoded)
 
 
-@each_case
-@pytest.mark.parametrize("codec", [None, Reversing()], ids=["json", "wrapped"])
+@in_turn(each_case, pytest.mark.parametrize("codec", [None, Reversing()], ids=["json", "wrapped"]))
 async def test_input_step_child_again_and_result_keep_the_value(kind, value, codec, caplog):
     """RUN-VALUE-DECLARED: each of them, on the first pass and on a replay."""
     echo, seen = echo_of(kind), []

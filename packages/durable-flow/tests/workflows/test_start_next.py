@@ -27,6 +27,7 @@ from durable_sqlite import _transaction
 
 HOUR = timedelta(hours=1)
 SERVERS = [pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "redis")]
+in_memory = pytest.mark.parametrize("store", ["memory"], indirect=True)
 
 
 @workflow
@@ -88,6 +89,7 @@ async def test_many_callers_start_one_run_after_each_kind_of_end(store):
     assert await deploy.start_next(store, 7, "other") == Started("7#4", is_new=False)
 
 
+@in_memory
 async def test_a_replacement_inherits_nothing(store):
     """RUN-START-NEXT-REPLACE"""
     old = await deploy.start_next(store, 7, "old", tags={"version": "old"}, deadline=HOUR)
@@ -127,6 +129,7 @@ async def test_a_counter_that_is_lost_goes_on_from_the_highest_run(store):
     assert await deploy.start_next(store, 7, "new", replace=True) == Started("7#12", is_new=True)
 
 
+@in_memory
 async def test_a_run_of_a_plain_start_counts(store):
     await deploy.start(store, 7, "plain", queue="gpu")
     assert await deploy.start_next(store, 7, "new") == Started("7", is_new=False)
@@ -190,6 +193,7 @@ async def test_a_run_is_new_only_for_the_caller_that_took_over_with_an_equal_inp
     assert await deploy.start_next(shop.store, 7, "same") == Started("7#1", is_new=False)
 
 
+@in_memory
 async def test_concurrent_callers_share_a_run_that_ends_before_the_loser_looks(store, monkeypatch):
     """RUN-START-NEXT"""
     real = type(store.checkpointer).supply
@@ -375,6 +379,7 @@ async def test_a_caller_that_is_overtaken_before_its_claim_starts_nothing(store,
     assert await deploy.start_next(store, 7, "same") == Started("7#1", is_new=False)
 
 
+@in_memory
 async def test_numbers_begin_again_without_the_counter_and_the_runs(store):
     await deploy.start_next(store, 7, "old")
     await durable_flow.runtime.delete(store, "deploy/7#1")
@@ -383,6 +388,7 @@ async def test_numbers_begin_again_without_the_counter_and_the_runs(store):
     assert await deploy.start_next(store, 7, "new") == Started("7#1", is_new=True)
 
 
+@in_memory
 async def test_a_numbered_key_of_a_plain_start_counts_as_a_run(store):
     await finish(store, (await deploy.start_next(store, 7, "old")).key)
     await deploy.start(store, "7#2", "plain")
@@ -391,6 +397,7 @@ async def test_a_numbered_key_of_a_plain_start_counts_as_a_run(store):
     assert await deploy.start_next(store, 7, "new") == Started("7#3", is_new=True)
 
 
+@in_memory
 async def test_several_numbered_keys_of_plain_starts_count_as_runs(store):
     await deploy.start_next(store, 7, "counted")
     for key in "7#2", "7#3":

@@ -9,6 +9,7 @@ from enum import Enum
 
 import pydantic
 import pytest
+from combining import in_turn
 from hiding_codecs import Reversing
 
 import durable_core
@@ -210,8 +211,10 @@ async def refused_order(style, call, effects):
     return store, clock
 
 
-@pytest.mark.parametrize("call", CALLS)
-@pytest.mark.parametrize("style", ["except", "def", "gather", "saga"])
+@in_turn(
+    pytest.mark.parametrize("call", CALLS),
+    pytest.mark.parametrize("style", ["except", "def", "gather", "saga"]),
+)
 async def test_a_caller_cannot_take_the_refusal_for_a_failure(style, call):
     """RUN-TYPED-WHOLE-RESULT"""
     effects = []
