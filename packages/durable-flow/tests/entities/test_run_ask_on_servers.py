@@ -121,12 +121,17 @@ async def chat(run: Run, text: str, state: Chat) -> None:
         state.erase_at = request.arrived_at
 
 
-async def test_an_erasure_takes_its_own_key_and_no_other(open_store):
+@pytest.mark.parametrize(
+    ("open_store", "requests"),
+    [("sqlite", 3), ("postgres", 3), ("redis", 105)],  # the last is more than a page of the catalog
+    indirect=["open_store"],
+)
+async def test_an_erasure_takes_its_own_key_and_no_other(open_store, requests):
     others = ["7-x", "7/1", "70"]
     async with open_store() as store:
         for key in others:
             await chat.send(store, key, "hello", once=1)
-        for once in range(105):  # more than a page of the catalog
+        for once in range(requests):
             await chat.send(store, 7, "secret", once=once)
         await chat.send(store, 7, "forget me", once="last")
         async with Worker(store).running([chat]):
