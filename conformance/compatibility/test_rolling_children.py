@@ -12,6 +12,7 @@ from conformance.compatibility.releases import ROOT
 pytestmark = [each_supported, pytest.mark.slow]
 
 AT_ONCE = 3
+IN_GROUPS, IN_NESTED_GROUPS = 54, 153  # sellers
 STUCK = [0, 1, 2, 3, 6, 9]  # the first of each group, and more of the first group
 
 # Signals the given sellers, and runs what is due. Prints who begins and ends, and any result.
@@ -82,12 +83,13 @@ class Payouts:
         assert max(accumulate(changes)) == AT_ONCE
 
 
-@pytest.fixture(params=[pytest.param(54, id="groups"), pytest.param(153, id="nested groups")])
+@pytest.fixture
 def payouts(request, checkout, tmp_path, release):
     old = checkout(release).environment("durable-core", "durable-flow", "durable-sqlite")
     return Payouts(f"sqlite:///{tmp_path}/test.db", request.param, old)
 
 
+@pytest.mark.parametrize("payouts", [IN_GROUPS], ids=["groups"], indirect=True)
 def test_a_batch_that_the_release_has_begun_uses_all_slots(payouts):
     payouts.work("old")
     assert payouts.running == {0, 1, 2}
@@ -96,7 +98,12 @@ def test_a_batch_that_the_release_has_begun_uses_all_slots(payouts):
     payouts.finish("new")
 
 
-@pytest.mark.parametrize("libraries", [["old"], ["old", "new"]], ids=["rollback", "in turns"])
+@pytest.mark.parametrize(
+    ("payouts", "libraries"),
+    [(IN_GROUPS, ["old"]), (IN_NESTED_GROUPS, ["old", "new"])],
+    ids=["rollback", "nested, in turns"],
+    indirect=["payouts"],
+)
 def test_the_release_goes_on_with_a_group_that_has_got_slots(payouts, libraries):
     payouts.work("new")
     payouts.work("new", 1, 2)

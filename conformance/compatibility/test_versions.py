@@ -26,11 +26,11 @@ def contents_of(package):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES.values(), ids=RELEASES)
-def test_the_entry_of_a_release_has_the_version_of_each_distribution(release, checkout):
-    released = checkout(release)
-    assert set(release.versions) <= set(released.distributions)
-    for name in released.distributions:
-        assert release.version_of(name) == version_in(released.tree / "packages" / name), name
+def test_the_entry_of_a_release_has_the_version_of_each_distribution(release, tmp_path):
+    release.extract(tmp_path, ":(glob)packages/*/pyproject.toml")
+    versions = {package.name: version_in(package) for package in tmp_path.glob("packages/*")}
+    assert {"durable-core", *release.versions} <= versions.keys()
+    assert {name: release.version_of(name) for name in versions} == versions
 
 
 @pytest.mark.slow

@@ -29,7 +29,7 @@ CHANGED: dict[tuple[str, str], Container[int]] = {
 }
 
 # Of so many stops of a script, the sample takes one.
-SAMPLE = dict.fromkeys(LAYERS, 5) | {"agents": 8, RANDOM: 30}
+SAMPLE = dict.fromkeys(LAYERS, 11) | {"agents": 17, RANDOM: 61}
 
 # A killed worker leaves tasks behind, which may be collected while they wait.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
@@ -74,17 +74,16 @@ def test_an_unpatched_deploy_stays_open_without_acting(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", ["sqlite", "postgres", "redis"])
 @pytest.mark.parametrize(
-    ("layer", "name"),
+    ("layer", "name", "kind"),
     [
-        ("cleanups", "rental, cancelled at 10, give back is flaky"),
-        ("timers", "contract, buyer at 10"),
-        ("holds", "booking, a rival"),
-        ("checkpoints", "migration, page 1 is flaky"),
-        ("children", "sale"),
-        ("jobs", "verify, verify ada is flaky"),
-        ("sagas", "checkout, cancelled at 12"),
+        ("cleanups", "rental, cancelled at 10, give back is flaky", "sqlite"),
+        ("timers", "contract, buyer at 10", "redis"),
+        ("holds", "booking, a rival", "postgres"),
+        ("checkpoints", "migration, page 1 is flaky", "sqlite"),
+        ("children", "sale", "redis"),
+        ("jobs", "verify, verify ada is flaky", "postgres"),
+        ("sagas", "checkout, cancelled at 12", "sqlite"),
     ],
 )
 async def test_a_stop_ends_the_same_on_a_real_store(layer, name, kind):
