@@ -178,7 +178,11 @@ async def bid_in_a_slow_transaction(store, url, key, margin, in_pass):
     return [word for word, _ in heard] if times[0] < deadline else None
 
 
-@pytest.mark.parametrize("in_pass", [None, 1, 2, 3])
+@pytest.mark.parametrize(
+    ("_form", "in_pass"),
+    [("as written", None), ("without steps", 1), ("as written", 2), ("as written", 3)],
+    indirect=["_form"],
+)
 async def test_a_timer_waits_for_a_transaction_that_has_sent_in_time(postgres_database, in_pass):
     """RUN-ENTITY-DEADLINE"""
     async with durable_core.open(postgres_database) as store:
