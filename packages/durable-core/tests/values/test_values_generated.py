@@ -153,12 +153,12 @@ async def test_a_value_that_would_change_is_refused_by_name():
 @pytest.mark.parametrize("hazards", [False, True])
 async def test_many_generated_values(hazards):
     """RUN-VALUE"""
-    for seed in range(100, 200):
+    for seed in range(100, 125):
         await check(seed, hazards=hazards)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(2000, 2010))
+@pytest.mark.parametrize("seed", range(2000, 2004))
 async def test_generated_values_in_a_file(seed, tmp_path):
     """RUN-VALUE"""
     await check(

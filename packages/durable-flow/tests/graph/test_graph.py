@@ -1,6 +1,7 @@
 """Functions that depend on each other, as steps of a run. [RUN-GRAPH]"""
 
 import asyncio
+import sys
 from decimal import Decimal
 from typing import NamedTuple, assert_type
 
@@ -116,11 +117,16 @@ async def test_graph_may_be_long(probe: Probe) -> None:
 
     async def body(run: Run) -> int:
         node = Node("0", total)
-        for number in range(1, 2_000):
+        for number in range(1, 500):
             node = Node(f"{number}", add, node, 1)
         return await compute(run, node)
 
-    assert await probe.advance(body) == Completed(1_999)
+    usual_limit = sys.getrecursionlimit()
+    sys.setrecursionlimit(400)
+    try:
+        assert await probe.advance(body) == Completed(499)
+    finally:
+        sys.setrecursionlimit(usual_limit)
 
 
 class Point(NamedTuple):

@@ -35,13 +35,10 @@ def test_the_inner_ring_does_not_load_the_outer_one() -> None:
     assert not OUTER & loaded("from durable_flow.runtime import Retry, Run, start")
 
 
-@pytest.mark.parametrize(
-    "module",
-    ["importlib.metadata", "graphlib", "decimal", "urllib.parse", "sqlite3", "typing_extensions"],
-)
-def test_the_inner_ring_loads_nothing_dear(module: str) -> None:
+def test_the_inner_ring_loads_nothing_dear() -> None:
     """What only some programs need is imported when they ask for it."""
-    assert module not in loaded("from durable_flow.runtime import Run, start")
+    dear = "importlib.metadata graphlib decimal urllib.parse sqlite3 typing_extensions"
+    assert not set(dear.split()) & loaded("from durable_flow.runtime import Run, start")
 
 
 @pytest.mark.parametrize("module", ["durable_flow.runtime", "durable_flow.runtime.worker"])

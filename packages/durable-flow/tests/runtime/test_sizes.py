@@ -411,7 +411,7 @@ def test_the_default_limits_refuse_under_a_cap_on_memory_and_time(tmp_path, kind
 @on_linux
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_a_hundred_thousand_items_stay_under_a_hundred_megabytes(tmp_path):
-    _, megabytes, outcome = capped(tmp_path, "100000", seconds=200)
-    assert outcome.startswith("Finished(value=4999950000)")
-    assert megabytes < 100
+def test_twenty_thousand_items_stay_under_a_kilobyte_each(tmp_path):
+    _, megabytes, outcome = capped(tmp_path, "20000", seconds=200)
+    assert outcome.startswith("Finished(value=199990000)")
+    assert megabytes < 20

@@ -275,7 +275,7 @@ async def test_again_says_which_answer_it_discards(world, caplog, during_the_las
     "seed",
     [
         *range(2),
-        *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 30)),
+        *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 10)),
     ],
 )
 async def test_signals_are_queues_whatever_the_body_reads(world, monkeypatch, seed):

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import date
 
 import pytest
+from pairing import paired
 from timed_world import (
     CACHES,
     W,
@@ -43,9 +44,11 @@ async def escalating(run):
     return [first, await run.awaiting("ok", bool)]
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("once", [None, "event"])
-@pytest.mark.parametrize(("moment", "number"), [(5, 0), (12, 1), (20, 1), (27, 2), (35, 2)])
+@paired(
+    pytest.mark.parametrize("cache", CACHES),
+    pytest.mark.parametrize("once", [None, "event"]),
+    pytest.mark.parametrize(("moment", "number"), [(5, 0), (12, 1), (20, 1), (27, 2), (35, 2)]),
+)
 @in_virtual_time
 async def test_a_workflow_waits_again(monkeypatch, caplog, moment, number, once, cache):
     """RUN-AWAIT-AGAIN: the signal comes in each wait, and during each reminder."""
@@ -185,8 +188,10 @@ async def test_a_later_wait_has_a_name_of_its_own_and_can_be_cancelled(monkeypat
         assert await world.result() == Finished("withdrawn")
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("mishap", ["none", "failure", "race", "timeout"])
+@paired(
+    pytest.mark.parametrize("cache", CACHES),
+    pytest.mark.parametrize("mishap", ["none", "failure", "race", "timeout"]),
+)
 @in_virtual_time
 async def test_a_wait_waits_again_whatever_has_happened(monkeypatch, mishap, cache):
     """RUN-AWAIT-AGAIN"""

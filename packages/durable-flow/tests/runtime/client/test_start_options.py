@@ -6,6 +6,7 @@ from enum import StrEnum
 from uuid import UUID
 
 import pytest
+from pairing import paired
 from shop import HOUR, SECOND, Shop, Without
 
 from durable_conformance.testing import crash_everywhere, replay
@@ -62,8 +63,10 @@ async def loops(run):
     return Again(None)
 
 
-@pytest.mark.parametrize("work", [sleeps, waits, retries, loops])
-@pytest.mark.parametrize("is_instant", [False, True])
+@paired(
+    pytest.mark.parametrize("work", [sleeps, waits, retries, loops]),
+    pytest.mark.parametrize("is_instant", [False, True]),
+)
 async def test_the_deadline_cancels_whatever_the_workflow_does(work, is_instant):
     """RUN-START-DEADLINE: the cleanup runs, and the history replays."""
     shop = Shop()

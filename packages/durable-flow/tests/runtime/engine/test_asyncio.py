@@ -1,10 +1,10 @@
 """A workflow's own tasks, timers and callbacks of asyncio."""
 
 import asyncio
-import gc
 from contextvars import copy_context
 
 import pytest
+from garbage import collecting_own_garbage
 from wrapping import wrap_eagerly, wrap_in_blocks
 
 from durable_core import Blocked, Completed
@@ -106,9 +106,9 @@ async def test_a_suspension_in_what_the_body_has_not_awaited_yet_is_no_error(pro
         await run.awaiting("paid", bool)
         await signing
 
-    assert isinstance(await probe.advance(body), Blocked)
-    await asyncio.sleep(0)
-    gc.collect()
+    with collecting_own_garbage():
+        assert isinstance(await probe.advance(body), Blocked)
+        await asyncio.sleep(0)
 
 
 async def test_a_branch_that_spins_does_not_keep_a_step_from_returning(probe):

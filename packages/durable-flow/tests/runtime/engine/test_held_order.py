@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 from orders import HOUR, ORDER, Orders
+from pairing import paired
 
 from durable_core import Finished
 from durable_flow import Limit
@@ -26,10 +27,12 @@ DROPS = {
 }
 
 
-@pytest.mark.parametrize("change", ["an added step", "a step becomes a child"])
-@pytest.mark.parametrize("has_rival", [False, True])
-@pytest.mark.parametrize("latency", [0, 0.03], ids=["while held", "while the store is read"])
-@pytest.mark.parametrize("drop", DROPS.values(), ids=DROPS)
+@paired(
+    pytest.mark.parametrize("change", ["an added step", "a step becomes a child"]),
+    pytest.mark.parametrize("has_rival", [False, True]),
+    pytest.mark.parametrize("latency", [0, 0.03], ids=["while held", "while the store is read"]),
+    pytest.mark.parametrize("drop", DROPS.values(), ids=DROPS),
+)
 async def test_a_timer_that_fires_during_a_hold_does_not_win_after_the_rollback(
     drop, latency, has_rival, change
 ):

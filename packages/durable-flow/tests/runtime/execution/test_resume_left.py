@@ -77,7 +77,6 @@ async def test_resume_keeps_no_body_alive(
         seen.append(weakref.ref(witness))
         return await kind(run, Effect("done"))
 
-    gc.collect()
     gc.disable()
     try:
         with suppress(Exception):
@@ -118,7 +117,6 @@ async def test_resume_keeps_no_cancelled_body_alive(probe: Probe) -> None:
         seen.append(weakref.ref(witness))
         return await run.step("a", effect, returns=str)
 
-    gc.collect()
     gc.disable()
     try:
         task = asyncio.create_task(probe.advance(body))

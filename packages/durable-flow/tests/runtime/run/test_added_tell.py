@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 from orders import HOUR, ORDER, Orders
+from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Fenced, Finished, NotEncodable, Retry, StepFailed
 from durable_flow import workflow
@@ -85,17 +86,20 @@ def shop(policy):
 OLD = ("step charge", "step ship", "tell shipped", "await delivered")
 
 
-@pytest.mark.parametrize(
-    "added",
-    [
-        ["tell placed"],
-        ["tell placed", "tell paid"],
-        ["step audit", "tell placed"],
-        ["tell placed", "step audit", "tell paid"],
-    ],
-    ids=", ".join,
+@paired(
+    pytest.mark.parametrize(
+        "added",
+        [
+            ["tell placed"],
+            ["tell placed", "tell paid"],
+            ["step audit", "tell placed"],
+            ["tell placed", "step audit", "tell paid"],
+        ],
+        ids=", ".join,
+    ),
+    pytest.mark.parametrize("position", range(3)),
+    POLICIES,
 )
-@pytest.mark.parametrize("position", range(3))
 async def test_an_added_tell_does_not_replace_a_newer_state(shop, added, position):
     """RUN-ADDED-TELL"""
     await shop.run(shop.program(*OLD))
@@ -132,7 +136,7 @@ async def test_an_added_step_that_fails_between_them_changes_nothing(shop, verb)
 
 
 @pytest.mark.parametrize("other", [["step bill", "step mail"], ["sleep due", "step mail"]])
-@pytest.mark.parametrize("is_first", [True, False])
+@paired(pytest.mark.parametrize("is_first", [True, False]), POLICIES)
 async def test_a_tell_that_is_added_to_a_branch_does_not_replace_its_state(shop, other, is_first):
     def version(*lines):
         async def order(run: Run) -> None:

@@ -6,6 +6,7 @@ from itertools import count
 
 import pytest
 from killing import World
+from pairing import paired
 from shop import HOUR, SECOND, Shop, Without
 
 from durable_core import Cancelled, Finished, GiveUp, StepFailed, keys
@@ -188,16 +189,18 @@ async def test_only_a_timeout_ends_the_wait_for_a_queue_without_workers():
     assert await depot.pass_by(HOUR) == Finished("timed out")
 
 
-@pytest.mark.parametrize(("call", "minutes"), [(ship, 1), (ship_all, [1] * GROUPED)])
-@pytest.mark.parametrize(
-    ("options", "message"),
-    [
-        ({"deadline": 0}, "must be a timedelta or a datetime"),
-        ({"deadline": timedelta(0)}, "the deadline"),
-        ({"deadline": datetime.fromisoformat("2030-01-01")}, "has no time zone"),
-        ({"tags": []}, "must be a mapping"),
-        ({"tags": {"note": "x" * 5000}}, "the limit is"),
-    ],
+@paired(
+    pytest.mark.parametrize(("call", "minutes"), [(ship, 1), (ship_all, [1] * GROUPED)]),
+    pytest.mark.parametrize(
+        ("options", "message"),
+        [
+            ({"deadline": 0}, "must be a timedelta or a datetime"),
+            ({"deadline": timedelta(0)}, "the deadline"),
+            ({"deadline": datetime.fromisoformat("2030-01-01")}, "has no time zone"),
+            ({"tags": []}, "must be a mapping"),
+            ({"tags": {"note": "x" * 5000}}, "the limit is"),
+        ],
+    ),
 )
 async def test_a_bad_option_fails_the_parent_and_starts_no_child(call, minutes, options, message):
     """RUN-CHILD-OPTIONS"""

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from pairing import paired
 from shop import HOUR, Shop, Without
 
 from durable_conformance.memory import MemoryDurable
@@ -109,8 +110,10 @@ def crashing(write, real):
     return call
 
 
-@pytest.mark.parametrize("ending", ["return", "again", "cancel", "delete"])
-@pytest.mark.parametrize("write", ["parent:", "input", "child:ship"])
+@paired(
+    pytest.mark.parametrize("ending", ["return", "again", "cancel", "delete"]),
+    pytest.mark.parametrize("write", ["parent:", "input", "child:ship"]),
+)
 async def test_a_child_whose_start_met_a_crash_ends(monkeypatch, write, ending):
     """RUN-CHILD-ORPHAN: also if no later pass makes the call."""
     shop = Shop()
@@ -158,8 +161,10 @@ async def test_a_child_that_a_stalled_worker_starts_after_a_delete_ends(monkeypa
     assert await unfinished(shop) == []
 
 
-@pytest.mark.parametrize("many", [False, True], ids=["grandchild", "groups"])
-@pytest.mark.parametrize("ending", ["again", "delete", "deadline"])
+@paired(
+    pytest.mark.parametrize("many", [False, True], ids=["grandchild", "groups"]),
+    pytest.mark.parametrize("ending", ["again", "delete", "deadline"]),
+)
 async def test_all_descendants_end(ending, many):
     """RUN-CHILD-ORPHAN: of `run.child` and of `run.children`."""
     shop = Shop()
@@ -309,8 +314,10 @@ async def elder(run: Run):
     await run.child("it", "starter/1", returns=object)
 
 
-@pytest.mark.parametrize("ending", [cancel, delete])
-@pytest.mark.parametrize("write", ["parent:", "input", "child:all 0"])
+@paired(
+    pytest.mark.parametrize("ending", [cancel, delete]),
+    pytest.mark.parametrize("write", ["parent:", "input", "child:all 0"]),
+)
 async def test_a_grandchild_that_needs_its_input_ends_after_a_crash(monkeypatch, write, ending):
     """RUN-CHILD-ORPHAN: the pass after the crash is cancelled, and completes no start."""
     shop = Shop()

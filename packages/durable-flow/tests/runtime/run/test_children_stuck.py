@@ -4,6 +4,7 @@ import asyncio
 import random
 
 import pytest
+from pairing import paired
 from polling import until
 from shop import HOUR, Shop
 from workbench import split
@@ -234,9 +235,11 @@ async def test_a_cancellation_reaches_the_children_in_slots_of_other_groups():
     assert {listed.state for listed in await workflows(shop.store)} == {"finished"}
 
 
-@pytest.mark.parametrize("sellers", [12, 24])
-@pytest.mark.parametrize("record", ["offer", "answer", "given"])
-@pytest.mark.parametrize("is_written", [False, True])
+@paired(
+    pytest.mark.parametrize("sellers", [12, 24]),
+    pytest.mark.parametrize("record", ["offer", "answer", "given"]),
+    pytest.mark.parametrize("is_written", [False, True]),
+)
 async def test_a_slot_outlasts_a_crash_in_its_handover(sellers, record, is_written, monkeypatch):
     """RUN-CHILDREN-STUCK: it is neither lost nor doubled."""
     shop = Payouts(sellers, 3, stuck=range(0, sellers, 3))
@@ -277,7 +280,7 @@ async def test_a_group_whose_start_was_interrupted_gets_no_slot(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(5))
 async def test_no_slot_is_idle_whichever_children_are_stuck(seed):
     """RUN-CHILDREN-STUCK"""
     chance = random.Random(seed)

@@ -1,12 +1,13 @@
 """Calls that a body makes and never awaits."""
 
 import asyncio
-import gc
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from garbage import collecting_own_garbage
+from pairing import paired
 
 from durable_core import Completed
 from durable_core.errors import Misconfigured
@@ -33,20 +34,22 @@ async def test_await_that_is_forgotten_is_an_error(probe: Probe, name: str) -> N
         _ = CALLS[name](run)
         return "done"
 
-    for _ in range(2):
-        with pytest.raises(Misconfigured) as refused:
-            await probe.advance(body)
-        assert (
-            str(refused.value)
-            == f"the workflow function of 'w' called {name}, and never awaited it: "
-            f"write `await {name}`"
-        )
-    gc.collect()
+    with collecting_own_garbage():
+        for _ in range(2):
+            with pytest.raises(Misconfigured) as refused:
+                await probe.advance(body)
+            assert (
+                str(refused.value)
+                == f"the workflow function of 'w' called {name}, and never awaited it: "
+                f"write `await {name}`"
+            )
     assert await probe.keys() == ["charge"]
 
 
-@pytest.mark.parametrize("use", [bool, str, "{}".format])
-@pytest.mark.parametrize("name", [*CALLS, "run.input(...)"])
+@paired(
+    pytest.mark.parametrize("use", [bool, str, "{}".format]),
+    pytest.mark.parametrize("name", [*CALLS, "run.input(...)"]),
+)
 async def test_await_that_is_forgotten_is_an_error_before_the_body_goes_on(
     probe: Probe, name: str, use: Callable[[object], object]
 ) -> None:

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 from orders import HOUR, ORDER, Orders
+from pairing import paired
 
 from durable_conformance.testing import replay
 from durable_core import Retry
@@ -61,15 +62,17 @@ async def test_a_renamed_wait_is_reported(shop, state, options):
     assert "keep its name" in str(replayed)
 
 
-@STATES
-@pytest.mark.parametrize(
-    "beside",
-    [
-        lambda run: run.awaiting("paid", bool),
-        lambda run: run.sleep("deadline", 100 * HOUR),
-        lambda run: run.step("mail", fail, retry=Retry(first=HOUR, most=HOUR, attempts=100)),
-    ],
-    ids=["a wait", "a sleep", "a step"],
+@paired(
+    STATES,
+    pytest.mark.parametrize(
+        "beside",
+        [
+            lambda run: run.awaiting("paid", bool),
+            lambda run: run.sleep("deadline", 100 * HOUR),
+            lambda run: run.step("mail", fail, retry=Retry(first=HOUR, most=HOUR, attempts=100)),
+        ],
+        ids=["a wait", "a sleep", "a step"],
+    ),
 )
 async def test_a_renamed_wait_beside_another_call_is_reported(shop, state, beside):
     await shop.run(version(shop, beside=beside))
@@ -95,18 +98,20 @@ async def add_a_wait_behind_a_patch(run: Run) -> None:
         await run.awaiting("reviewed", bool)
 
 
-@STATES
-@pytest.mark.parametrize(
-    "change",
-    [
-        {},
-        {"before": add_a_step},
-        {"before": add_a_sleep},
-        {"before": add_a_wait_behind_a_patch},
-        {"beside": lambda run: run.awaiting("reviewed", bool)},
-        {"timeout": HOUR, "default": False},
-    ],
-    ids=["none", "step", "sleep", "patched wait", "parallel wait", "timeout"],
+@paired(
+    STATES,
+    pytest.mark.parametrize(
+        "change",
+        [
+            {},
+            {"before": add_a_step},
+            {"before": add_a_sleep},
+            {"before": add_a_wait_behind_a_patch},
+            {"beside": lambda run: run.awaiting("reviewed", bool)},
+            {"timeout": HOUR, "default": False},
+        ],
+        ids=["none", "step", "sleep", "patched wait", "parallel wait", "timeout"],
+    ),
 )
 async def test_a_change_that_keeps_the_open_wait_fits(shop, state, change):
     """RUN-REPLAY-WAIT"""

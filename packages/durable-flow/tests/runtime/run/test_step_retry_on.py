@@ -4,6 +4,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from pairing import paired
 from workbench import Workbench
 
 from durable_conformance.testing import crash_everywhere
@@ -52,17 +53,19 @@ def calling(function, **options):
     return body
 
 
-@pytest.mark.parametrize("kind", ["plain", "asynchronous"])
-@pytest.mark.parametrize(
-    ("errors", "ended", "runs"),
-    [
-        ([ConnectionError(), OSError()], "done", 3),
-        ([OSError()] * 3, "OSError", 3),
-        ([ValueError()], "ValueError", 1),
-        ([OSError(), KeyError()], "KeyError", 2),
-        ([ExceptionGroup("", [OSError(), ExceptionGroup("", [TimeoutError()])])], "done", 2),
-        ([ExceptionGroup("", [OSError(), ValueError()])], "ExceptionGroup", 1),
-    ],
+@paired(
+    pytest.mark.parametrize("kind", ["plain", "asynchronous"]),
+    pytest.mark.parametrize(
+        ("errors", "ended", "runs"),
+        [
+            ([ConnectionError(), OSError()], "done", 3),
+            ([OSError()] * 3, "OSError", 3),
+            ([ValueError()], "ValueError", 1),
+            ([OSError(), KeyError()], "KeyError", 2),
+            ([ExceptionGroup("", [OSError(), ExceptionGroup("", [TimeoutError()])])], "done", 2),
+            ([ExceptionGroup("", [OSError(), ValueError()])], "ExceptionGroup", 1),
+        ],
+    ),
 )
 async def test_only_the_named_exceptions_are_retried(kind, errors, ended, runs):
     """RUN-RETRY-ON: any other raises `StepFailed` at once."""

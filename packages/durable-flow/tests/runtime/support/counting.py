@@ -1,5 +1,6 @@
 """Counts work, which load does not change."""
 
+import asyncio
 import os
 import sys
 from collections import Counter
@@ -13,12 +14,17 @@ FOLDERS = tuple(
     os.path.dirname(one.__file__) + os.sep for one in (durable_core, durable_flow.runtime)
 )
 
+# Below it are only the frames of the event loop and of pytest.
+_CALLBACK_OF_LOOP = asyncio.Handle._run.__code__
+
 
 def is_in_heartbeat(frame):
     """The heartbeat ticks by real time."""
-    while frame is not None and frame.f_code.co_name != "_send_heartbeats":
+    while frame is not None and frame.f_code is not _CALLBACK_OF_LOOP:
+        if frame.f_code.co_name == "_send_heartbeats":
+            return True
         frame = frame.f_back
-    return frame is not None
+    return False
 
 
 @contextmanager

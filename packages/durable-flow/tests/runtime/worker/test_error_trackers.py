@@ -12,6 +12,7 @@ from datetime import timedelta
 
 import pytest
 import sentry_sdk
+from pairing import paired
 from sentry_sdk.integrations.asyncio import patch_asyncio
 from tracking import functions_in, sentry
 
@@ -118,9 +119,11 @@ def resetting():
 
 
 @pytest.mark.parametrize("function", [bind_and_fail, bind_and_fail_async])
-@pytest.mark.parametrize("retry", [None, Retry(attempts=2)], ids=["by the worker", "by itself"])
-@pytest.mark.parametrize("around", [nullcontext, resetting])
-@pytest.mark.parametrize("log_messages", [True, False])
+@paired(
+    pytest.mark.parametrize("retry", [None, Retry(attempts=2)], ids=["by the worker", "by itself"]),
+    pytest.mark.parametrize("around", [nullcontext, resetting]),
+    pytest.mark.parametrize("log_messages", [True, False]),
+)
 async def test_a_failure_has_only_what_its_own_attempt_has_bound(
     function, retry, around, log_messages
 ):

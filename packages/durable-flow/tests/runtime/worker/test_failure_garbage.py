@@ -10,6 +10,7 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from pairing import paired
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
@@ -139,22 +140,24 @@ async def wait_until_freed():
     await asyncio.to_thread(wait_until, lambda: not any(one() for one in images), "all is free", 10)
 
 
-@pytest.mark.parametrize("step", [in_thread, timing_out, in_loop])
-@pytest.mark.parametrize(
-    "function",
-    [
-        succeeding,
-        raising,
-        failing,
-        retrying,
-        giving_up,
-        catching,
-        catching_a_listed_failure,
-        sleeping_afterwards,
-        raising_a_kept_error,
-        gathering,
-        collecting,
-    ],
+@paired(
+    pytest.mark.parametrize("step", [in_thread, timing_out, in_loop]),
+    pytest.mark.parametrize(
+        "function",
+        [
+            succeeding,
+            raising,
+            failing,
+            retrying,
+            giving_up,
+            catching,
+            catching_a_listed_failure,
+            sleeping_afterwards,
+            raising_a_kept_error,
+            gathering,
+            collecting,
+        ],
+    ),
 )
 async def test_a_turn_frees_the_variables_of_its_workflow_and_steps(engine, function, step):
     await settle(engine, function, step)

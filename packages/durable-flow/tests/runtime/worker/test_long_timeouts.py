@@ -4,6 +4,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from pairing import POLICIES, paired
 from shop import HOUR, Shop
 
 from durable_core import Finished, Retry
@@ -41,7 +42,10 @@ async def run_once(shop, workflow, **options):
     return await shop.result(ID)
 
 
-@pytest.mark.parametrize("options", [{}, {"retry": ONCE}, {"at_most_once": True}], ids=str)
+@paired(
+    pytest.mark.parametrize("options", [{}, {"retry": ONCE}, {"at_most_once": True}], ids=str),
+    POLICIES,
+)
 async def test_a_step_runs_until_its_timeout(shop, options, policy, caplog):
     """RUN-STEP-LONG-TIMEOUT"""
 

@@ -3,6 +3,7 @@
 from datetime import timedelta
 
 import pytest
+from pairing import POLICIES, paired
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -159,30 +160,33 @@ async def order(run: Run) -> object:
     return payments
 
 
-@pytest.mark.parametrize(
-    ("events", "payments"),
-    [
-        ("send work cancel 1 send", [1]),
-        ("send work cancel 1 send 1", [1]),
-        ("send work 1 cancel 1 send", [1]),
-        ("send work 1 cancel send 1 1", [1]),
-        ("send work 1 cancel send 2", [2]),
-        ("send 1 cancel 2 send", [2]),
-        ("send work 1 send cancel send", []),
-        ("send work cancel send 1 cancel send", []),
-        ("send work 1 cancel send 1 cancel send 1", [1]),
-        ("send work cancel send 1 cancel 2 send", [2]),
-        ("send work cancel send 1 work cancel send", []),
-        ("eager work cancel 1 send", [1]),
-        ("eager work cancel send 1", [1]),
-        ("eager work 1 cancel send", []),
-        ("eager work 1 cancel send 1", [1]),
-        ("eager work 1 work cancel 1 send", []),
-        ("eager work 1 work cancel send 1 1", [1]),
-        ("eager work 1 work cancel 1 send 2", [2]),
-        ("eager 1 cancel send 1", [1]),
-    ],
-    ids=str,
+@paired(
+    pytest.mark.parametrize(
+        ("events", "payments"),
+        [
+            ("send work cancel 1 send", [1]),
+            ("send work cancel 1 send 1", [1]),
+            ("send work 1 cancel 1 send", [1]),
+            ("send work 1 cancel send 1 1", [1]),
+            ("send work 1 cancel send 2", [2]),
+            ("send 1 cancel 2 send", [2]),
+            ("send work 1 send cancel send", []),
+            ("send work cancel send 1 cancel send", []),
+            ("send work 1 cancel send 1 cancel send 1", [1]),
+            ("send work cancel send 1 cancel 2 send", [2]),
+            ("send work cancel send 1 work cancel send", []),
+            ("eager work cancel 1 send", [1]),
+            ("eager work cancel send 1", [1]),
+            ("eager work 1 cancel send", []),
+            ("eager work 1 cancel send 1", [1]),
+            ("eager work 1 work cancel 1 send", []),
+            ("eager work 1 work cancel send 1 1", [1]),
+            ("eager work 1 work cancel 1 send 2", [2]),
+            ("eager 1 cancel send 1", [1]),
+        ],
+        ids=str,
+    ),
+    POLICIES,
 )
 async def test_the_last_run_gets_each_of_its_payments_once(store, clock, policy, events, payments):
     """RUN-SEND-AFRESH: a number is a signal without `once`."""
@@ -216,8 +220,11 @@ async def greeted(store, policy=None):
     return await result(store, ID)
 
 
-@pytest.mark.parametrize("is_moment", [False, True])
-@pytest.mark.parametrize("old", [None, HOUR, 9 * HOUR])
+@paired(
+    pytest.mark.parametrize("is_moment", [False, True]),
+    pytest.mark.parametrize("old", [None, HOUR, 9 * HOUR]),
+    POLICIES,
+)
 async def test_the_next_run_has_the_delay_of_its_message(store, clock, policy, old, is_moment):
     """RUN-SEND-OPTIONS: it counts from the message, however late the last run ends."""
     await start(store, ID, "old", delay=old)

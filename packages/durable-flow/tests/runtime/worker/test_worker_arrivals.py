@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 from outages import POLICY, SECOND, Outage, W
+from pairing import paired
 
 from durable_core import Failed, Finished, Retry
 from durable_flow.fork import fork
@@ -50,8 +51,9 @@ async def send_each_second(outage, count):
     await outage.repeat(lambda: send(outage.store, W, None), count)
 
 
-@pytest.mark.parametrize("is_split", [False, True])
-@pytest.mark.parametrize("kind", ARRIVALS)
+@paired(
+    pytest.mark.parametrize("is_split", [False, True]), pytest.mark.parametrize("kind", ARRIVALS)
+)
 async def test_a_step_outlasts_an_outage_beside_arrivals(kind, is_split):
     """RUN-WORK-ARRIVAL"""
     make_body, arrive = ARRIVALS[kind]

@@ -6,6 +6,7 @@ from itertools import pairwise
 
 import pytest
 from outages import SECOND, Outage, W
+from pairing import paired
 
 from durable_core import Cancelled, Failed, Finished, Retry
 from durable_flow.runtime import cancel, send, signal, start, status
@@ -51,8 +52,9 @@ def gaps(calls):
     return [later - earlier for earlier, later in pairwise(calls)]
 
 
-@pytest.mark.parametrize("is_split", [False, True])
-@pytest.mark.parametrize("kind", WAKEUPS)
+@paired(
+    pytest.mark.parametrize("is_split", [False, True]), pytest.mark.parametrize("kind", WAKEUPS)
+)
 async def test_a_failure_that_causes_a_wakeup_is_slowed_down(kind, is_split):
     """RUN-WORK-THROTTLE"""
     outage = await Outage(HOURLY, is_split=is_split).begin()

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 
 import pytest
+from pairing import paired
 from timed_world import CACHES, W, World, in_virtual_time, race, seconds, take, until
 
 from durable_core import Cancelled, Failed, Finished, GiveUp, Retry
@@ -100,8 +101,7 @@ def with_hostel(trip, drop, **options):
     return body
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("drop", DROPS)
+@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("drop", DROPS))
 @in_virtual_time
 async def test_no_step_begins_beside_an_abandoned_child(monkeypatch, drop, cache):
     """RUN-CHILD-ABANDONED: also once the child has finished, and past the worker's attempts."""
@@ -137,8 +137,10 @@ async def test_no_other_work_begins_either(monkeypatch, name):
         assert not await store.checkpointer.load("hotel/2")
 
 
-@pytest.mark.parametrize(("cancellable", "end"), [(True, "release"), (False, "confirm")])
-@pytest.mark.parametrize("drop", DROPS)
+@paired(
+    pytest.mark.parametrize(("cancellable", "end"), [(True, "release"), (False, "confirm")]),
+    pytest.mark.parametrize("drop", DROPS),
+)
 @in_virtual_time
 async def test_a_held_workflow_goes_on_once_its_call_says_what_it_means(
     monkeypatch, drop, cancellable, end
@@ -285,9 +287,11 @@ async def awaits_its_result(trip, run):
     await result_of(run, "ended", "hotel/1", str)
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("then", [awaits_it_again, awaits_it_beside_a_step, awaits_its_result])
-@pytest.mark.parametrize("drop", [fail_group, time_out])
+@paired(
+    pytest.mark.parametrize("cache", CACHES),
+    pytest.mark.parametrize("then", [awaits_it_again, awaits_it_beside_a_step, awaits_its_result]),
+    pytest.mark.parametrize("drop", [fail_group, time_out]),
+)
 @in_virtual_time
 async def test_twin_a_workflow_that_waits_for_the_child_again_goes_on(
     monkeypatch, caplog, drop, then, cache

@@ -7,6 +7,7 @@ from datetime import timedelta
 import pytest
 from changed_orders import CANCELLED, KINDS, Shop, missed_by, rental, saga
 from orders import HOUR, ORDER
+from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Retry, keys
 from durable_flow.runtime import Run, Worker, cancel, result, revive, signal, start
@@ -18,18 +19,21 @@ def shop(policy):
     return Shop(policy)
 
 
-@KINDS
-@pytest.mark.parametrize(
-    ("steps", "missed"),
-    [
-        ("audit charge pack", "'charge', 'pack'"),
-        ("get_risk charge pack", "'charge', 'pack'"),
-        ("charge audit pack", "'pack'"),
-        ("bill pack", "'charge', 'pack'"),
-        ("charge wrap thank", "'pack'"),
-        ("charge thank", "'pack'"),
-    ],
-    ids=["added", "with a result", "between", "first renamed", "last renamed", "last removed"],
+@paired(
+    KINDS,
+    pytest.mark.parametrize(
+        ("steps", "missed"),
+        [
+            ("audit charge pack", "'charge', 'pack'"),
+            ("get_risk charge pack", "'charge', 'pack'"),
+            ("charge audit pack", "'pack'"),
+            ("bill pack", "'charge', 'pack'"),
+            ("charge wrap thank", "'pack'"),
+            ("charge thank", "'pack'"),
+        ],
+        ids=["added", "with a result", "between", "first renamed", "last renamed", "last removed"],
+    ),
+    POLICIES,
 )
 async def test_a_cancellation_that_would_miss_a_recorded_call_is_refused(shop, kind, steps, missed):
     """RUN-ADDED-REFUSED: however often it is cancelled or retried, until the code is back."""
@@ -44,10 +48,13 @@ async def test_a_cancellation_that_would_miss_a_recorded_call_is_refused(shop, k
 
 
 @KINDS
-@pytest.mark.parametrize(
-    ("steps", "undo"),
-    [("charge pack thank", "undo charge pack"), ("pack thank", "undo pack")],
-    ids=["added last", "first removed"],
+@paired(
+    pytest.mark.parametrize(
+        ("steps", "undo"),
+        [("charge pack thank", "undo charge pack"), ("pack thank", "undo pack")],
+        ids=["added last", "first removed"],
+    ),
+    POLICIES,
 )
 async def test_twin_a_change_that_leaves_no_call_ahead_is_not_refused(shop, kind, steps, undo):
     """RUN-ADDED-REFUSED"""
@@ -143,8 +150,11 @@ async def a_sleep(shop, run):
     await run.sleep("think", HOUR)
 
 
-@pytest.mark.parametrize(
-    "added", [in_a_task, for_each, of_the_library, with_options, a_wait, a_sleep]
+@paired(
+    pytest.mark.parametrize(
+        "added", [in_a_task, for_each, of_the_library, with_options, a_wait, a_sleep]
+    ),
+    POLICIES,
 )
 async def test_a_patch_lets_a_refused_cancellation_clean_up(shop, added):
     """RUN-ADDED-REFUSED"""
@@ -161,7 +171,7 @@ async def test_a_patch_lets_a_refused_cancellation_clean_up(shop, added):
     assert (await shop.work(new), shop.done) == (CANCELLED, ["undo charge"])
 
 
-@pytest.mark.parametrize("changed", ["a", "b", "c", "abc"])
+@paired(pytest.mark.parametrize("changed", ["a", "b", "c", "abc"]), POLICIES)
 async def test_a_call_is_missed_although_other_branches_have_got_further(shop, changed):
     """RUN-ADDED-REFUSED: a refused pass leaves the order as it is, so the next is refused too."""
 
@@ -241,7 +251,10 @@ async def test_a_missed_child_is_cancelled_with_the_whole_cleanup(shop):
     assert (await result(shop.store, "parcel/1")).cancelled
 
 
-@pytest.mark.parametrize("retry", [None, Retry(attempts=1), Retry(100 * HOUR, 100 * HOUR)])
+@paired(
+    pytest.mark.parametrize("retry", [None, Retry(attempts=1), Retry(100 * HOUR, 100 * HOUR)]),
+    POLICIES,
+)
 async def test_an_added_step_that_keeps_failing_does_not_hide_the_charge(shop, retry):
     """RUN-ADDED-REFUSED: whether the workflow has failed at it, or it waits for its retry."""
     is_patched = False
@@ -297,7 +310,7 @@ async def test_a_deploy_during_the_cleanup_does_not_change_what_it_undoes(shop):
     [({"first": ["audit"]}, "'rent'"), ({"then": ["audit"]}, "'draining'")],
     ids=["before a record", "after the last record"],
 )
-@pytest.mark.parametrize("is_given_up", [False, True])
+@paired(pytest.mark.parametrize("is_given_up", [False, True]), POLICIES)
 async def test_a_deploy_does_not_end_a_cleanup(shop, added, missed, is_given_up):
     """RUN-ADDED-REFUSED, RUN-ADDED-UNSEEN"""
     assert await shop.cancel_after_deploy(rental(shop), rental(shop)) is None
@@ -312,7 +325,7 @@ async def test_a_deploy_does_not_end_a_cleanup(shop, added, missed, is_given_up)
         assert (await shop.work(rental(shop)), shop.done) == (CANCELLED, ["give back"])
 
 
-@pytest.mark.parametrize("changed", ["", " a", " b"])
+@paired(pytest.mark.parametrize("changed", ["", " a", " b"]), POLICIES)
 async def test_a_deploy_does_not_end_the_cleanup_of_one_branch(shop, changed):
     """RUN-ADDED-REFUSED"""
 

@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 from orders import HOUR, ORDER, Orders
+from pairing import POLICIES, paired
 from timed_orders import CANCELLED, TimedOrders
 from timed_world import CACHES, W, in_virtual_time, seconds
 
@@ -197,9 +198,10 @@ async def test_twin_a_sleep_that_a_pass_has_gone_past_stays_over(shop):
     assert shop.done == ["charge tea", "ship"]
 
 
-@pytest.mark.parametrize("cache", CACHES)
+@paired(
+    pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("cancel_at", [1.1, 4.9, 5.1])
+)
 @pytest.mark.parametrize("crash_at", [None, 2, 7])
-@pytest.mark.parametrize("cancel_at", [1.1, 4.9, 5.1])
 @in_virtual_time
 async def test_a_sleep_that_ends_beside_a_running_step_raises_it(cancel_at, crash_at, cache):
     """RUN-CANCEL-ARRIVAL"""
@@ -257,7 +259,7 @@ def family(policy):
 
 
 @pytest.mark.parametrize("levels", [1, 2])
-@pytest.mark.parametrize("by_deadline", [False, True])
+@paired(pytest.mark.parametrize("by_deadline", [False, True]), POLICIES)
 async def test_a_childs_sleep_does_not_beat_its_parents_cancellation(family, levels, by_deadline):
     """RUN-CANCEL-ARRIVAL-CHILD"""
     await family.begin_family(levels=levels, deadline=HOUR / 2 if by_deadline else None)

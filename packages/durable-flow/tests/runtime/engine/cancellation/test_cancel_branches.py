@@ -7,6 +7,7 @@ from datetime import timedelta
 import anyio
 import pytest
 from orders import HOUR, ORDER, Orders, cancel_and_work, is_refused_at
+from pairing import POLICIES, paired
 
 from durable_conformance.testing import crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Swallowed, keys
@@ -65,7 +66,7 @@ def conference(shop, book=as_step, rooms=6):
     return order
 
 
-@pytest.mark.parametrize("book", [as_step, in_own_task, as_each, as_transaction])
+@paired(pytest.mark.parametrize("book", [as_step, in_own_task, as_each, as_transaction]), POLICIES)
 async def test_queued_branches_begin_nothing(shop, book):
     """RUN-CANCEL-BRANCHES: and the cleanup runs, with its own branches."""
     assert await cancelled(shop, conference(shop, book)) == CANCELLED
@@ -116,7 +117,7 @@ async def test_a_function_that_collects_the_cancellations_fails_after_the_cleanu
     assert sorted(shop.done) == ["unbook a", "unbook b", "unbook c"]
 
 
-@pytest.mark.parametrize("join", ["gather", "group", "as_completed"])
+@paired(pytest.mark.parametrize("join", ["gather", "group", "as_completed"]), POLICIES)
 async def test_cleanup_may_follow_the_except_block(shop, join):
     """RUN-CANCEL-BRANCHES: a branch gets `Cancelled` once."""
 
@@ -217,7 +218,10 @@ async def by_cleanup(work):
             await work()
 
 
-@pytest.mark.parametrize("protect", [by_shield, by_shielded_gather, by_scope, by_cleanup])
+@paired(
+    pytest.mark.parametrize("protect", [by_shield, by_shielded_gather, by_scope, by_cleanup]),
+    POLICIES,
+)
 async def test_what_is_shielded_or_unwinding_runs_to_its_end(shop, protect):
     """RUN-CANCEL-BRANCHES: the branch around it gets `Cancelled` afterwards."""
 
@@ -258,7 +262,7 @@ def log_result(task):
 
 
 @pytest.mark.parametrize("log", [log_exception, log_result])
-@pytest.mark.parametrize("is_kept", [True, False], ids=["kept", "forgotten"])
+@paired(pytest.mark.parametrize("is_kept", [True, False], ids=["kept", "forgotten"]), POLICIES)
 async def test_a_callback_that_logs_it_does_not_hide_it_from_the_function(shop, log, is_kept):
     """RUN-CANCEL-BRANCHES"""
 
@@ -290,8 +294,11 @@ async def test_a_task_that_awaits_the_branch_does_not_hide_the_cancellation(shop
     assert await cancelled(shop, order) == CANCELLED
 
 
-@pytest.mark.parametrize("log", [log_exception, log_result])
-@pytest.mark.parametrize("beside", ["a shielded sleep", "a race", "an event"])
+@paired(
+    pytest.mark.parametrize("log", [log_exception, log_result]),
+    pytest.mark.parametrize("beside", ["a shielded sleep", "a race", "an event"]),
+    POLICIES,
+)
 async def test_a_function_that_runs_again_after_such_a_callback_begins_nothing(shop, log, beside):
     """RUN-CANCEL-BRANCHES, RUN-CANCEL-RACE: it does not wait in a call of its own."""
 
@@ -423,8 +430,11 @@ async def test_a_function_at_an_event_gets_it_although_another_task_has_read_it(
     assert await cancelled(shop, order) == CANCELLED
 
 
-@pytest.mark.parametrize("log", [log_exception, log_result])
-@pytest.mark.parametrize("read", ["exception", "result", "gather"])
+@paired(
+    pytest.mark.parametrize("log", [log_exception, log_result]),
+    pytest.mark.parametrize("read", ["exception", "result", "gather"]),
+    POLICIES,
+)
 async def test_a_function_that_reads_such_a_task_has_heard_of_it(shop, log, read):
     """RUN-CANCEL-BRANCHES, RUN-CANCEL-RACE: and the task has its own methods back at the end."""
     approvals = []

@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 from cleanup_blocks import CANCELLED, Shop, directly, gathered, in_finally, landings
 from orders import HOUR, ORDER, Orders
+from pairing import POLICIES, paired
 
 from durable_conformance.testing import crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Retry, StepFailed
@@ -255,7 +256,7 @@ async def test_an_undeclared_exception_of_a_protected_step_gets_the_workers_retr
 
 
 @pytest.mark.parametrize("options", [{}, {"retry": SLOWLY}])
-@pytest.mark.parametrize("has_finally", [False, True])
+@paired(pytest.mark.parametrize("has_finally", [False, True]), POLICIES)
 async def test_a_protected_step_that_keeps_failing_leaves_a_failed_workflow(
     shop, options, has_finally
 ):
@@ -292,15 +293,18 @@ async def test_it_lands_on_the_step_at_which_the_workflow_has_failed(shop, optio
     assert len(landings(caplog)) == 1
 
 
-@pytest.mark.parametrize(
-    "call",
-    [
-        lambda shop, run: run.sleep("grace", 5 * HOUR),
-        lambda shop, run: asyncio.gather(run.awaiting("grace", bool)),
-        lambda shop, run: run.step("grace", shop.do, "grace", cancellable=True),
-        lambda shop, run: run.each("grace", shop.do, "ab", cancellable=True),
-        lambda shop, run: run.child("grace", "order/2", returns=str),
-    ],
+@paired(
+    pytest.mark.parametrize(
+        "call",
+        [
+            lambda shop, run: run.sleep("grace", 5 * HOUR),
+            lambda shop, run: asyncio.gather(run.awaiting("grace", bool)),
+            lambda shop, run: run.step("grace", shop.do, "grace", cancellable=True),
+            lambda shop, run: run.each("grace", shop.do, "ab", cancellable=True),
+            lambda shop, run: run.child("grace", "order/2", returns=str),
+        ],
+    ),
+    POLICIES,
 )
 async def test_where_it_lands_in_a_cleanup_it_is_reported_once(shop, call, caplog):
     """RUN-CANCEL-LANDED: with the line, in the log and in the history."""

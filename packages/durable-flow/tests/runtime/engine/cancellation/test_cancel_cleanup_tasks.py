@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled, is_refused_at
+from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Failed, Retry
 from durable_flow.runtime import Run, cancel, history, revive
@@ -45,8 +46,11 @@ async def in_race(*legs):
         task.cancel()
 
 
-@pytest.mark.parametrize("together", [in_group, in_race, asyncio.gather])
-@pytest.mark.parametrize("away", "ab")
+@paired(
+    pytest.mark.parametrize("together", [in_group, in_race, asyncio.gather]),
+    pytest.mark.parametrize("away", "ab"),
+    POLICIES,
+)
 async def test_no_other_branch_gets_it_while_a_cleanup_waits_for_its_retry(shop, together, away):
     """RUN-CANCEL-CLEANUP"""
 
@@ -65,7 +69,7 @@ async def in_full(*legs):
             raise ended
 
 
-@pytest.mark.parametrize("together", [in_group, in_full, asyncio.gather])
+@paired(pytest.mark.parametrize("together", [in_group, in_full, asyncio.gather]), POLICIES)
 async def test_the_other_branches_clean_up_if_a_cleanup_uses_up_its_retries(shop, together):
     """RUN-CANCEL-CLEANUP: and a forced retry runs that step again, with its retries."""
 

@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 from orders import HOUR, Orders
+from pairing import paired
 
 from durable_core import Cancelled, Failed, GiveUp, Retry, StepFailed
 from durable_flow.runtime import Run, cancel, result, revive, send, start
@@ -29,7 +30,11 @@ class Shop(Orders):
         return body
 
 
-@pytest.fixture(params=["memory", "split"])
+SHOP_KINDS = ["memory", "split"]
+SHOPS = pytest.mark.parametrize("shop", SHOP_KINDS, indirect=True)
+
+
+@pytest.fixture(params=SHOP_KINDS)
 def shop(request):
     return Shop(is_split=request.param == "split")
 
@@ -70,17 +75,20 @@ async def crash_on(_number: int) -> None:
     await crash()
 
 
-@pytest.mark.parametrize("rounds", [1, 10])
-@pytest.mark.parametrize(
-    "trouble",
-    [
-        gives_up,
-        records_a_failure,
-        runs_out_of_attempts,
-        reads_a_wrong_result,
-        reads_a_wrong_message,
-        fails_in_two_branches,
-    ],
+@paired(
+    pytest.mark.parametrize("rounds", [1, 10]),
+    pytest.mark.parametrize(
+        "trouble",
+        [
+            gives_up,
+            records_a_failure,
+            runs_out_of_attempts,
+            reads_a_wrong_result,
+            reads_a_wrong_message,
+            fails_in_two_branches,
+        ],
+    ),
+    SHOPS,
 )
 async def test_a_body_is_told_at_the_call_that_made_it_fail(shop, trouble, rounds):
     """RUN-CANCEL-FAILED: whether it has failed or is still retried, it cleans up at once."""
@@ -253,7 +261,7 @@ async def test_a_cancellation_that_races_with_the_failure_counts(shop, monkeypat
     assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
 
 
-@pytest.mark.parametrize("top", ["none", "fails too", "carries on"])
+@paired(pytest.mark.parametrize("top", ["none", "fails too", "carries on"]), SHOPS)
 async def test_a_cancellation_reaches_the_children_of_a_failed_workflow(shop, top):
     """RUN-CANCEL-FAILED: also from that workflow's parent."""
 

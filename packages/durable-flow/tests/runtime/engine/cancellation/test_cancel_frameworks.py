@@ -10,6 +10,7 @@ from types import FunctionType, ModuleType
 import anyio
 import pytest
 from orders import HOUR, ORDER, Orders
+from pairing import POLICIES, paired
 from timed_orders import TimedOrders
 from timed_world import in_virtual_time
 
@@ -137,8 +138,11 @@ async def cancel_before(shop, *layers, is_beside_a_wait):
     return shop.done
 
 
-@pytest.mark.parametrize("is_beside_a_wait", [False, True])
-@pytest.mark.parametrize("inner", [*BLOCKS, *SHIELDS])
+@paired(
+    pytest.mark.parametrize("is_beside_a_wait", [False, True]),
+    pytest.mark.parametrize("inner", [*BLOCKS, *SHIELDS]),
+    POLICIES,
+)
 async def test_a_framework_protects_nothing(shop, inner, is_beside_a_wait, caplog):
     """RUN-CANCEL-FRAMEWORK"""
     done = await cancel_before(shop, of_framework(inner), is_beside_a_wait=is_beside_a_wait)
@@ -146,10 +150,13 @@ async def test_a_framework_protects_nothing(shop, inner, is_beside_a_wait, caplo
     assert not caplog.messages
 
 
-@pytest.mark.parametrize(
-    ("own", "inner"),
-    # a scope of anyio does not reach into a task of asyncio
-    [*((own, in_shield) for own in [*BLOCKS, in_shield]), (in_shielded_scope, in_exit)],
+@paired(
+    pytest.mark.parametrize(
+        ("own", "inner"),
+        # a scope of anyio does not reach into a task of asyncio
+        [*((own, in_shield) for own in [*BLOCKS, in_shield]), (in_shielded_scope, in_exit)],
+    ),
+    POLICIES,
 )
 async def test_the_application_protects_a_framework(shop, own, inner):
     """RUN-CANCEL-FRAMEWORK"""
@@ -157,7 +164,7 @@ async def test_the_application_protects_a_framework(shop, own, inner):
     assert done == ["pay", "refund"]
 
 
-@pytest.mark.parametrize("own", [*BLOCKS, *SHIELDS])
+@paired(pytest.mark.parametrize("own", [*BLOCKS, *SHIELDS]), POLICIES)
 async def test_the_application_protects_in_a_callback(shop, own):
     """RUN-CANCEL-FRAMEWORK"""
     done = await cancel_before(shop, of_framework(in_shield), own, is_beside_a_wait=True)

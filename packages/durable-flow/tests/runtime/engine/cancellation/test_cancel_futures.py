@@ -6,6 +6,7 @@ from weakref import WeakValueDictionary
 
 import pytest
 from orders import ORDER, Orders
+from pairing import POLICIES, paired
 
 from durable_conformance.testing import replay
 from durable_core import Cancelled, Failed, Finished
@@ -26,8 +27,11 @@ def shop(policy):
     return Orders(policy)
 
 
-@pytest.mark.parametrize("is_cancelled", [False, True])
-@pytest.mark.parametrize("around", AROUND)
+@paired(
+    pytest.mark.parametrize("is_cancelled", [False, True]),
+    pytest.mark.parametrize("around", AROUND),
+    POLICIES,
+)
 async def test_a_future_of_the_workflow_is_like_its_events(shop, around, is_cancelled, caplog):
     """RUN-SUSPEND-OUTSIDE, RUN-CANCEL-BRANCHES: also if the cleanup takes a second pass."""
 
@@ -90,8 +94,11 @@ def by_weak_registry(loop, future):
     return loop.call_later(0.02, lambda: WEAKLY_HELD["reply"].set_result(7))
 
 
-@pytest.mark.parametrize(
-    "resolve", [by_callback, by_thread, by_timer, by_registry, by_weak_registry]
+@paired(
+    pytest.mark.parametrize(
+        "resolve", [by_callback, by_thread, by_timer, by_registry, by_weak_registry]
+    ),
+    POLICIES,
 )
 async def test_a_future_that_others_resolve_is_waited_for(shop, resolve):
     """RUN-SUSPEND-OUTSIDE"""

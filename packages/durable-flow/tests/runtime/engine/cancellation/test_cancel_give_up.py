@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 from orders import HOUR, ORDER, Orders, dismissed
+from pairing import POLICIES, paired
 from refunding import (
     BLOCKS,
     OPTIONS,
@@ -36,8 +37,7 @@ def hold_ups(caplog):
     return [message for message in caplog.messages if "its cancellation" in message]
 
 
-@OPTIONS
-@BLOCKS
+@paired(OPTIONS, BLOCKS, POLICIES)
 async def test_no_repeated_cancel_drops_it_but_give_up_does(shop, block, options):
     """RUN-CANCEL-GIVE-UP: and the outer cleanup runs once."""
     order = refunding(shop, block, options)
@@ -150,8 +150,7 @@ FAILURES = pytest.mark.parametrize(
 )
 
 
-@FAILURES
-@pytest.mark.parametrize("is_wrapped", [False, True])
+@paired(FAILURES, pytest.mark.parametrize("is_wrapped", [False, True]), POLICIES)
 async def test_a_failure_that_was_raised_again_can_be_given_up(shop, ship, is_wrapped, caplog):
     """RUN-CANCEL-GIVE-UP: also after a wrong name, which is no second `cancel`."""
     order = refunding(shop, raising_again(ship, is_wrapped=is_wrapped), {"retry": SLOWLY})
@@ -165,7 +164,7 @@ async def test_a_failure_that_was_raised_again_can_be_given_up(shop, ship, is_wr
     assert shop.done == ["other", "refund"]
 
 
-@FAILURES
+@paired(FAILURES, POLICIES)
 async def test_a_second_plain_cancel_does_not_compensate_twice(shop, ship):
     """RUN-CANCEL-CLEANUP: here "other" is the compensation."""
     order = refunding(shop, raising_again(ship), {"retry": SLOWLY})
@@ -175,8 +174,7 @@ async def test_a_second_plain_cancel_does_not_compensate_twice(shop, ship):
     assert shop.done == ["other"]
 
 
-@FAILURES
-@pytest.mark.parametrize("has_later_step", [False, True])
+@paired(FAILURES, pytest.mark.parametrize("has_later_step", [False, True]), POLICIES)
 async def test_a_step_can_be_given_up_after_cancelled_was_raised(shop, ship, has_later_step):
     """RUN-CANCEL-GIVE-UP"""
 
@@ -310,11 +308,15 @@ async def fail_before_the_deadline(shop, order):
     shop.clock.advance(100 * HOUR)
 
 
-@OPTIONS
-@pytest.mark.parametrize(
-    "block", [in_except, in_finally, beside_a_branch, before_an_unlock, inside_a_lock, beside_steps]
+@paired(
+    OPTIONS,
+    pytest.mark.parametrize(
+        "block",
+        [in_except, in_finally, beside_a_branch, before_an_unlock, inside_a_lock, beside_steps],
+    ),
+    pytest.mark.parametrize("revivals_in_vain", [0, 2]),
+    POLICIES,
 )
-@pytest.mark.parametrize("revivals_in_vain", [0, 2])
 async def test_reviving_after_the_deadline_runs_it_again(shop, block, options, revivals_in_vain):
     """RUN-CANCEL-DEADLINE"""
     is_followed = block in (before_an_unlock, inside_a_lock, beside_steps)
@@ -376,8 +378,7 @@ REFUNDS = pytest.mark.parametrize(
 )
 
 
-@OPTIONS
-@REFUNDS
+@paired(OPTIONS, REFUNDS, POLICIES)
 async def test_reviving_after_the_deadline_runs_no_step_whose_failure_was_compensated(
     shop, saga, options
 ):

@@ -5,6 +5,7 @@ from contextlib import suppress
 from itertools import takewhile
 
 import pytest
+from pairing import paired
 from timed_family import ORDER, Family, send
 from timed_world import CACHES, in_virtual_time, seconds
 
@@ -80,13 +81,15 @@ async def parcel_after_deploy(shop, order, cache=None):
     return await shop.state(PARCEL)
 
 
-@pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"])
-@pytest.mark.parametrize(
-    "body",
-    [
-        *map(shielding, [waiting, waiting_elsewhere, failing, in_a_step, beside_a_step]),
-        *map(finishing, ["commit", "endless", "down"]),
-    ],
+@paired(
+    pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"]),
+    pytest.mark.parametrize(
+        "body",
+        [
+            *map(shielding, [waiting, waiting_elsewhere, failing, in_a_step, beside_a_step]),
+            *map(finishing, ["commit", "endless", "down"]),
+        ],
+    ),
 )
 @in_virtual_time
 async def test_the_child_goes_on(body, cache):

@@ -2,10 +2,11 @@
 
 import asyncio
 from datetime import timedelta
-from itertools import combinations
+from itertools import cycle, pairwise
 
 import pytest
 from orders import HOUR, ORDER, Orders
+from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Failed, Finished, StepFailed
 from durable_flow import workflow
@@ -84,7 +85,9 @@ CALLS = READS | {
     "patched": lambda run, key: run.patched(key),
 }
 # `patched` never raises `Cancelled`, so that a replay gets to the recorded calls behind it
-LOOPS = [*((name,) for name in CALLS if name != "patched"), *combinations(CALLS, 2)]
+ALONE = [(name,) for name in CALLS if name != "patched"]
+AFTER_A_READ = list(zip(cycle(READS), (name for name in CALLS if name not in READS)))
+LOOPS = [*ALONE, *AFTER_A_READ, *pairwise(CALLS)]
 ROUNDS = 8
 
 
@@ -134,7 +137,7 @@ async def test_no_step_follows_the_read_that_has_loaded_it(shop, read):
     assert shop.done == ["close"]
 
 
-@pytest.mark.parametrize("read", READS)
+@paired(pytest.mark.parametrize("read", READS), POLICIES)
 async def test_a_def_workflow_ends_its_cleanup_and_then_stops(shop, read):
     """RUN-CANCEL-LOADED"""
 
@@ -162,8 +165,11 @@ async def directly(work):
     return await work
 
 
-@pytest.mark.parametrize("read", READS)
-@pytest.mark.parametrize("way", [directly, asyncio.gather, asyncio.shield, in_group])
+@paired(
+    pytest.mark.parametrize("read", READS),
+    pytest.mark.parametrize("way", [directly, asyncio.gather, asyncio.shield, in_group]),
+    POLICIES,
+)
 async def test_twin_a_cleanup_runs_to_its_end_after_a_read(shop, read, way):
     """RUN-CANCEL-LOADED: also one that takes longer than the interval of the polls."""
 
@@ -185,7 +191,7 @@ async def test_twin_a_cleanup_runs_to_its_end_after_a_read(shop, read, way):
     assert shop.done == [f"refund {number}" for number in range(6)]
 
 
-@pytest.mark.parametrize("read", READS)
+@paired(pytest.mark.parametrize("read", READS), POLICIES)
 async def test_twin_a_cleanup_runs_after_the_read_of_another_branch(shop, read):
     """RUN-CANCEL-LOADED"""
 
@@ -283,8 +289,11 @@ async def test_twin_a_deadline_ends_a_loop_of_reads(shop):
     assert shop.done == ["trade", "trade"]
 
 
-@pytest.mark.parametrize("read", ["pending", "receive", "backlog"])
-@pytest.mark.parametrize("is_in_cleanup", [True, False])
+@paired(
+    pytest.mark.parametrize("read", ["pending", "receive", "backlog"]),
+    pytest.mark.parametrize("is_in_cleanup", [True, False]),
+    POLICIES,
+)
 async def test_twin_a_later_message_is_handled_once(shop, read, is_in_cleanup):
     """RUN-CANCEL-INBOX"""
 

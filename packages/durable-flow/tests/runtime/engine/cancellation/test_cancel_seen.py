@@ -5,6 +5,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled, is_refused_at
+from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Failed, Finished, StepFailed
 from durable_flow.runtime import Again, Run, cancel, revive, start
@@ -74,8 +75,11 @@ UNSEEN = [
 ]
 
 
-@pytest.mark.parametrize("race", UNSEEN)
-@pytest.mark.parametrize("has_step", [True, False])
+@paired(
+    pytest.mark.parametrize("race", UNSEEN),
+    pytest.mark.parametrize("has_step", [True, False]),
+    POLICIES,
+)
 async def test_a_race_that_has_not_seen_it_does_not_go_on(shop, race, has_step, caplog):
     """RUN-CANCEL-SEEN: its next call raises `Cancelled`, or its `return` does."""
 
@@ -147,7 +151,10 @@ async def by_raising_a_result(run):
     raise (await asyncio.gather(*racers(run), return_exceptions=True))[1]
 
 
-@pytest.mark.parametrize("way", [by_await, by_result, by_gather, by_group, by_raising_a_result])
+@paired(
+    pytest.mark.parametrize("way", [by_await, by_result, by_gather, by_group, by_raising_a_result]),
+    POLICIES,
+)
 async def test_a_workflow_that_has_caught_it_goes_on_without_a_warning(shop, way, caplog):
     """RUN-CANCEL-SEEN, RUN-CANCEL-WENT-ON: also after its `except` block."""
 
@@ -196,11 +203,20 @@ async def by_asking(run):
     done.pop().exception()
 
 
-@pytest.mark.parametrize(
-    "way",
-    [among_results, among_nested_results, in_another_task, by_asking, until_the_first_exception],
+@paired(
+    pytest.mark.parametrize(
+        "way",
+        [
+            among_results,
+            among_nested_results,
+            in_another_task,
+            by_asking,
+            until_the_first_exception,
+        ],
+    ),
+    pytest.mark.parametrize("in_task", [False, True]),
+    POLICIES,
 )
-@pytest.mark.parametrize("in_task", [False, True])
 async def test_going_on_after_it_was_only_returned_fails_the_workflow(shop, way, in_task):
     """RUN-CANCEL-WENT-ON: with the call and the ways on, whatever the workflow catches."""
 
@@ -232,7 +248,7 @@ FOLLOWING = {
 }
 
 
-@pytest.mark.parametrize("kind", FOLLOWING)
+@paired(pytest.mark.parametrize("kind", FOLLOWING), POLICIES)
 async def test_no_kind_of_call_follows_a_swallowed_cancellation(shop, kind):
     """RUN-CANCEL-WENT-ON"""
 

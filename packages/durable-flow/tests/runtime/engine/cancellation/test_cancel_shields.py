@@ -7,6 +7,7 @@ from itertools import count, pairwise
 import anyio
 import pytest
 from orders import HOUR, ORDER, Orders, cancel_and_work
+from pairing import paired
 from timed_orders import CANCELLED, TimedOrders
 from timed_world import CACHES, W, answered, in_virtual_time, now, seconds, until
 
@@ -52,8 +53,10 @@ async def check_transfer(shop, shield, cancel_at, crash_at=None):
     assert await replay(shop.store, W, order)
 
 
-@pytest.mark.parametrize("cancel_at", [1.1, 4])
-@pytest.mark.parametrize("shield", [in_shield, in_shielded_gather, in_scope])
+@paired(
+    pytest.mark.parametrize("cancel_at", [1.1, 4]),
+    pytest.mark.parametrize("shield", [in_shield, in_shielded_gather, in_scope]),
+)
 @in_virtual_time
 async def test_a_shielded_branch_runs_to_its_end(shield, cancel_at):
     """RUN-CANCEL-SHIELD: it returns its result, and the next call raises `Cancelled`."""
@@ -61,8 +64,9 @@ async def test_a_shielded_branch_runs_to_its_end(shield, cancel_at):
 
 
 @pytest.mark.parametrize("cancel_at", [1.1, 3])
-@pytest.mark.parametrize("crash_at", [None, 3.5])
-@pytest.mark.parametrize("options", STARTS)
+@paired(
+    pytest.mark.parametrize("crash_at", [None, 3.5]), pytest.mark.parametrize("options", STARTS)
+)
 @in_virtual_time
 async def test_a_task_that_bypasses_the_loop_is_in_the_shield_of_its_creator(
     options, crash_at, cancel_at
@@ -86,16 +90,14 @@ async def test_a_task_that_bypasses_the_loop_is_in_the_shield_of_its_creator(
     assert shop.done == ["debit", "note debit", "credit", "note credit"]
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("crash_at", CRASHES[2:])
+@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("crash_at", CRASHES[2:]))
 @in_virtual_time
 async def test_a_shield_whose_first_step_met_a_crash_runs_to_its_end(crash_at, cache):
     """RUN-CANCEL-SHIELD: and so it does after any later crash."""
     await check_transfer(TimedOrders(cache), in_shield, 1.1, crash_at)
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("crash_at", CRASHES)
+@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("crash_at", CRASHES))
 @in_virtual_time
 async def test_a_handler_that_uses_the_task_gets_it_at_the_shield(crash_at, cache):
     """RUN-CANCEL-SHIELD-OUTSIDE"""
@@ -159,9 +161,12 @@ async def with_a_child(shop, run):
     await run.child("room", "room/1", returns=str)
 
 
-@pytest.mark.parametrize(("crash_at", "cache"), [(None, None), (4.5, None), (None, CACHES[1])])
-@pytest.mark.parametrize(
-    "work", [cleaning_up, in_a_step, retrying_its_cleanup, retrying_before_it_is_told, with_a_child]
+@paired(
+    pytest.mark.parametrize(("crash_at", "cache"), [(None, None), (4.5, None), (None, CACHES[1])]),
+    pytest.mark.parametrize(
+        "work",
+        [cleaning_up, in_a_step, retrying_its_cleanup, retrying_before_it_is_told, with_a_child],
+    ),
 )
 @in_virtual_time
 async def test_a_heartbeat_goes_on_while_others_work(work, crash_at, cache):
@@ -182,9 +187,11 @@ async def test_a_heartbeat_goes_on_while_others_work(work, crash_at, cache):
     assert await replay(shop.store, W, order)
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("crash_at", CRASHES)
-@pytest.mark.parametrize("cancel_at", [1.1, 5])
+@paired(
+    pytest.mark.parametrize("cache", CACHES),
+    pytest.mark.parametrize("crash_at", CRASHES),
+    pytest.mark.parametrize("cancel_at", [1.1, 5]),
+)
 @in_virtual_time
 async def test_a_shielded_child_is_a_cleanup(cancel_at, crash_at, cache):
     """RUN-CANCEL-SHIELD: the cancellation comes before the cleanup, or during it."""
@@ -218,8 +225,10 @@ async def in_group(*branches):
             group.create_task(branch)
 
 
-@pytest.mark.parametrize("crash_at", [None, 3, 6.5])
-@pytest.mark.parametrize("together", [in_gather, in_group])
+@paired(
+    pytest.mark.parametrize("crash_at", [None, 3, 6.5]),
+    pytest.mark.parametrize("together", [in_gather, in_group]),
+)
 @in_virtual_time
 async def test_each_branch_has_its_shielded_cleanup(together, crash_at):
     """RUN-CANCEL-SHIELD-BESIDE: the first one that ends raises `Cancelled` in the function."""
@@ -298,8 +307,10 @@ async def shielded_retry(shop, run):
     await shop.step(run, "credit")
 
 
-@pytest.mark.parametrize("crash_at", [None, 3])
-@pytest.mark.parametrize("work", [shielded_child, shielded_steps, shielded_retry])
+@paired(
+    pytest.mark.parametrize("crash_at", [None, 3]),
+    pytest.mark.parametrize("work", [shielded_child, shielded_steps, shielded_retry]),
+)
 @in_virtual_time
 async def test_a_function_that_has_ended_waits_for_its_shield(work, crash_at):
     """RUN-CANCEL-SHIELD-BESIDE"""

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 from orders import HOUR, ORDER, Orders
+from pairing import paired
 
 from durable_core import Cancelled, Finished, GiveUp, StepFailed
 from durable_core.errors import NotAsked
@@ -118,8 +119,10 @@ async def test_a_child_is_cancelled_although_its_parent_stays_failed(change, pau
     assert shop.done == ["reserve", "charge", "refund", "release"]
 
 
-@each_change
-@pytest.mark.parametrize("around", [in_a_shield, in_a_shielded_branch, past_a_finish])
+@paired(
+    each_change,
+    pytest.mark.parametrize("around", [in_a_shield, in_a_shielded_branch, past_a_finish]),
+)
 async def test_a_shielded_child_goes_on(change, around):
     """RUN-CANCEL-UNREACHED-CHILD"""
     shop = Shop()
@@ -165,9 +168,11 @@ async def beside_a_finish(shop, run, child):
         await shipping
 
 
-@each_change
-@pytest.mark.parametrize(
-    "around", [in_a_late_shield, in_a_late_shield_of_its_group, beside_a_finish]
+@paired(
+    each_change,
+    pytest.mark.parametrize(
+        "around", [in_a_late_shield, in_a_late_shield_of_its_group, beside_a_finish]
+    ),
 )
 async def test_a_child_that_was_shielded_later_goes_on(change, around):
     """RUN-CANCEL-LATE-SHIELD"""
@@ -228,16 +233,18 @@ async def beside_a_finish_on(shop, run, child):
         await shipping
 
 
-@each_change
-@pytest.mark.parametrize(
-    "around",
-    [
-        before_its_shield,
-        beside_another_shield,
-        outside_the_finished_block,
-        beside_a_refused_finish,
-        beside_a_finish_on,
-    ],
+@paired(
+    each_change,
+    pytest.mark.parametrize(
+        "around",
+        [
+            before_its_shield,
+            beside_another_shield,
+            outside_the_finished_block,
+            beside_a_refused_finish,
+            beside_a_finish_on,
+        ],
+    ),
 )
 async def test_twin_a_child_that_nothing_has_shielded_is_cancelled(change, around):
     """RUN-CANCEL-LATE-SHIELD"""

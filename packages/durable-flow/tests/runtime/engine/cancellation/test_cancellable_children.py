@@ -4,6 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager, suppress
 
 import pytest
+from pairing import paired
 from timed_world import CACHES, W, World, in_virtual_time, now, race, seconds, take, until
 
 from durable_conformance.clock import ManualClock
@@ -93,9 +94,11 @@ async def time_out(run):
 DROPS = [lose_race, fail_group, catch_step, time_out]
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("then", ["step", "sleep"])
-@pytest.mark.parametrize("drop", DROPS)
+@paired(
+    pytest.mark.parametrize("cache", CACHES),
+    pytest.mark.parametrize("then", ["step", "sleep"]),
+    pytest.mark.parametrize("drop", DROPS),
+)
 @in_virtual_time
 async def test_a_child_is_cancelled_with_its_task(monkeypatch, caplog, drop, then, cache):
     """RUN-CHILD-CANCELLABLE"""
@@ -149,8 +152,10 @@ async def test_the_call_can_be_made_again_to_wait_for_the_cleanup(monkeypatch, c
     assert trip.log == ["release", "hostel"]
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("how", ["group", "finally", "own error"])
+@paired(
+    pytest.mark.parametrize("cache", CACHES),
+    pytest.mark.parametrize("how", ["group", "finally", "own error"]),
+)
 @in_virtual_time
 async def test_a_failure_that_is_retried_cancels_no_child(monkeypatch, how, cache):
     """RUN-CHILD-CANCELLABLE"""
@@ -257,8 +262,10 @@ async def test_a_suspension_and_a_shutdown_cancel_no_child(monkeypatch, cache):
     assert trip.log == ["confirm"]
 
 
-@pytest.mark.parametrize("moment", [2 + tenth / 10 for tenth in range(12)])
-@pytest.mark.parametrize("is_signalled", [False, True])
+@paired(
+    pytest.mark.parametrize("moment", [2 + tenth / 10 for tenth in range(12)]),
+    pytest.mark.parametrize("is_signalled", [False, True]),
+)
 @in_virtual_time
 async def test_a_worker_may_stop_at_any_point(monkeypatch, moment, is_signalled):
     """RUN-CHILD-CANCELLABLE: also in the middle of the child's start."""

@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 from orders import HOUR, ORDER, Orders
+from pairing import POLICIES, paired
 
 from durable_core import Failed, Finished, Retry
 from durable_flow import workflow
@@ -59,9 +60,12 @@ def with_reminder(shop, way=plainly):
     return order
 
 
-@pytest.mark.parametrize("is_plain", [False, True], ids=["async", "def"])
-@pytest.mark.parametrize(
-    "way", [plainly, through_gather, through_with, through_each, as_another_error]
+@paired(
+    pytest.mark.parametrize("is_plain", [False, True], ids=["async", "def"]),
+    pytest.mark.parametrize(
+        "way", [plainly, through_gather, through_with, through_each, as_another_error]
+    ),
+    POLICIES,
 )
 async def test_it_is_logged_and_retried(shop, way, is_plain, caplog):
     """RUN-CAUGHT-BACKGROUND"""

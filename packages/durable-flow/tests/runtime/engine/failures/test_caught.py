@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 from orders import HOUR, ORDER, Orders, dismissed
+from pairing import POLICIES, paired
 
 from durable_conformance.testing import one_pass, replay
 from durable_core import Cancelled, Failed, Finished, GiveUp, Retry, StepFailed, keys
@@ -81,8 +82,11 @@ async def by_group(branches):
             group.create_task(branch)
 
 
-@pytest.mark.parametrize("join", [by_gather, by_nested_gather, by_group])
-@pytest.mark.parametrize("cleanup", [[], ["release"]])
+@paired(
+    pytest.mark.parametrize("join", [by_gather, by_nested_gather, by_group]),
+    pytest.mark.parametrize("cleanup", [[], ["release"]]),
+    POLICIES,
+)
 async def test_a_sibling_that_gets_the_lock_of_a_failing_branch_records_nothing(
     shop, join, cleanup
 ):
@@ -302,7 +306,7 @@ CLEANUPS = pytest.mark.parametrize(
 )
 
 
-@CLEANUPS
+@paired(CLEANUPS, POLICIES)
 async def test_cleanup_waits_for_the_retry(shop, block):
     """RUN-CAUGHT-CLEANUP: the workflow recovers."""
     assert await shop.run(lambda run: block(shop, run), ship=2) == Finished(None)
@@ -318,7 +322,7 @@ async def test_cleanup_in_an_eager_task_waits_for_the_retry(block):
     assert shop.done == ["ship", "release"]
 
 
-@CLEANUPS
+@paired(CLEANUPS, POLICIES)
 async def test_cleanup_runs_after_the_last_attempt(shop, block):
     """RUN-CAUGHT-CLEANUP: and no attempt follows it."""
     ended = await shop.run(lambda run: block(shop, run), ship=3)
@@ -334,7 +338,12 @@ async def test_a_cleanup_that_fails_after_the_last_attempt_is_retried_alone(shop
     assert (shop.done, shop.tried["ship"]) == (["release"], 3)
 
 
-@pytest.mark.parametrize("block", [in_finally, in_exit, in_cancelled_sibling, shielded, with_each])
+@paired(
+    pytest.mark.parametrize(
+        "block", [in_finally, in_exit, in_cancelled_sibling, shielded, with_each]
+    ),
+    POLICIES,
+)
 async def test_cleanup_runs_if_the_exception_is_caught_further_out(shop, block):
     """RUN-CAUGHT-CLEANUP: then the block really ends."""
 
@@ -485,7 +494,7 @@ COMPENSATIONS = pytest.mark.parametrize(
 )
 
 
-@COMPENSATIONS
+@paired(COMPENSATIONS, POLICIES)
 async def test_a_workflow_that_compensates_and_raises_is_not_retried(shop, block):
     """RUN-CAUGHT-FINAL: the reason names `retry=`, and a forced retry runs the step again."""
     ended = await shop.run(lambda run: block(shop, run), ship=1)

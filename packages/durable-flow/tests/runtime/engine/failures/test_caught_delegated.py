@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 from orders import Orders
+from pairing import paired
 from shop import HOUR, Shop
 from timed_orders import TimedOrders
 from timed_world import in_virtual_time
@@ -59,10 +60,12 @@ async def by_future(release):
     return asyncio.create_task(serve()), clean_up
 
 
-@pytest.mark.parametrize("delegate", [by_queue, by_future])
-@pytest.mark.parametrize(
-    ("ending", "log"),
-    [("recovers", ["shipped", "released"]), ("fails", ["released"]), ("catches", ["released"])],
+@paired(
+    pytest.mark.parametrize("delegate", [by_queue, by_future]),
+    pytest.mark.parametrize(
+        ("ending", "log"),
+        [("recovers", ["shipped", "released"]), ("fails", ["released"]), ("catches", ["released"])],
+    ),
 )
 async def test_a_cleanup_does_not_wait_for_a_task_that_was_held_back(tasks, delegate, ending, log):
     """RUN-CAUGHT-CLEANUP: it runs once, when the block really ends."""

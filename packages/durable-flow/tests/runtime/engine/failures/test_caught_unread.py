@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 from orders import HOUR, ORDER, Orders
+from pairing import POLICIES, paired
 
 from durable_core import Failed, Finished
 from durable_flow import workflow
@@ -75,7 +76,7 @@ def shipments(shop):
     return [what for what in shop.done if not what.startswith("letter")]
 
 
-@WAYS
+@paired(WAYS, POLICIES)
 async def test_the_workflow_recovers(shop, way):
     """RUN-CAUGHT-UNREAD"""
     assert await shop.run(with_background(shop, way), attempts=4, ship=2) == Finished(None)
@@ -94,7 +95,7 @@ async def test_a_plain_function_recovers_too(way):
     assert await shop.run(order, ship=1) == Finished(None)
 
 
-@WAYS
+@paired(WAYS, POLICIES)
 async def test_the_workflow_goes_on_after_the_last_attempt(shop, way):
     """RUN-CAUGHT-UNREAD: until it reads the exception."""
     ended = await shop.run(with_background(shop, way), ship=99)

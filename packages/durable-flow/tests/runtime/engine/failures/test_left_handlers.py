@@ -8,6 +8,7 @@ from itertools import count
 import pytest
 from killing import World
 from orders import HOUR, ORDER, Orders
+from pairing import paired
 from timed_world import in_virtual_time
 
 from durable_conformance.testing import crash_everywhere
@@ -249,8 +250,10 @@ async def wait_and_fix(shop, order):
     return await shop.held()
 
 
-@pytest.mark.parametrize("is_handler_left", [False, True])
-@pytest.mark.parametrize("form", [without_policy, in_task, in_each, beside_a_wait])
+@paired(
+    pytest.mark.parametrize("is_handler_left", [False, True]),
+    pytest.mark.parametrize("form", [without_policy, in_task, in_each, beside_a_wait]),
+)
 async def test_a_fix_does_not_ship_after_the_steps_of_the_handler_have_ended(
     shop, form, is_handler_left
 ):

@@ -6,6 +6,7 @@ from types import FunctionType
 
 import pytest
 from orders import HOUR, Orders
+from pairing import POLICIES, paired
 from wrapping import read_exception, report_failures
 
 from durable_core import Finished
@@ -81,14 +82,17 @@ async def assert_retried(policy, begin):
     assert shop.tried["invoice"] == 2
 
 
-@pytest.mark.parametrize(
-    "begin",
-    [
-        behind_a_shield,
-        behind_a_shielded_gather,
-        in_a_traced_gather(read_exception),
-        in_a_traced_gather(read_result),
-    ],
+@paired(
+    pytest.mark.parametrize(
+        "begin",
+        [
+            behind_a_shield,
+            behind_a_shielded_gather,
+            in_a_traced_gather(read_exception),
+            in_a_traced_gather(read_result),
+        ],
+    ),
+    POLICIES,
 )
 async def test_that_of_a_shield_or_of_a_tool(policy, begin, caplog):
     """RUN-LOOP-ONLOOKER"""
@@ -100,13 +104,16 @@ def report_eagerly(loop, coroutine, **options):
     return report_failures(loop, coroutine, **{**options, "eager_start": True})
 
 
-@pytest.mark.parametrize("begin", [in_a_task, in_a_task_of_a_task, behind_a_shield])
-@pytest.mark.parametrize(
-    "factory",
-    [
-        report_failures,
-        report_eagerly,
-    ],
+@paired(
+    pytest.mark.parametrize("begin", [in_a_task, in_a_task_of_a_task, behind_a_shield]),
+    pytest.mark.parametrize(
+        "factory",
+        [
+            report_failures,
+            report_eagerly,
+        ],
+    ),
+    POLICIES,
 )
 async def test_that_of_a_task_factory(policy, factory, begin):
     """RUN-LOOP-ONLOOKER"""

@@ -7,6 +7,7 @@ from itertools import count
 import pytest
 from killing import World
 from orders import HOUR, ORDER, Orders
+from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Failed, Finished, GiveUp, Retry, RetryRefused, StepFailed
 from durable_core.errors import Misconfigured
@@ -76,7 +77,7 @@ async def force(shop, order):
 # A call has failed
 
 
-@FAILURES
+@paired(FAILURES, POLICIES)
 async def test_a_retry_does_not_ship_a_refunded_order(shop, failure):
     """RUN-RETRY-FOLLOWED"""
     order = handling(shop, failure)
@@ -90,7 +91,7 @@ async def test_a_retry_does_not_ship_a_refunded_order(shop, failure):
     assert shop.done == ["refund"]
 
 
-@FAILURES
+@paired(FAILURES, POLICIES)
 async def test_a_forced_retry_runs_the_call_again_and_counts_once(shop, failure):
     """RUN-RETRY-FORCE"""
     order = handling(shop, failure)
@@ -102,7 +103,7 @@ async def test_a_forced_retry_runs_the_call_again_and_counts_once(shop, failure)
     assert shop.done == ["refund", "ship"]
 
 
-@FAILURES
+@paired(FAILURES, POLICIES)
 async def test_a_retry_runs_a_call_that_no_step_has_followed(shop, failure):
     """RUN-RETRY-FOLLOWED"""
 
@@ -278,7 +279,7 @@ async def test_a_stored_failure_that_has_reopened_a_parallel_call_is_refused_too
     assert await revive(shop.store, ORDER, force=is_followed)
 
 
-@pytest.mark.parametrize("failure", [without_policy, exhausted, given_up])
+@paired(pytest.mark.parametrize("failure", [without_policy, exhausted, given_up]), POLICIES)
 async def test_force_does_not_reopen_an_undone_saga(shop, failure):
     """RUN-RETRY-FORCE"""
 
@@ -359,7 +360,7 @@ def with_bug(shop, addresses, refund=None):
     return order
 
 
-@pytest.mark.parametrize("form", ["direct", "in a task", "before a sleep"])
+@paired(pytest.mark.parametrize("form", ["direct", "in a task", "before a sleep"]), POLICIES)
 async def test_a_fixed_bug_does_not_ship_what_finally_has_refunded(shop, form):
     """RUN-RETRY-HANDLER"""
 

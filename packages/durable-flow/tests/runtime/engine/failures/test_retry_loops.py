@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 from orders import HOUR, Orders, cancelled
+from pairing import POLICIES, paired
 
 from durable_core import Finished, Retry
 from durable_core.errors import DuplicateStep
@@ -92,10 +93,13 @@ async def sequence(shop, run):
     await shop.steps(run, "a", "b")
 
 
-@pytest.mark.parametrize("shape", [two_steps, three_steps, helpers, nested, other_calls])
-@pytest.mark.parametrize(
-    ("a", "b", "slow"),
-    [(1, 1, ""), (ALWAYS, 0, ""), (0, ALWAYS, ""), (1, 0, "b"), (2, 1, "b"), (ALWAYS, 0, "b")],
+@paired(
+    pytest.mark.parametrize("shape", [two_steps, three_steps, helpers, nested, other_calls]),
+    pytest.mark.parametrize(
+        ("a", "b", "slow"),
+        [(1, 1, ""), (ALWAYS, 0, ""), (0, ALWAYS, ""), (1, 0, "b"), (2, 1, "b"), (ALWAYS, 0, "b")],
+    ),
+    POLICIES,
 )
 async def test_every_pass_leaves_the_loop_alike(shop, shape, a, b, slow):
     """RUN-STEP-NAME: the siblings of a failed step may not have returned yet."""
@@ -107,8 +111,11 @@ async def test_every_pass_leaves_the_loop_alike(shop, shape, a, b, slow):
     assert len(shop.done) == len(set(shop.done))
 
 
-@pytest.mark.parametrize("shape", [sequence, task_group])
-@pytest.mark.parametrize(("a", "b"), [(1, 2), (2, 1), (2, 2)])
+@paired(
+    pytest.mark.parametrize("shape", [sequence, task_group]),
+    pytest.mark.parametrize(("a", "b"), [(1, 2), (2, 1), (2, 2)]),
+    POLICIES,
+)
 async def test_a_replay_has_no_round_left_if_several_steps_have_used_them_up(shop, shape, a, b):
     """RUN-CAUGHT: the group cancels the slow step whenever "a" raises."""
     shop.slow = "b"
@@ -211,7 +218,9 @@ async def test_twin_two_tasks_of_one_round_may_not_share_a_name(shop):
 
 
 @pytest.mark.parametrize("hours", [1, 3])
-@pytest.mark.parametrize("begin", [asyncio.create_task, lambda coroutine: coroutine])
+@paired(
+    pytest.mark.parametrize("begin", [asyncio.create_task, lambda coroutine: coroutine]), POLICIES
+)
 async def test_an_unrelated_failure_lets_no_two_tasks_share_a_name(shop, begin, hours):
     """RUN-STEP-NAME: nobody repeats the first task, which mails before or after the second."""
 

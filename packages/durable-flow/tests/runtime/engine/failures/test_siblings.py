@@ -7,6 +7,7 @@ from itertools import count
 import pytest
 from killing import World
 from orders import HOUR, ORDER, Orders
+from pairing import POLICIES, paired
 
 from durable_core import Failed, Finished, GiveUp, Retry
 from durable_flow import workflow
@@ -43,7 +44,7 @@ def shop(policy):
 
 
 @pytest.mark.parametrize("outages", [0, 1])
-@pytest.mark.parametrize("is_def", [False, True])
+@paired(pytest.mark.parametrize("is_def", [False, True]), POLICIES)
 async def test_the_cleanup_runs_before_give_up_ends_the_workflow(shop, outages, is_def):
     """RUN-SIBLING-CLEANUP"""
 
@@ -106,7 +107,7 @@ async def test_give_up_may_follow_the_exception_of_a_step(shop):
 
 
 @pytest.mark.parametrize("outages", [0, 1])
-@pytest.mark.parametrize("is_cancelled", [False, True])
+@paired(pytest.mark.parametrize("is_cancelled", [False, True]), POLICIES)
 async def test_after_a_bug_it_is_left_to_a_cancellation_or_a_retry(shop, is_cancelled, outages):
     """RUN-SIBLING-CLEANUP"""
     shop.error = KeyError

@@ -7,6 +7,7 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from pairing import paired
 from timed_world import (
     CACHES,
     OTHERS,
@@ -34,8 +35,7 @@ from probe import Held
 HOUR = timedelta(hours=1)
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("way", WAYS)
+@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("way", WAYS))
 @in_virtual_time
 async def test_what_is_sent_ends_its_wait_beside_a_step(monkeypatch, way, cache):
     """RUN-SUSPEND-LISTEN"""
@@ -163,8 +163,7 @@ RACES = {
 }
 
 
-@pytest.mark.parametrize("timer", RACES)
-@pytest.mark.parametrize("way", WAYS)
+@paired(pytest.mark.parametrize("timer", RACES), pytest.mark.parametrize("way", WAYS))
 @in_virtual_time
 async def test_what_was_stored_before_a_timer_was_due_wins(monkeypatch, way, timer):
     """RUN-LISTEN-TIMER: although no poll has come in between."""
@@ -253,8 +252,10 @@ async def test_the_earlier_of_two_events_wins_a_race(monkeypatch, sent_first, te
         assert await world.result() == Finished(1 if sent_first == "signal" else 2)
 
 
-@pytest.mark.parametrize("fails_again", [False, True])
-@pytest.mark.parametrize("timer", [None, "sleep", "asyncio.sleep"])
+@paired(
+    pytest.mark.parametrize("fails_again", [False, True]),
+    pytest.mark.parametrize("timer", [None, "sleep", "asyncio.sleep"]),
+)
 @in_virtual_time
 async def test_the_end_of_a_revived_child_is_heard_beside_a_step(monkeypatch, timer, fails_again):
     """RUN-SUSPEND-LISTEN, RUN-LISTEN-TIMER"""
@@ -296,8 +297,7 @@ async def test_the_end_of_a_revived_child_is_heard_beside_a_step(monkeypatch, ti
         assert await replay(world.store, W, body)
 
 
-@pytest.mark.parametrize("can_search", [True, False])
-@pytest.mark.parametrize("way", WAYS)
+@paired(pytest.mark.parametrize("can_search", [True, False]), pytest.mark.parametrize("way", WAYS))
 @in_virtual_time
 async def test_many_waits_cost_few_calls(monkeypatch, tune, way, can_search):
     """RUN-LISTEN-COST: and each still gets its news, by a search or in its turn."""

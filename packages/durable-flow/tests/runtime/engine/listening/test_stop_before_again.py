@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from pairing import paired
 from timed_world import CACHES, WAYS, W, World, answered, in_virtual_time, seconds, take, until
 from wrapping import wrap_and_report, wrap_eagerly, wrap_in_proxy
 
@@ -27,9 +28,8 @@ async def mails(run, is_stopped):
     return Again(batch + 1) if batch < 2 else "never stopped"
 
 
-@pytest.mark.parametrize("cache", CACHES)
+@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("way", WAITS))
 @pytest.mark.parametrize("cancels", [False, True])
-@pytest.mark.parametrize("way", WAITS)
 @in_virtual_time
 async def test_a_stop_during_the_last_step_reaches_the_next_iteration(
     monkeypatch, caplog, way, cancels, cache
@@ -55,8 +55,7 @@ async def test_a_stop_during_the_last_step_reaches_the_next_iteration(
 FACTORIES = [wrap_and_report, wrap_in_proxy, asyncio.eager_task_factory, wrap_eagerly]
 
 
-@pytest.mark.parametrize("factory", FACTORIES)
-@pytest.mark.parametrize("way", WAITS)
+@paired(pytest.mark.parametrize("factory", FACTORIES), pytest.mark.parametrize("way", WAITS))
 @in_virtual_time
 async def test_it_does_so_under_a_task_factory(monkeypatch, caplog, way, factory):
     """RUN-SIGNAL-UNSEEN, RUN-LOOP"""
@@ -98,8 +97,12 @@ async def by_gather(task):
     return bool(await asyncio.gather(task))
 
 
-@pytest.mark.parametrize("look", [by_await, by_done, by_result_after_cancel, by_wait, by_gather])
-@pytest.mark.parametrize("way", WAITS)
+@paired(
+    pytest.mark.parametrize(
+        "look", [by_await, by_done, by_result_after_cancel, by_wait, by_gather]
+    ),
+    pytest.mark.parametrize("way", WAITS),
+)
 @in_virtual_time
 async def test_what_the_workflow_has_looked_at_counts_once(monkeypatch, caplog, way, look):
     """RUN-SIGNAL-UNSEEN"""

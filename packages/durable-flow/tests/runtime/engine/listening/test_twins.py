@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from pairing import paired
 from timed_world import (
     CACHES,
     OTHERS,
@@ -34,8 +35,7 @@ def noting(log):
     return work
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("way", WAYS)
+@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("way", WAYS))
 @in_virtual_time
 async def test_a_step_beside_a_wait_runs_once_and_to_its_end(monkeypatch, way, cache):
     wait, deliver = WAYS[way]
@@ -94,8 +94,10 @@ async def test_a_mistyped_signal_does_not_interrupt_a_step(monkeypatch, is_corre
     assert log == ["began", "ended"]
 
 
-@pytest.mark.parametrize("way", ["signal", "message"])
-@pytest.mark.parametrize("duration", [0.48, 0.5, 0.52, 0.54, 0.56, 0.58, 0.6])
+@paired(
+    pytest.mark.parametrize("way", ["signal", "message"]),
+    pytest.mark.parametrize("duration", [0.48, 0.5, 0.52, 0.54, 0.56, 0.58, 0.6]),
+)
 @in_virtual_time
 async def test_what_is_heard_just_as_the_step_ends_is_not_lost_by_again(monkeypatch, way, duration):
     wait, deliver = WAYS[way]

@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import anyio
 import pytest
+from pairing import paired
 from shop import HOUR, SECOND, Shop
 
 from durable_core import Cancelled, Failed, Finished, Retry
@@ -115,8 +116,7 @@ async def test_a_timeout_around_a_wait_fires_at_its_deadline(limited):
     assert await order.end() == Finished("late")
 
 
-@every_form
-@pytest.mark.parametrize("outage", [timedelta(0), DAY])
+@paired(every_form, pytest.mark.parametrize("outage", [timedelta(0), DAY]))
 async def test_a_signal_in_time_wins(limited, outage):
     order = await Order().begin(lambda run: limited(run.awaiting("paid", str)))
     await order.signal("paid", "paid")
@@ -124,8 +124,10 @@ async def test_a_signal_in_time_wins(limited, outage):
     assert await order.end() == Finished("paid")
 
 
-@every_form
-@pytest.mark.parametrize(("sleep", "outcome"), [(HOUR / 2, None), (2 * HOUR, "late")])
+@paired(
+    every_form,
+    pytest.mark.parametrize(("sleep", "outcome"), [(HOUR / 2, None), (2 * HOUR, "late")]),
+)
 async def test_after_an_outage_the_earlier_deadline_wins(limited, sleep, outcome):
     order = await Order().begin(lambda run: limited(run.sleep("nap", sleep)))
     assert await order.after(DAY) == [outcome]
@@ -200,8 +202,10 @@ async def test_a_timeout_at_an_own_queue_fires_also_after_a_long_silence(idle_ro
     assert await order.end() == Finished("abc")
 
 
-@pytest.mark.parametrize("limited", [by_timeout, by_wait_for, by_anyio, by_wait])
-@pytest.mark.parametrize("event", [None, "signal", "cancel"])
+@paired(
+    pytest.mark.parametrize("limited", [by_timeout, by_wait_for, by_anyio, by_wait]),
+    pytest.mark.parametrize("event", [None, "signal", "cancel"]),
+)
 async def test_a_timeout_at_an_own_future_fires_without_holding_the_worker(limited, event):
     async def decide(run):
         decision = asyncio.get_running_loop().create_future()
@@ -546,8 +550,7 @@ async def test_twin_a_long_wait_still_waits_for_a_thread():
     assert (await Order().begin(decide)).log == ["done"]
 
 
-@every_form
-@pytest.mark.parametrize("is_woken", [False, True])
+@paired(every_form, pytest.mark.parametrize("is_woken", [False, True]))
 async def test_a_repeated_timeout_around_each_keeps_its_deadline(limited, is_woken):
     """RUN-SUSPEND-TIMED: although a replay counts the timers in another way."""
 

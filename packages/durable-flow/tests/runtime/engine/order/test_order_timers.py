@@ -10,6 +10,7 @@ from datetime import timedelta
 
 import anyio
 import pytest
+from pairing import paired
 
 from durable_core import Completed, Retry, Sleeping
 from durable_core.errors import Nondeterministic
@@ -373,8 +374,7 @@ TICKS = {
 }
 
 
-@pytest.mark.parametrize("loops", [1, 3])
-@pytest.mark.parametrize("tick", TICKS)
+@paired(pytest.mark.parametrize("loops", [1, 3]), pytest.mark.parametrize("tick", TICKS))
 async def test_a_loop_that_polls_leaves_a_small_record_and_counts_the_same(probe, loops, tick):
     """RUN-ORDER-TICKS"""
     await probe.advance(polling(loops, 1e-9, 600, TICKS[tick]))

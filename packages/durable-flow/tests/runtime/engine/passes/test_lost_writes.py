@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 from lossy import LossyStore
 from orders import ORDER
+from pairing import paired
 
 from durable_core import Finished, Retry
 from durable_core.contract import Start
@@ -128,8 +129,9 @@ def lose_link(store, monkeypatch, *, is_seen=True, sets_parent_back=True):
 
 
 @pytest.mark.parametrize("sets_parent_back", [True, False])
-@pytest.mark.parametrize("is_seen", [True, False])
-@pytest.mark.parametrize("queue", ["", "far"])
+@paired(
+    pytest.mark.parametrize("is_seen", [True, False]), pytest.mark.parametrize("queue", ["", "far"])
+)
 async def test_a_child_whose_link_is_lost_keeps_its_parent(
     store, monkeypatch, queue, is_seen, sets_parent_back
 ):

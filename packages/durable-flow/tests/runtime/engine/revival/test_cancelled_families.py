@@ -7,6 +7,7 @@ from contextlib import suppress
 from itertools import count, pairwise
 
 import pytest
+from pairing import paired
 from timed_family import ONCE, ORDER, Family, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import CACHES, in_virtual_time, now, seconds
 
@@ -16,9 +17,11 @@ from durable_flow.runtime import cancel, delete, revive, status
 COUNTED = Retry(attempts=1, count_lost=True)
 
 
-@pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"])
-@pytest.mark.parametrize("levels", [2, 3])
-@pytest.mark.parametrize("body", [gathered, grouped, fanned_out])
+@paired(
+    pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"]),
+    pytest.mark.parametrize("levels", [2, 3]),
+    pytest.mark.parametrize("body", [gathered, grouped, fanned_out]),
+)
 @in_virtual_time
 async def test_the_refund_follows_the_steps_of_revived_children(body, levels, cache):
     """RUN-CANCEL-FAMILY"""
@@ -31,8 +34,7 @@ async def test_the_refund_follows_the_steps_of_revived_children(body, levels, ca
 
 
 @pytest.mark.parametrize("levels", [2, 3])
-@pytest.mark.parametrize("item", "ab")
-@pytest.mark.parametrize("body", [grouped, gathered])
+@paired(pytest.mark.parametrize("item", "ab"), pytest.mark.parametrize("body", [grouped, gathered]))
 @in_virtual_time
 async def test_the_refund_follows_a_sibling_that_was_retried_by_its_id(body, item, levels):
     """RUN-CANCEL-FAMILY"""
@@ -472,8 +474,10 @@ async def fail_in_the_cleanup(family):
     family.down.remove("ship a")
 
 
-@pytest.mark.parametrize("is_split", [False, True])
-@pytest.mark.parametrize("cleanup", [one_parcel, shielded, grouped, fanned_out, many])
+@paired(
+    pytest.mark.parametrize("is_split", [False, True]),
+    pytest.mark.parametrize("cleanup", [one_parcel, shielded, grouped, fanned_out, many]),
+)
 @in_virtual_time
 async def test_the_offer_to_give_up_a_failed_child_does_not_run_it_again(cleanup, is_split, caplog):
     """RUN-REVIVED-GIVE-UP"""

@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 from orders import HOUR, ORDER
+from pairing import POLICIES, paired
 from shipments import COUNTED, ONCE, SECOND, SHIPMENT, Shipments
 
 from durable_conformance.testing import MemoryDurable
@@ -329,7 +330,7 @@ async def test_twin_a_second_cancel_retries_a_cleanup_whose_child_has_waited(sho
 
 
 @pytest.mark.parametrize("is_in_child", [False, True])
-@pytest.mark.parametrize("gives_up", [False, True])
+@paired(pytest.mark.parametrize("gives_up", [False, True]), POLICIES)
 async def test_twin_cancel_refunds_after_a_failure_that_has_waited(shop, is_in_child, gives_up):
     """RUN-COLLECTED-CRASH"""
 
@@ -362,7 +363,10 @@ async def give_up_or_refund(shop, run):
         raise
 
 
-@pytest.mark.parametrize("earlier", ["succeeded", "recorded failure", "caught in a child"])
+@paired(
+    pytest.mark.parametrize("earlier", ["succeeded", "recorded failure", "caught in a child"]),
+    POLICIES,
+)
 async def test_twin_cancel_refunds_although_the_child_is_past_a_counted_step(shop, earlier):
     """RUN-COLLECTED-CRASH"""
     shop.functions["order"] = partial(give_up_or_refund, shop)

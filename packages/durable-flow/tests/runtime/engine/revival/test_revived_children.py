@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 from orders import HOUR, ORDER
+from pairing import POLICIES, paired
 from shipments import COUNTED, SECOND, SHIPMENT, Shipments
 
 from durable_conformance.testing import MemoryDurable
@@ -72,7 +73,7 @@ async def test_a_parent_looks_again_if_the_wakeup_is_lost(shop):
 
 
 @pytest.mark.parametrize("ship", ["ship", "ship_counted"])
-@pytest.mark.parametrize("does_child_crash", [False, True])
+@paired(pytest.mark.parametrize("does_child_crash", [False, True]), POLICIES)
 async def test_a_parent_that_is_revived_before_its_child_has_failed_revives_it(
     shop, ship, does_child_crash
 ):
@@ -239,7 +240,7 @@ async def test_a_revival_keeps_its_time_on_the_way_to_a_grandchild(shop):
 
 
 @pytest.mark.parametrize("is_by_store", [False, True])
-@pytest.mark.parametrize("ship_outages", [0, 1])
+@paired(pytest.mark.parametrize("ship_outages", [0, 1]), POLICIES)
 async def test_one_revival_pays_once_although_the_parent_crashes(shop, is_by_store, ship_outages):
     """RUN-REVIVED-ONCE"""
 

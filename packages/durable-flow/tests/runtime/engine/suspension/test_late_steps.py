@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from pairing import paired
 from timed_world import CACHES, W, World, in_virtual_time, line_marked, seconds, take, until
 
 from durable_core import Cancelled, Failed, Finished
@@ -59,9 +60,11 @@ async def leaves_a_transaction(run):
 LEFT = [orders_twice, leaves_a_mail, leaves_a_list, leaves_a_child, leaves_a_transaction]
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("value", [None, Again(1)])
-@pytest.mark.parametrize("work", LEFT)
+@paired(
+    pytest.mark.parametrize("cache", CACHES),
+    pytest.mark.parametrize("value", [None, Again(1)]),
+    pytest.mark.parametrize("work", LEFT),
+)
 @in_virtual_time
 async def test_nothing_begins_after_the_return(monkeypatch, work, value, cache):
     """RUN-STEP-LATE: on no retry either."""
@@ -81,8 +84,10 @@ async def test_nothing_begins_after_the_return(monkeypatch, work, value, cache):
     assert not await store.checkpointer.load("parcel/1")
 
 
-@pytest.mark.parametrize("is_awaited", [True, False])
-@pytest.mark.parametrize("work", [orders_twice, leaves_a_mail, leaves_a_list])
+@paired(
+    pytest.mark.parametrize("is_awaited", [True, False]),
+    pytest.mark.parametrize("work", [orders_twice, leaves_a_mail, leaves_a_list]),
+)
 @in_virtual_time
 async def test_a_held_workflow_finishes_once_it_awaits_or_cancels_the_task(
     monkeypatch, work, is_awaited
@@ -209,8 +214,12 @@ async def cleans_up_in_a_shield(run):
 UNCANCELLED = [only_finishes, only_finishes_a_list, only_reports, only_waits]
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("branch", [*UNCANCELLED, is_cancelled, cleans_up, cleans_up_in_a_shield])
+@paired(
+    pytest.mark.parametrize("cache", CACHES),
+    pytest.mark.parametrize(
+        "branch", [*UNCANCELLED, is_cancelled, cleans_up, cleans_up_in_a_shield]
+    ),
+)
 @in_virtual_time
 async def test_twin_a_branch_that_begins_no_new_work_lets_the_workflow_finish(
     monkeypatch, caplog, branch, cache

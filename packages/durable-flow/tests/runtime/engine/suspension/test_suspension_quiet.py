@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
 import pytest
+from pairing import paired
 
 from durable_core import Blocked, Completed
 from durable_core.errors import Fenced
@@ -38,8 +39,10 @@ async def mixed(depth: int, leaf: Branch) -> None:
         await asyncio.wait((inner,))
 
 
-@pytest.mark.parametrize("depth", [1, 3, 8, 20])
-@pytest.mark.parametrize("nest", [nested, mixed])
+@paired(
+    pytest.mark.parametrize("depth", [1, 3, 8, 20]),
+    pytest.mark.parametrize("nest", [nested, mixed]),
+)
 async def test_suspend_settle_waits_for_nested_groups_to_unwind(
     probe: Probe, depth: int, nest: Callable[[int, Branch], Awaitable[None]]
 ) -> None:

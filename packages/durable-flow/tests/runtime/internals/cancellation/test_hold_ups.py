@@ -2,6 +2,7 @@
 
 import pytest
 from orders import ORDER, Orders
+from pairing import POLICIES, paired
 from refunding import (
     BLOCKS,
     OPTIONS,
@@ -23,8 +24,7 @@ def shop(policy):
     return Orders(policy)
 
 
-@OPTIONS
-@BLOCKS
+@paired(OPTIONS, BLOCKS, POLICIES)
 async def test_the_step_that_holds_it_up_and_its_giving_up_are_recorded(shop, block, options):
     """RUN-CANCEL-GIVE-UP: and the outer cleanup runs once."""
     order = refunding(shop, block, options)

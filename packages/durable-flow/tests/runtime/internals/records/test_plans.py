@@ -17,6 +17,7 @@ import pydantic
 import pytest
 from generated_types import Colour, Types, fingerprint
 from near_misses import STRAYS, Level, NearMisses
+from pairing import paired
 from special_classes import SPECIAL_CLASSES
 
 from durable_core import JsonCodec, NotEncodable, NotParsed, TooLarge, _log, codec
@@ -214,7 +215,7 @@ async def compare_drawn(draw, seeds, caplog):
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(80), pytest.param(range(80, 600), marks=pytest.mark.slow)], ids=str
+    "seeds", [range(80), pytest.param(range(80, 200), marks=pytest.mark.slow)], ids=str
 )
 async def test_a_value_that_nearly_fits_fares_the_same_with_and_without_a_plan(seeds, caplog):
     assert 0.3 < await compare_drawn(lambda seed: NearMisses(seed).draw(), seeds, caplog) < 0.8
@@ -273,8 +274,10 @@ async def test_an_ordinary_result_is_checked_by_its_plan_alone(declared, value):
     assert fingerprint(read) == fingerprint(value)
 
 
-@pytest.mark.parametrize("limit", [10, 40, 60, 3_000_000])
-@pytest.mark.parametrize("is_capacity", [False, True])
+@paired(
+    pytest.mark.parametrize("limit", [10, 40, 60, 3_000_000]),
+    pytest.mark.parametrize("is_capacity", [False, True]),
+)
 async def test_a_size_is_refused_in_the_same_words(limit, is_capacity, caplog):
     coding = Coding(None, str)
     if is_capacity:

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
+from pairing import paired
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Cancelled, Finished
@@ -71,8 +72,10 @@ WAYS = {
 }
 
 
-@pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0, defer_cleanup=True)])
-@pytest.mark.parametrize("way", WAYS)
+@paired(
+    pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0, defer_cleanup=True)]),
+    pytest.mark.parametrize("way", WAYS),
+)
 async def test_what_is_sent_ends_its_wait(is_listening, way, cache):
     """RUN-SUSPEND-LISTEN"""
     wait, deliver = WAYS[way]
