@@ -84,8 +84,9 @@ def test_a_signal_that_is_forwarded_late_does_not_kill_the_command(tmp_path, pro
     project.client.start("stop/1")
     (tmp_path / "flows.py").write_text(FORWARDING)
     program = (
-        "import sys; from durable_flow import worker; worker._late_signals._LATE = 600; "
-        "sys.exit(worker.main())"
+        "import sys; from durable_flow import worker; "
+        "from durable_flow.runtime.worker._shutdown import late_signals; "
+        "late_signals._LATE = 600; sys.exit(worker.main())"
     )
     options = ["flows:stop", "--store", "shop.db", "--observer", "flows:observe"]
     with supervised(tmp_path, [sys.executable, "-c", program, *options]) as running:
