@@ -11,6 +11,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import django
+import psycopg
 import pytest
 
 from conformance.compatibility.releases import RELEASES
@@ -44,43 +45,66 @@ def run(*arguments, database):
     return output
 
 
-@pytest.fixture(params=["sqlite", "postgres"])
-def database(request, url_for, tmp_path):
-    if request.param == "postgres":
-        return django_database(url_for("psycopg"))
+@pytest.fixture
+def sqlite(url_for, tmp_path):
     return django_database(url_for("pysqlite")) | {
         "OPTIONS": {"transaction_mode": "IMMEDIATE"},
         "TEST": {"NAME": str(tmp_path / "test.db")},
     }
 
 
-def test_the_store_in_the_test_database(database):
-    checks = ["check_store.py", "check_in_memory.py", "check_async_steps.py", "check_start_next.py"]
-    output = run("pytest", *checks, database=database)
-    assert "teardown test databases" not in output
+@pytest.fixture
+def postgres(url_for):
+    return django_database(url_for("psycopg"))
 
 
-def test_entities(database):
-    run("pytest", "check_entities.py", database=database)
+ON_SQLITE = [
+    "check_entities.py",
+    "check_jobs.py",
+    "check_permissions.py",
+    "check_simulate.py",
+    "check_start_next.py",
+    "check_start_next_cases.py",
+    "check_store.py",
+    "check_transactions.py",
+    "check_withdraw.py",
+]
+# A flush takes long on Postgres, so it gets what differs there: an error breaks the transaction,
+# and rows have locks. A check that SQLite skips has to be listed here.
+ON_POSTGRES = {
+    "store": [
+        "check_store.py::test_the_client_joins_the_transaction",
+        "check_store.py::test_a_step_may_nest_savepoints_other_steps_and_starts",
+        "check_store.py::test_wrong_use_commits_nothing",
+        "check_store.py::test_any_write_to_another_postgres_alias_is_refused",
+        "check_store.py::test_reads_of_another_postgres_alias_work",
+        "check_store.py::test_migrate_keeps_the_workflows_and_flush_asks",
+    ],
+    "transactions": [
+        "check_async_steps.py",
+        "check_deadlocks.py",
+        "check_entities.py::test_a_message_commits_and_rolls_back_with_the_transaction",
+        "check_jobs.py::test_other_arguments_leave_the_transaction_usable[worker]",
+        "check_jobs.py::EagerSetting",
+        "check_simulate.py::test_a_broken_transaction_of_the_test_is_explained",
+        "check_transactions.py::test_a_caught_error_keeps_the_rows",
+        "check_transactions.py::test_a_checkpoint_is_rolled_back_with_the_rows",
+        "check_transactions.py::test_a_step_may_check_its_constraints",
+        "check_transactions.py::test_a_commit_after_that_check_is_still_refused",
+        "check_transactions.py::test_a_step_manages_workflows_in_its_transaction",
+        "check_transactions.py::test_a_step_deletes_a_workflow_with_a_parent_and_a_child",
+        "check_transactions.py::test_a_parent_and_its_child_are_revived_in_one_transaction",
+    ],
+}
 
 
-def test_simulate(database):
-    assert "teardown test databases" not in run("pytest", "check_simulate.py", database=database)
+def test_the_project_on_sqlite(sqlite):
+    assert "teardown test databases" not in run("pytest", *ON_SQLITE, database=sqlite)
 
 
-@pytest.mark.parametrize("database", ["sqlite"], indirect=True)
-def test_the_console_can_require_permissions(database):
-    run("pytest", "check_permissions.py", database=database)
-
-
-@pytest.mark.parametrize("database", ["sqlite"], indirect=True)
-def test_the_three_forms_of_start_next_agree(database):
-    run("pytest", "check_start_next_cases.py", database=database)
-
-
-def test_open_transactions(database):
-    only_postgres = ["check_deadlocks.py"] if "postgres" in database["ENGINE"] else []
-    run("pytest", "check_transactions.py", *only_postgres, database=database)
+@pytest.mark.parametrize("part", ON_POSTGRES)
+def test_the_project_on_postgres(postgres, part):
+    assert "teardown test databases" not in run("pytest", *ON_POSTGRES[part], database=postgres)
 
 
 FIRST_REQUEST = """
@@ -108,30 +132,28 @@ def test_the_helper_needs_no_file():
 
 
 @pytest.mark.skipif(django.VERSION < (6,), reason="django.tasks needs Django 6")
-def test_tasks(database):
-    run("pytest", "check_tasks.py", database=database)
-
-
-def test_jobs(database):
-    run("pytest", "check_jobs.py", "check_withdraw.py", database=database)
+def test_tasks(sqlite):
+    run("pytest", "check_tasks.py", database=sqlite)
 
 
 ENQUEUE = """
+from django.core.management import call_command
 from ledger.jobs import dies, dies_around_its_commit
+call_command("migrate", run_syncdb=True)
 dies.options(key=1).delay({marker!r})
 dies_around_its_commit.options(key=1).delay({marker!r})
 """
 
 
-@pytest.mark.parametrize("database", ["postgres"], indirect=True)
-def test_a_killed_job_runs_again_and_an_atomic_one_writes_once(database, url_for, tmp_path):
+def test_a_killed_job_runs_again_and_an_atomic_one_writes_once(
+    postgres, postgres_database, tmp_path
+):
     """The command finds the jobs by itself. Each kills its worker at each of its points once."""
-    run("django", "migrate", "--run-syncdb", database=database)
-    run("django", "shell", "-c", ENQUEUE.format(marker=str(tmp_path / "kill")), database=database)
-    options = command("django", "durable_worker", "-c1", "--option=lease=2", database=database)
+    run("django", "shell", "-c", ENQUEUE.format(marker=str(tmp_path / "kill")), database=postgres)
+    options = command("django", "durable_worker", "-c1", "--option=lease=2", database=postgres)
     for _ in range(3):
         assert subprocess.run(**options, timeout=350).returncode == -signal.SIGKILL
-    with subprocess.Popen(**options) as worker, BlockingClient(url_for("psycopg")) as client:
+    with subprocess.Popen(**options) as worker, BlockingClient(postgres_database) as client:
         try:
             plain = client.result("ledger.jobs.dies/1", wait=SOON)
             atomic = client.result("ledger.jobs.dies_around_its_commit/1", wait=SOON)
@@ -141,16 +163,17 @@ def test_a_killed_job_runs_again_and_an_atomic_one_writes_once(database, url_for
     assert plain.value >= 2
     assert atomic == Finished(1)
     assert schedules == [("ledger.jobs.yearly", "America/Chicago")]
-    count = "from ledger.models import Entry; Entry.objects.get(text__startswith='atomic')"
-    run("django", "shell", "-c", count, database=database)
+    with psycopg.connect(postgres_database) as connection:
+        rows = connection.execute("SELECT FROM ledger_entry WHERE text LIKE 'atomic%'")
+        assert rows.rowcount == 1
 
 
 def test_the_checks_ask_for_immediate_transactions(url_for):
     assert "durable.W001" in run("django", "check", database=django_database(url_for("pysqlite")))
 
 
-def test_the_worker_says_to_migrate_first(database):
-    options = command("django", "durable_worker", database=database)
+def test_the_worker_says_to_migrate_first(postgres):
+    options = command("django", "durable_worker", database=postgres)
     ended = subprocess.run(**options, capture_output=True, text=True, timeout=60)
     assert ended.returncode == 1
     assert "manage.py migrate" in ended.stderr

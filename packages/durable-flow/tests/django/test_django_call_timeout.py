@@ -5,6 +5,7 @@ import pytest
 from django_project import Project
 
 from durable_conformance import servers
+from durable_flow.blocking import BlockingClient
 
 pytestmark = pytest.mark.slow
 
@@ -76,6 +77,7 @@ print("the worker", "has started")
 
 def test_a_worker_may_take_longer_to_connect(url_for, tmp_path):
     project = Project(tmp_path, url_for("pysqlite"))
-    project.manage("migrate")
+    with BlockingClient(project.url) as client:
+        client.connect()  # creates the store's tables
     project.manage("shell", "-c", START_WORKER)
     assert "the worker has started" in project.log

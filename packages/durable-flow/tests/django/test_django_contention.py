@@ -7,6 +7,7 @@ from functools import partial
 
 import psycopg
 import pytest
+import sqlalchemy as sa
 from django_project import PATIENCE, Project
 
 from durable_conformance import servers
@@ -75,7 +76,7 @@ def holds(after: int = 0):
         write()
         Path("holds").touch()
         while not Path("go on").exists():
-            time.sleep(0.01)
+            time.sleep(0.1)
 
 @job(name="hurried", timeout=timedelta(seconds=0.1))
 def hurried():
@@ -114,7 +115,10 @@ def create_project(folder, url, **options):
     project = Project(folder, url)
     project.configure(options=options)
     project.write({"shop/tasks.py": TASKS, "shop/models.py": MODELS})
-    project.manage("migrate", "--run-syncdb")
+    notes = sa.Table("shop_note", sa.MetaData(), sa.Column("id", sa.Integer, primary_key=True))
+    notes.create(sa.create_engine(url, poolclass=sa.NullPool))
+    with BlockingClient(url) as client:
+        client.connect()  # creates the store's tables
     return project
 
 

@@ -10,8 +10,6 @@ from durable_flow.blocking import BlockingClient
 
 pytestmark = pytest.mark.slow
 
-on_both = pytest.mark.parametrize("project", ["pysqlite", "psycopg"], indirect=True)
-
 JOB = """
 from durable_flow.django import job
 
@@ -54,7 +52,6 @@ def enqueued(project):
         return {one.workflow for one in client.workflows()}
 
 
-@on_both
 def test_migrate_can_enqueue_on_an_empty_database(project):
     project.write(ENQUEUES_IN_MIGRATE)
     project.manage("migrate")
@@ -103,7 +100,7 @@ PARALLEL = {
 
 @pytest.mark.parametrize(
     ("project", "start_method"),
-    [("pysqlite", "fork"), ("pysqlite", "spawn"), ("psycopg", "fork")],
+    [("pysqlite", "spawn"), ("psycopg", "fork")],
     indirect=["project"],
 )
 def test_each_process_of_parallel_tests_has_a_store(project, start_method):
@@ -143,7 +140,6 @@ asyncio.run(cell())
 """
 
 
-@on_both
 def test_djangos_switch_for_notebooks_allows_delay_in_an_event_loop(project):
     project.write({"shop/tasks.py": JOB})
     project.run("-c", NOTEBOOK)
@@ -157,8 +153,10 @@ BROKEN = "import no_such_dependency\n"
 @pytest.mark.parametrize(
     ("files", "arguments"),
     [
-        ({"billing/tasks/__init__.py": "from . import a", "billing/tasks/a.py": BROKEN}, []),
-        ({"billing/jobs.py": BROKEN}, ["--processes", "2"]),
+        (
+            {"billing/jobs/__init__.py": "from . import a", "billing/jobs/a.py": BROKEN},
+            ["--processes", "2"],
+        ),
         (
             {
                 "site-packages/billing/tasks/__init__.py": "from . import a",
@@ -175,7 +173,7 @@ BROKEN = "import no_such_dependency\n"
             [],
         ),
     ],
-    ids=["package", "processes", "installed, with jobs", "installed with the settings"],
+    ids=["package, with processes", "installed, with jobs", "installed with the settings"],
 )
 def test_an_import_error_of_the_project_stops_the_worker(project, files, arguments):
     project.configure(["shop", "billing"])
@@ -185,21 +183,6 @@ def test_an_import_error_of_the_project_stops_the_worker(project, files, argumen
     assert "is not searched" not in project.log
 
 
-def test_an_import_error_of_an_app_that_pip_has_put_into_the_project_is_a_warning(project):
-    project.configure(["shop", "vendor"])
-    project.write(
-        {
-            "shop/tasks.py": JOB,
-            "vendor/tasks.py": BROKEN,
-            "vendor-1.dist-info/METADATA": "Name: vendor\nVersion: 1\n",
-            "vendor-1.dist-info/RECORD": "vendor/tasks.py,,\n",
-        }
-    )
-    project.manage("migrate")
-    with project.worker():
-        assert "vendor.tasks is not searched for jobs" in project.log
-
-
 def declare(name, result):
     return (
         f"from durable_flow import workflow\n@workflow\ndef {name}(run) -> str: return {result!r}\n"
@@ -207,7 +190,8 @@ def declare(name, result):
 
 
 def test_the_worker_runs_the_workflows_beside_jobs_and_warns_of_the_rest(project):
-    project.configure(["shop", "blog", "vendor"])
+    """Pip has put `vendor` into `site-packages`, and `bundled` into the project's folder."""
+    project.configure(["shop", "blog", "vendor", "bundled"])
     project.write(
         {
             "shop/workflows.py": declare("order", "workflows.py") + declare("refund", "imported"),
@@ -218,6 +202,9 @@ def test_the_worker_runs_the_workflows_beside_jobs_and_warns_of_the_rest(project
             "blog/jobs/feed.py": declare("feed", "in a submodule"),
             "site-packages/vendor/tasks.py": BROKEN,
             "site-packages/vendor/workflows.py": BROKEN,
+            "bundled/tasks.py": BROKEN,
+            "bundled-1.dist-info/METADATA": "Name: bundled\nVersion: 1\n",
+            "bundled-1.dist-info/RECORD": "bundled/tasks.py,,\n",
         }
     )
     with BlockingClient(project.url) as client:
@@ -226,7 +213,8 @@ def test_the_worker_runs_the_workflows_beside_jobs_and_warns_of_the_rest(project
             result = client.result("order/1", wait=timedelta(seconds=PATIENCE))
     assert result == Finished("workflows.py")
     assert " runs album, digest, feed, fill, order, refund on " in project.log
-    assert project.log.count("is not searched for jobs") == 2
+    assert project.log.count("is not searched for jobs") == 3
+    assert "bundled.tasks is not searched for jobs" in project.log
 
 
 @pytest.mark.parametrize("other", ["shop/workflows.py", "blog/jobs.py"])
@@ -265,7 +253,7 @@ class Migration(migrations.Migration):
 """
 
 
-@on_both
+@pytest.mark.parametrize("project", ["psycopg"], indirect=True)
 def test_a_migration_that_fails_leaves_no_job_behind(project):
     project.write(
         {

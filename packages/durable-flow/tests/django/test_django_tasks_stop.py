@@ -38,7 +38,8 @@ def test_it_runs_again(url_for, tmp_path):
         settings.write(
             "TASKS = {'default': {'BACKEND': 'durable_flow.django.tasks.DurableBackend'}}"
         )
-    project.manage("migrate")
+    with BlockingClient(project.url) as client:
+        client.connect()  # creates the store's tables
     project.manage("shell", "-c", "from shop.tasks import convert; convert.enqueue()")
     with project.worker():
         wait_until((tmp_path / "began").exists, "the task has begun", PATIENCE)

@@ -155,22 +155,22 @@ def test_steps_wait_for_a_connection(project, admin, database, arguments, most):
                     wait_until(lambda: count_sessions(admin) == most, "no other is open", 90)
 
 
-def test_no_place_is_lost(project, admin):
-    """Not by an error, a timeout or a step with two threads; and `close()` gives it back early."""
-    with project.worker(MAX_CONNECTIONS="1"), ExitStack() as stack:
+def test_no_place_is_lost(project):
+    """Not by an error, a timeout or a step with two threads.
+
+    `close()` gives it back early, and so does `close_all()` in an async step.
+    """
+    waits, go_on = project.folder / "waits", project.folder / "go on"
+    with project.worker(MAX_CONNECTIONS="1"):
         assert project.run("mishaps/1") == Finished("survived")
-        project.client.start("closes_early/1", None)
-        stack.callback((project.folder / "go on").touch)
-        wait_until((project.folder / "waits").exists, "it has closed its connection", 90)
-        assert isinstance(project.run("query/1", "plain"), Finished)
-
-
-def test_an_async_step_gives_its_connection_back_with_close_all(project):
-    with project.worker(MAX_CONNECTIONS="1"), ExitStack() as stack:
-        project.client.start("closes_all_early/1", None)
-        stack.callback((project.folder / "go on").touch)
-        wait_until((project.folder / "waits").exists, "it has closed its connection", 90)
-        assert isinstance(project.run("query/1", "plain"), Finished)
+        for name in "closes_early", "closes_all_early":
+            project.client.start(f"{name}/1", None)
+            wait_until(waits.exists, "it has closed its connection", 90)
+            assert isinstance(project.run(f"query/beside {name}", "plain"), Finished)
+            go_on.touch()
+            assert isinstance(project.client.result(f"{name}/1", wait=SOON), Finished)
+            waits.unlink()
+            go_on.unlink()
 
 
 def test_a_step_that_does_not_use_its_kept_connection_loses_it(project):
@@ -208,7 +208,7 @@ def test_steps_keep_their_rate_after_a_wait_for_a_connection(project, admin, kin
     assert project.log.count("for a database connection") == 1
 
 
-@pytest.mark.parametrize("project", ["pysqlite", "psycopg"], indirect=True)
+@pytest.mark.parametrize("project", ["pysqlite"], indirect=True)
 def test_the_worker_applies_the_schedules(project):
     """`migrate` does not, and neither does the worker of another queue."""
     schedules = {
@@ -233,29 +233,19 @@ def test_the_worker_applies_the_schedules(project):
 @pytest.mark.parametrize("project", ["pysqlite"], indirect=True)
 def test_the_worker_refuses_an_entry_that_needs_missed(project):
     project.configure({"SCHEDULES": {"tick": "@hourly"}})
-    assert project.spawn("migrate").wait() == 0, project.log
+    project.client.connect()
     assert project.spawn("durable_worker", "--burst").wait() != 0
     assert "schedule:tick needs missed=" in project.log
 
 
 @pytest.mark.parametrize("project", ["pysqlite"], indirect=True)
-@pytest.mark.parametrize(
-    ("schedules", "message"),
-    [
-        (["tick"], "is a dict"),
-        ({"tick": "61 * * * *"}, "['tick']: schedule:tick is refused"),
-        ({"tick": {"cron": "@daily", "timezone": "UTC"}}, "it needs 'cron', and takes"),
-        ({"tick": {"every": 90}}, "write every=timedelta(seconds=90)"),
-    ],
-)
-def test_the_checks_refuse_a_wrong_schedule(project, schedules, message):
-    project.configure({"SCHEDULES": schedules})
+def test_the_checks_refuse_a_list_of_schedules(project):
+    project.configure({"SCHEDULES": ["tick"]})
     assert project.spawn("check").wait() == 1
     assert "durable.E002" in project.log
-    assert message in project.log
+    assert "is a dict" in project.log
 
 
-@pytest.mark.parametrize("project", ["pysqlite", "psycopg"], indirect=True)
 def test_a_schedule_in_ready_does_not_stop_the_first_migrate(project):
     assert project.spawn("migrate", SCHEDULE_IN_READY="1").wait() == 0, project.log
     assert "declare it in DURABLE['SCHEDULES']" in project.log

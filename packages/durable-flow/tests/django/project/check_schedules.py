@@ -161,6 +161,9 @@ def test_a_job_that_waits_for_its_due_time_is_refused(deploy):
         ("*/90 * * * *", "*/90 means the same as 0"),
         ({"enabled": True}, "it needs 'cron'"),
         ({"enabled": False, "corn": "@daily"}, "has the keys"),
+        ("61 * * * *", "['purge']: schedule:purge is refused"),
+        ({"cron": "@daily", "timezone": "UTC"}, "it needs 'cron', and takes"),
+        ({"every": 90}, "write every=timedelta(seconds=90)"),
     ],
 )
 def test_the_checks_refuse_a_wrong_entry(settings, entry, message):
