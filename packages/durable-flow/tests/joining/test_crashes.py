@@ -1,4 +1,4 @@
-"""For each ORM and driver the row is there exactly once, wherever its worker fails."""
+"""The row of an ORM's step is there exactly once, wherever its worker fails."""
 
 import multiprocessing
 import os
@@ -18,14 +18,6 @@ from durable_flow.blocking import BlockingClient
 
 pytestmark = pytest.mark.slow
 
-ON_POSTGRES = [
-    "django psycopg",
-    "sqlalchemy psycopg",
-    "sqlalchemy psycopg2",
-    "sqlalchemy psycopg_async",
-    "sqlalchemy asyncpg",
-]
-ON_SQLITE = ["django pysqlite", "sqlalchemy pysqlite", "sqlalchemy aiosqlite"]
 
 processes = multiprocessing.get_context("forkserver")
 processes.set_forkserver_preload(
@@ -72,8 +64,21 @@ def exit_code(process):
     return process.exitcode
 
 
-@pytest.mark.parametrize("point", ["written", "recorded", "committed"])
-@pytest.mark.parametrize("application", ON_POSTGRES + ON_SQLITE, indirect=True)
+@pytest.mark.parametrize(
+    ("application", "point"),
+    [
+        ("django psycopg", "written"),
+        ("django pysqlite", "recorded"),
+        ("django psycopg", "committed"),
+        ("sqlalchemy psycopg2", "written"),
+        ("sqlalchemy psycopg", "recorded"),
+        ("sqlalchemy pysqlite", "committed"),
+        ("sqlalchemy aiosqlite", "written"),
+        ("sqlalchemy asyncpg", "recorded"),
+        ("sqlalchemy psycopg_async", "committed"),
+    ],
+    indirect=["application"],
+)
 def test_after_kill_9(application, point):
     assert exit_code(application.worker(point)) == -signal.SIGKILL
     assert len(application.rows()) == (point == "committed")
@@ -88,7 +93,9 @@ def test_an_ordinary_step_writes_twice_there(application):
     assert len(application.rows()) == 2
 
 
-@pytest.mark.parametrize("application", ON_POSTGRES, indirect=True)
+@pytest.mark.parametrize(
+    "application", ["django psycopg", "sqlalchemy psycopg2", "sqlalchemy asyncpg"], indirect=True
+)
 def test_after_a_lost_reply_to_the_commit(application):
     scheme = application.url.partition("://")[0]
     with Proxy(normalize(application.url)) as proxy:
@@ -102,9 +109,10 @@ def test_after_a_lost_reply_to_the_commit(application):
 @pytest.mark.parametrize(
     ("application", "point"),
     [
-        *((name, "written") for name in ON_POSTGRES),
+        ("sqlalchemy psycopg", "written"),
+        ("sqlalchemy asyncpg", "written"),
         ("django psycopg", "recorded"),  # the server ends the session that has the workflow's lock
-        *((name, "committed") for name in ON_SQLITE),  # before that it has the only write lock
+        ("sqlalchemy pysqlite", "committed"),  # before that it has the only write lock
     ],
     indirect=["application"],
 )

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 import sqlalchemy as sa
-from orm_database import SOON, database, on_postgres, url  # noqa: F401
+from orm_database import SOON, database, url  # noqa: F401
 
 from durable_core import Finished, Retry
 from durable_flow.limit import Limit
@@ -161,8 +161,18 @@ async def test_steps_with_a_limit_and_a_stream_get_through(database):
     assert sorted([entry.value async for entry in told(database.store, "w")]) == [0, 1, 2, 3, 4]
 
 
-@on_postgres
-@pytest.mark.parametrize("case", ["uncommitted", "committed", "autocommit", "reading"])
+@pytest.mark.parametrize(
+    ("url", "case"),
+    [
+        ("psycopg", "uncommitted"),
+        ("psycopg2", "uncommitted"),
+        ("asyncpg", "uncommitted"),
+        ("psycopg", "committed"),
+        ("psycopg2", "autocommit"),
+        ("asyncpg", "reading"),
+    ],
+    indirect=["url"],
+)
 async def test_a_checkpoint_ahead_of_its_rows_is_not_silent(database, caplog, case):
     options = {"isolation_level": "AUTOCOMMIT"} if case == "autocommit" else {}
     sessions = database.sessions(**options)

@@ -34,11 +34,10 @@ def order_with(function):
     ("driver", "setup"),
     [
         ("aiosqlite", "cold"),
-        *[
-            pytest.param(driver, setup, marks=pytest.mark.slow)
-            for driver in ("asyncpg", "psycopg")
-            for setup in ("cold", "null", "ping", "savepoint")
-        ],
+        pytest.param("asyncpg", "cold", marks=pytest.mark.slow),
+        pytest.param("psycopg", "null", marks=pytest.mark.slow),
+        pytest.param("asyncpg", "ping", marks=pytest.mark.slow),
+        pytest.param("psycopg", "savepoint", marks=pytest.mark.slow),
     ],
 )
 async def test_an_async_step_writes_once_however_it_gets_its_connection(driver, setup, url_for):

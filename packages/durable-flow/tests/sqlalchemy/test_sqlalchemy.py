@@ -7,7 +7,16 @@ from datetime import timedelta
 
 import pytest
 import sqlalchemy as sa
-from orm_database import BLOCKING, SOON, add_row, database, done, on_postgres, url  # noqa: F401
+from orm_database import (  # noqa: F401
+    ASYNC,
+    BLOCKING,
+    SOON,
+    add_row,
+    database,
+    done,
+    on_postgres,
+    url,
+)
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import scoped_session, sessionmaker
 
@@ -25,6 +34,9 @@ from orm_worker import Row
 # ruff: noqa: F811 (the imported fixtures)
 
 pytestmark = pytest.mark.slow
+
+# For what does not depend on the driver: each database, and each kind of session.
+on_two = pytest.mark.parametrize("url", ["psycopg", "aiosqlite"], indirect=True)
 
 
 async def test_a_start_commits_and_rolls_back_with_the_session(database):
@@ -50,6 +62,7 @@ async def test_a_connection_that_has_not_begun_commits_it(database):
     assert [one.workflow for one in await database.store.workflows()] == ["a", "b", "c"]
 
 
+@on_two
 async def test_answer_signal_send_and_cancel(database):
     async def body(run):
         return [await run.awaiting("a", int), await run.awaiting("b", int)]
@@ -152,7 +165,20 @@ MISTAKES = {
 }
 
 
-@pytest.mark.parametrize("mistake", MISTAKES)
+@pytest.mark.parametrize(
+    ("mistake", "url"),
+    [
+        ("commit", "psycopg"),
+        ("hidden commit", "asyncpg"),
+        ("rollback", "aiosqlite"),
+        ("connection commit", "psycopg2"),
+        ("transaction commit", "psycopg_async"),
+        ("begin", "pysqlite"),
+        ("second database", "psycopg"),
+        *(("SQL commit", driver) for driver in BLOCKING + ASYNC),  # it bypasses the session
+    ],
+    indirect=["url"],
+)
 async def test_wrong_use_commits_nothing(database, mistake):
     make_mistake, advice = MISTAKES[mistake]
 
@@ -185,6 +211,7 @@ async def test_wrong_use_leaves_no_transaction_in_the_pool(database, mistake):
     assert advice in failed.reason
 
 
+@on_two
 async def test_outside_a_workflow_it_is_an_ordinary_transaction(database):
     await done(database.step(add_row)())
     assert len(database.rows()) == 1
@@ -346,6 +373,7 @@ class Declined(Exception):
     code: str
 
 
+@on_two
 async def test_a_frozen_exception_fails_the_step_as_itself(database):
     def decline(session) -> None:
         add_row(session)
