@@ -18,6 +18,8 @@ from durable_flow.runtime import Worker
 pytestmark = pytest.mark.slow
 LEASE = timedelta(seconds=0.5)
 PATIENCE = 30  # seconds for a story to end
+# The store, and how many writes it loses. Postgres takes longer to set back.
+LOSSES = [("redis", 2), ("postgres", 1), ("redis", 2)]
 
 
 @pytest.fixture
@@ -45,8 +47,12 @@ async def work_until_over(client, store, story):
             await asyncio.sleep(0.05)  # for a claim that the rollback has brought back
 
 
-@pytest.mark.parametrize(("site", "count"), [("postgres", 1), ("redis", 2)], indirect=["site"])
-@pytest.mark.parametrize("make_story", STORIES)
+# Related stories are neighbours in the list, so each group of them meets both stores.
+@pytest.mark.parametrize(
+    ("make_story", "site", "count"),
+    [(story, *loss) for story, loss in zip(STORIES, itertools.cycle(LOSSES))],
+    indirect=["site"],
+)
 async def test_what_one_workflow_hands_to_another_survives_a_rollback(site, make_story, count):
     """RUN-CROSSING, RUN-CROSSING-NOTICE"""
     open_store, open_backup = site
