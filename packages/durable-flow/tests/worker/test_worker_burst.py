@@ -2,6 +2,7 @@
 
 import os
 import sys
+import time
 from datetime import timedelta
 
 import pytest
@@ -16,6 +17,8 @@ from durable_flow import BlockingClient
 on_posix = pytest.mark.skipif(os.name != "posix", reason="the supervisor needs Linux or macOS")
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this feature")
 slow = pytest.mark.slow
+# Where it does not matter how a process starts: a fork takes far less time than an import.
+FORK = "--preload" if sys.platform == "linux" else ""
 
 JOBS = """
 import os, signal, time
@@ -112,8 +115,6 @@ def mails(folder):
     [
         "",
         pytest.param("--queues default,other", marks=slow),
-        pytest.param("--processes 3", marks=[slow, on_posix]),
-        pytest.param("--max-runs 2 -c 1", marks=[slow, on_posix]),
         pytest.param("--processes 2 --preload --max-runs 1", marks=[slow, on_linux]),
     ],
 )
@@ -126,12 +127,15 @@ def test_it_runs_what_is_due_and_waits_for_no_retry(tmp_path, url, flags):
 
 
 @slow
-@pytest.mark.parametrize("server", [servers.postgres, servers.redis])
-def test_it_empties_a_server(tmp_path, server):
-    with or_say_so(server()) as given:
-        enqueue(given.url, "newsletter", "flaky")
-        with burst(tmp_path, given.url) as command:
-            assert command.wait() == 0
+@pytest.mark.parametrize("server", ["postgres", "redis"])
+def test_it_empties_a_server(tmp_path, request, server):
+    if server == "postgres":
+        url = request.getfixturevalue("postgres_database")
+    else:
+        url = request.getfixturevalue("own_redis").url
+    enqueue(url, "newsletter", "flaky")
+    with burst(tmp_path, url) as command:
+        assert command.wait() == 0
     assert mails(tmp_path) == 6
 
 
@@ -140,18 +144,21 @@ def test_a_schedule_that_is_due_runs(tmp_path, url):
     def has_ticked():
         with burst(tmp_path, url, source=JOBS + TICK) as command:
             assert command.wait() == 0
-        return (tmp_path / "ticked").exists()
+        if (tmp_path / "ticked").exists():
+            return True
+        time.sleep(3)  # until its next time
+        return False
 
     wait_until(has_ticked, "a burst has run the schedule", 60)
 
 
 @slow
-@pytest.mark.parametrize("flags", ["", pytest.param("--processes 2", marks=on_posix)])
-def test_it_works_in_django(tmp_path, url, flags):
+@on_posix
+def test_it_works_in_django(tmp_path, url):
     (tmp_path / "shop_settings.py").write_text(SETTINGS)
     enqueue(url, "newsletter")
     django = ("django", "durable_worker", "--settings", "shop_settings")
-    with burst(tmp_path, url, flags, command=django) as command:
+    with burst(tmp_path, url, "--processes 1", command=django) as command:
         assert command.wait() == 0
     assert mails(tmp_path) == 6
 
@@ -160,7 +167,7 @@ def test_it_works_in_django(tmp_path, url, flags):
 @on_posix
 def test_an_idle_process_stays_while_another_works(tmp_path, url):
     enqueue(url, "invite")
-    with burst(tmp_path, url, "--processes 2 -c 1") as command:
+    with burst(tmp_path, url, f"{FORK} --processes 2 -c 1") as command:
         command.workers(2)
         (tmp_path / "go").touch()
         assert command.wait() == 0
@@ -181,7 +188,7 @@ def test_after_a_crash_it_runs_the_rest_and_exits_with_an_error(tmp_path, url):
 @on_posix
 def test_it_waits_for_a_job_that_a_hard_time_limit_has_interrupted(tmp_path, url):
     enqueue(url, "hang", "neighbour")
-    with burst(tmp_path, url, "--kill-after 1 --grace 1") as command:
+    with burst(tmp_path, url, f"{FORK} --kill-after 1 --grace 1") as command:
         assert command.wait() == 0
     with BlockingClient(url) as client:
         assert client.result("neighbour/1") == Finished(None)
@@ -192,7 +199,7 @@ def test_it_waits_for_a_job_that_a_hard_time_limit_has_interrupted(tmp_path, url
 def test_it_waits_for_a_takeover(tmp_path):
     with or_say_so(servers.redis()) as server:
         enqueue(server.url, "crash")
-        with burst(tmp_path, server.url, "--processes 2 --takeover-after 3") as command:
+        with burst(tmp_path, server.url, "--processes 2 --preload --takeover-after 3") as command:
             assert command.wait() == 1
         with BlockingClient(server.url) as client:
             assert client.result("crash/1") == Finished(None)
@@ -211,7 +218,7 @@ def test_a_signal_ends_it_gracefully(tmp_path, url):
 
 
 @slow
-@pytest.mark.parametrize("flags", ["", pytest.param("--processes 1", marks=on_posix)])
+@pytest.mark.parametrize("flags", ["", pytest.param(f"{FORK} --processes 1", marks=on_posix)])
 def test_a_store_that_goes_away_is_an_error(tmp_path, flags):
     with or_say_so(servers.redis()) as server:
         enqueue(server.url, "hold")

@@ -63,7 +63,6 @@ def test_a_burst_works_off_the_entities_of_its_queues(tmp_path, url, shop):
 def test_django_discovers_entities(tmp_path, url, shop, module):
     project = Project(tmp_path, url)
     project.write({f"shop/{module}.py": SHOP})
-    project.manage("migrate")
     with BlockingClient(url) as client:
         client.send(shop[0], 1, "tea", once=1)
         project.manage("durable_worker", "--burst")

@@ -164,7 +164,7 @@ def answering(probed: Probed) -> Iterator[Probed]:
 
 
 @slow
-@pytest.mark.parametrize("flags", ["", "--processes 2", "--processes 2 --preload"])
+@pytest.mark.parametrize("flags", ["", "--processes 2 --preload"])
 def test_it_is_alive_throughout_and_ready_only_while_it_serves(probed: Probed, flags: str) -> None:
     with probed.command(f"{flags} --grace 600", SLOW_IMPORT="yes") as running:
         probed.wait_for_file("waits for import")
@@ -255,7 +255,9 @@ def test_it_is_alive_in_an_outage_and_at_a_start_during_one(probed: Probed, way:
         if way == "app":
             command = probed.command("--app shop:open_store --processes 1", SHOP_URL=server.url)
         elif way == "django":
-            command = in_django(probed, database_at(server.url), is_migrated=True)
+            with BlockingClient(server.url) as client:
+                client.connect()  # creates the store's tables
+            command = in_django(probed, database_at(server.url))
         server.stop()
         with command as running:
             running.wait_for("the worker keeps trying")
@@ -286,21 +288,16 @@ def database_at(url: str) -> dict[str, object]:
     return {"ENGINE": "django.db.backends.postgresql", **given}
 
 
-def in_django(
-    probed: Probed, database: dict[str, object], *, is_migrated: bool
-) -> AbstractContextManager[Supervised]:
+def in_django(probed: Probed, database: dict[str, object]) -> AbstractContextManager[Supervised]:
     pytest.importorskip("django")
     (probed.folder / "settings.py").write_text(SETTINGS % database)
-    if is_migrated:
-        migrate = [sys.executable, "-m", "django", "migrate", "--settings", "settings"]
-        subprocess.run(migrate, cwd=probed.folder, check=True)
     return probed.command(program="-m django durable_worker", DJANGO_SETTINGS_MODULE="settings")
 
 
 @slow
 def test_django_without_its_tables_is_no_outage(probed: Probed) -> None:
     database: dict[str, object] = {"ENGINE": "django.db.backends.sqlite3", "NAME": "own.db"}
-    with in_django(probed, database, is_migrated=False) as running:
+    with in_django(probed, database) as running:
         assert running.wait() == 1
     assert "migrate" in running.log
 

@@ -15,6 +15,9 @@ pytestmark = [
     pytest.mark.skipif(sys.platform == "win32", reason="a supervisor needs POSIX"),
 ]
 
+# Where it does not matter how a process starts: a fork takes far less time than an import.
+FORK = "--preload" if sys.platform == "linux" else ""
+
 
 def test_max_runs_replaces_a_process_that_keeps_its_long_job(project):
     project.enqueue("slow", "long")
@@ -35,7 +38,7 @@ def test_max_runs_replaces_a_process_that_keeps_its_long_job(project):
 
 def test_a_process_works_beyond_max_runs_while_too_many_old_ones_are_left(project):
     project.enqueue("slow", *"abc")
-    with project.worker("--max-runs 1", max_retired=1, patience=2) as running:
+    with project.worker(f"{FORK} --max-runs 1", max_retired=1, patience=2) as running:
         for name in "abc":
             project.wait_for_run(name)
         running.wait_for("is not replaced until one of its 1 old processes has ended")
@@ -47,7 +50,7 @@ def test_a_process_works_beyond_max_runs_while_too_many_old_ones_are_left(projec
 
 def test_a_recycled_process_waits_no_longer_than_within(project):
     project.enqueue("overlong", "a")
-    with project.worker("--max-runs 1 --option lease=1 --budget 1") as running:
+    with project.worker(f"{FORK} --max-runs 1 --option lease=1 --budget 1") as running:
         wait_for_end([project.wait_for_run("a")])
     assert "steps that are past their budget: overlong/a" in running.log
 
@@ -56,7 +59,7 @@ def test_max_memory_replaces_a_process_that_has_leaked(project):
     project.enqueue("quick", "before")
     project.enqueue("leaks", "leak")
     project.enqueue("quick", "after")
-    with project.worker("--max-memory 150MB -c 1") as running:
+    with project.worker(f"{FORK} --max-memory 150MB -c 1") as running:
         assert project.outcome("quick/after") == Finished("after")
         assert running.stop() == 0
     assert project.pids("before") == project.pids("leak") != project.pids("after")
@@ -76,7 +79,7 @@ def test_max_memory_waits_for_a_free_slot(project):
 
 
 def test_max_memory_below_that_of_an_idle_process_is_logged_and_work_goes_on(project):
-    with project.worker("--max-memory 2MB") as running:
+    with project.worker(f"{FORK} --max-memory 2MB") as running:
         running.wait_for("every run will cost a process")
         project.enqueue("quick", "a")
         assert project.outcome("quick/a") == Finished("a")
@@ -90,7 +93,9 @@ def test_stalled_processes_are_replaced_up_to_a_bound_and_keep_their_jobs(projec
     project.enqueue("quick", "between")
     project.enqueue("hangs", "b")
     project.enqueue("quick", "behind")
-    with project.worker("--processes 1 -c 1 --grace 0 --option lease=10", max_retired=1) as running:
+    with project.worker(
+        f"{FORK} --processes 1 -c 1 --grace 0 --option lease=10", max_retired=1
+    ) as running:
         running.wait_for("is not replaced until")
         assert project.outcome("quick/between") == Finished("between")
         assert not project.pids("behind")
@@ -104,7 +109,7 @@ def test_stalled_processes_are_replaced_up_to_a_bound_and_keep_their_jobs(projec
 def test_kill_after_fails_each_attempt_and_requeues_a_neighbour(project):
     project.enqueue("slow", "neighbour")
     project.enqueue("hangs_twice", "late")
-    with project.worker("--kill-after 0.1s --grace 1") as running:
+    with project.worker(f"{FORK} --kill-after 0.1s --grace 1") as running:
         failed = project.outcome("hangs_twice/late")
         wait_for_end(project.pids("late"))
         project.release()
@@ -121,7 +126,7 @@ def test_kill_after_fails_each_attempt_and_requeues_a_neighbour(project):
 
 def test_kill_after_gives_a_neighbour_the_grace_period_and_ends_a_cancelled_job(project):
     project.enqueue("slow", "neighbour")
-    with project.worker("--kill-after 0 --grace 600") as running:
+    with project.worker(f"{FORK} --kill-after 0 --grace 600") as running:
         old = project.wait_for_run("neighbour")
         project.enqueue("stuck", "late")
         project.wait_for_run("late")
@@ -148,7 +153,7 @@ def test_kill_after_runs_the_exit_handlers_and_does_not_wait_for_one_that_hangs(
 def test_kill_after_ends_a_thread_that_an_async_job_has_left_but_not_its_neighbour(project):
     project.enqueue("slow", "neighbour")
     project.enqueue("leaves_thread", "late")
-    with project.worker("--kill-after 0.1 --grace 600", time_to_exit=600) as running:
+    with project.worker(f"{FORK} --kill-after 0.1 --grace 600", time_to_exit=600) as running:
         running.wait_for("leaves_thread/late: the job is still running 0.1 s after its timeout")
         running.wait_for("cannot be stopped. Give each blocking call a timeout. Until then --kill")
         old = project.wait_for_run("neighbour")
@@ -161,7 +166,7 @@ def test_kill_after_ends_a_thread_that_an_async_job_has_left_but_not_its_neighbo
 
 def test_a_process_that_left_threads_have_stalled_is_replaced_and_keeps_them(project):
     project.enqueue("leaves_thread", "late")
-    with project.worker("--processes 1 -c 1 --grace 0", time_to_exit=0) as running:
+    with project.worker(f"{FORK} --processes 1 -c 1 --grace 0", time_to_exit=0) as running:
         running.workers(2)
         old = project.wait_for_run("late")
         assert is_alive(old)
@@ -190,13 +195,13 @@ def test_kill_after_ends_a_job_that_holds_the_gil(project):
 
 def test_kill_after_does_not_take_a_step_named_run_for_a_job(project):
     project.enqueue("freezes_in_step", "late")
-    with project.worker("--kill-after 0.1 --option lease=2", time_to_exit=0.5) as running:
+    with project.worker(f"{FORK} --kill-after 0.1 --option lease=2", time_to_exit=0.5) as running:
         running.wait_for("is blocked, in freezes_in_step/late (step 'run')")
 
 
 def test_kill_after_loses_the_attempt_of_such_a_job_with_count_lost(project):
     project.enqueue("freezes_once", "late")
-    with project.worker("--kill-after 0.1 --option lease=2", time_to_exit=0.5):
+    with project.worker(f"{FORK} --kill-after 0.1 --option lease=2", time_to_exit=0.5):
         failed = project.outcome("freezes_once/late")
     assert "AttemptLost" in failed.reason
     assert len(project.runs) == 1
@@ -204,7 +209,7 @@ def test_kill_after_loses_the_attempt_of_such_a_job_with_count_lost(project):
 
 def test_a_job_that_is_killed_in_every_shutdown_is_not_suspected(project):
     project.enqueue("slow", "long")
-    options = "--processes 1 --grace 0 --option lease=1"
+    options = f"{FORK} --processes 1 --grace 0 --option lease=1"
     for restart in range(3):
         with project.worker(options, time_to_exit=3) as running:
             project.wait_for_run("long", restart + 1)

@@ -129,15 +129,7 @@ def test_an_unknown_exit_handler_runs_in_each_process_and_is_named_once(project)
     assert "whenever a process ends: application.clean_up. " in line
 
 
-def test_the_flag_leaves_the_exit_handlers_of_the_import_to_the_supervisor(project):
-    write_application(project, WITH_CERTIFICATE)
-    results, log = run_in_turn(project, "calls", "ab", "--atexit-in-supervisor")
-    assert results == [True, True]
-    assert not (project.folder / "certificate").exists()
-    assert (project.folder / "ended-a").exists()
-    assert "exit handlers" not in log
-
-
+# The arguments of a handler remove their files too, when they are finalized.
 WITH_TEMPORARY_FILES = """
 import tempfile
 
@@ -152,17 +144,19 @@ def write_certificates():
 
 certificates = write_certificates()
 
-@client.job(name="calls")
-def calls(name: str) -> list[bool]:
-    note(name)
-    return [os.path.exists(path) for path in certificates]
+@client.job(name="finds")
+def finds(name: str) -> list[bool]:
+    return [calls(name), *map(os.path.exists, certificates)]
 """
 
 
-def test_the_flag_finalizes_no_argument_of_a_handler_in_a_fork(project):
-    write_application(project, WITH_TEMPORARY_FILES)
-    results, _ = run_in_turn(project, "calls", "ab", "--atexit-in-supervisor")
-    assert results == [[True, True]] * 2
+def test_the_flag_leaves_the_exit_handlers_and_their_arguments_to_the_supervisor(project):
+    write_application(project, WITH_CERTIFICATE + WITH_TEMPORARY_FILES)
+    results, log = run_in_turn(project, "finds", "ab", "--atexit-in-supervisor")
+    assert results == [[True, True, True]] * 2
+    assert not (project.folder / "certificate").exists()
+    assert (project.folder / "ended-a").exists()
+    assert "exit handlers" not in log
 
 
 def test_the_flag_needs_preload():

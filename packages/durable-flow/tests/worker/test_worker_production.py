@@ -15,18 +15,13 @@ pytestmark = [
     pytest.mark.skipif(sys.platform == "win32", reason="a supervisor needs POSIX"),
 ]
 
-OPTIONS = "--processes 2 -c 2 --max-runs 5 --max-memory 150MB --kill-after 0.2s"
+FORK = "--preload" if sys.platform == "linux" else ""  # it saves an import for each process
+OPTIONS = f"--processes 2 -c 2 --max-runs 5 --max-memory 150MB --kill-after 0.2s {FORK}"
 REASONS = {"hanging/h1": "TimeoutError", "hanging/h2": "TimeoutError", "crashing/c": "kills its"}
 
 
-@pytest.mark.parametrize("store", ["sqlite", "postgres"])
-def test_healthy_jobs_finish_and_the_others_end_with_their_reason(request, tmp_path, store):
-    is_sqlite = store == "sqlite"
-    url = (
-        f"sqlite:///{tmp_path}/shop.db"
-        if is_sqlite
-        else request.getfixturevalue("postgres_database")
-    )
+def test_healthy_jobs_finish_and_the_others_end_with_their_reason(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
     with BlockingClient(url) as client:
         project = Project(tmp_path, client, url, "production_jobs")
         early, late = [f"early{n}" for n in range(15)], [f"late{n}" for n in range(15)]

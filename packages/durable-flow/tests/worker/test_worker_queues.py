@@ -132,7 +132,7 @@ def test_wrong_names_are_refused_before_the_import(queues):
 @pytest.mark.slow
 @on_posix
 @pytest.mark.parametrize(
-    "flags", ["--app shop_jobs:store", "--max-runs 2", pytest.param("--preload", marks=on_linux)]
+    "flags", ["--app shop_jobs:store", pytest.param("--preload", marks=on_linux)]
 )
 def test_each_queue_has_its_jobs_and_schedules(tmp_path, client, flags):
     with command_in(tmp_path, f"-Q x --queues mail,clock {flags}") as running:

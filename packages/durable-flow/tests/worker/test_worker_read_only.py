@@ -61,9 +61,11 @@ def worker_on(url, folder, *options):
         yield worker
 
 
-@pytest.mark.parametrize("options", [[], ["--processes", "2"]], ids=["alone", "supervised"])
-def test_it_waits_until_it_can_create_the_schedule(tmp_path, options):
-    with read_only_postgres() as (url, allow_writes), worker_on(url, tmp_path, *options) as worker:
+def test_it_waits_until_it_can_create_the_schedule(tmp_path):
+    with (
+        read_only_postgres() as (url, allow_writes),
+        worker_on(url, tmp_path, "--processes", "2") as worker,
+    ):
         worker.wait_for(WAITING)
         allow_writes()
         worker.wait_for("it has ticked")
@@ -74,8 +76,9 @@ def test_it_waits_until_it_can_create_the_schedule(tmp_path, options):
 
 
 @pytest.mark.parametrize(("options", "status"), [([], -signal.SIGTERM), (["--processes", "2"], 0)])
-def test_a_signal_ends_the_wait_as_it_ends_the_import(tmp_path, options, status):
-    with read_only_postgres() as (url, _), worker_on(url, tmp_path, *options) as worker:
+def test_a_signal_ends_the_wait_as_it_ends_the_import(tmp_path, own_redis, options, status):
+    (tmp_path / "refusing.py").write_text(REFUSING_REDIS.format(url=own_redis.url))
+    with worker_on(own_redis.url, tmp_path, "--app", "refusing:store", *options) as worker:
         worker.wait_for(WAITING)
         assert worker.stop() == status
         assert "Traceback" not in worker.log

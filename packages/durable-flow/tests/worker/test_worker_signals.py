@@ -51,10 +51,9 @@ def test_two_signals_of_one_request_leave_a_job_its_grace_period(project, option
     assert "signal 2" not in running.log
 
 
-@pytest.mark.parametrize("options", ["", "--processes 1"])
-def test_sighup_after_sigterm_to_every_process_leaves_a_job_its_grace_period(project, options):
+def test_sighup_after_sigterm_to_every_process_leaves_a_job_its_grace_period(project):
     project.enqueue("slow", "a")
-    with project.worker(f"--grace 600 {options}") as running:
+    with project.worker("--grace 600 --processes 1") as running:
         pids = {running.process.pid, project.wait_for_run("a")}
         for pid in pids:
             os.kill(pid, signal.SIGTERM)

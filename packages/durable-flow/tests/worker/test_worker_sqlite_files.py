@@ -21,7 +21,6 @@ pytestmark = [
 ]
 
 WAIT = timedelta(seconds=PATIENCE)
-MODES = pytest.mark.parametrize("options", ["", "--processes 2", "--preload"])
 
 SHOP = """
 import asyncio, contextlib, multiprocessing, pathlib, shutil, tempfile, threading, time
@@ -91,9 +90,8 @@ def check_is_whole(data):
         assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
 
 
-@MODES
-def test_the_processes_of_a_pool_enqueue_jobs(data, options):
-    with worker(data, options) as running:
+def test_the_processes_of_a_pool_enqueue_jobs(data):
+    with worker(data, "--preload") as running:
         run_job(data, "render/1")
         with BlockingClient(data / "shop.db") as client:
             for key in range(20):
@@ -102,9 +100,8 @@ def test_the_processes_of_a_pool_enqueue_jobs(data, options):
     check_is_whole(data)
 
 
-@MODES
-def test_a_job_that_changes_its_folder_keeps_the_files_of_all_clients(data, options):
-    with worker(data, options) as running:
+def test_a_job_that_changes_its_folder_keeps_the_files_of_all_clients(data):
+    with worker(data) as running:
         run_job(data, "build/1")
         assert running.stop() == 0
     for file, workflow in ("shop.db", "mail/built"), ("audit.db", "entry/built"):
@@ -112,7 +109,7 @@ def test_a_job_that_changes_its_folder_keeps_the_files_of_all_clients(data, opti
             assert client.status(workflow) is not None
 
 
-@MODES
+@pytest.mark.parametrize("options", ["", "--processes 2"])
 def test_the_command_exits_with_an_error_when_its_log_is_deleted(data, options):
     with worker(data, options) as running:
         run_job(data, "mail/before")

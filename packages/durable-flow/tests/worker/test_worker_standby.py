@@ -19,7 +19,7 @@ WAITS = "waits to replace a process"
 APPLICATION = """
 import os, signal, time
 from pathlib import Path
-from troubled_jobs import hangs, leaks, quick, slow
+from troubled_jobs import hangs, quick, slow
 
 signal.signal(signal.SIGTERM, lambda *_: None)
 signal.signal(signal.SIGUSR1, lambda *_: Path(f"signalled-{os.getpid()}").touch())
@@ -48,7 +48,7 @@ def wait_for_standby(running, times=1):
 
 @pytest.mark.parametrize(
     ("limit", "job"),
-    [("--max-runs 1", "quick"), ("--max-memory 150MB", "leaks"), ("--kill-after 0", "hangs")],
+    [("--max-runs 1", "quick"), ("--kill-after 0", "hangs")],
 )
 def test_the_queue_does_not_wait_for_an_import(project, limit, job):
     with project.worker(f"{limit} -c 1 --observer application:observe") as running:

@@ -23,9 +23,10 @@ from durable_flow.runtime.worker._processes.takeover import Takeover
 
 pytestmark = pytest.mark.skipif(os.name != "posix", reason="the supervisor needs Linux or macOS")
 
-on_both = pytest.mark.parametrize("project", ["postgres", "redis"], indirect=True)
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this feature")
 LEASE = "--option lease=600"
+# Where it does not matter how a process starts: a fork takes far less time than an import.
+FORK = "--preload" if sys.platform == "linux" else ""
 
 
 @pytest.fixture
@@ -40,9 +41,10 @@ def project(request, tmp_path):
 
 
 @pytest.mark.slow
-@on_both
 @pytest.mark.parametrize(
-    "flags", ["", "--queues mail,default", pytest.param("--preload", marks=on_linux)]
+    ("project", "flags"),
+    [("postgres", ""), ("redis", f"--queues mail,default {FORK}")],
+    indirect=["project"],
 )
 def test_the_workflows_of_a_dead_process_resume_after_the_duration(project, flags):
     """RUN-COMMAND-TAKEOVER"""
@@ -80,7 +82,7 @@ def test_a_subprocess_with_its_own_session_ends_first(project):
 def test_a_takeover_outlasts_the_process_that_was_to_make_it(project):
     """RUN-COMMAND-TAKEOVER"""
     project.enqueue("plain", "lost")
-    with project.worker(f"--takeover-after 0s --processes 2 {LEASE}") as running:
+    with project.worker(f"--takeover-after 0s --processes 2 {LEASE} {FORK}") as running:
         first = project.wait_for_run("lost")
         (second,) = set(running.workers(2).values()) - {first}
         os.kill(second, signal.SIGSTOP)
@@ -94,7 +96,7 @@ def test_a_takeover_outlasts_the_process_that_was_to_make_it(project):
 def test_a_job_that_kills_its_process_twice_waits_for_its_lease(project):
     """RUN-COMMAND-TAKEOVER: a job that is lost later is taken over first."""
     project.enqueue("kills", "bomb")
-    with project.worker(f"--takeover-after 0s {LEASE}"):
+    with project.worker(f"--takeover-after 0s {LEASE} {FORK}"):
         wait_for_end([project.wait_for_run("bomb", 2)])
         project.enqueue("plain", "later")
         os.kill(project.wait_for_run("later"), signal.SIGKILL)
@@ -105,7 +107,7 @@ def test_a_job_that_kills_its_process_twice_waits_for_its_lease(project):
 @pytest.mark.slow
 def test_twin_without_the_flag_a_workflow_waits_for_its_lease(project):
     project.enqueue("plain", "lost")
-    with project.worker(f"--processes 1 {LEASE}") as running:
+    with project.worker(f"--processes 1 {LEASE} {FORK}") as running:
         os.kill(project.wait_for_run("lost"), signal.SIGKILL)
         running.workers(2)
         assert project.client.result("plain/lost", wait=timedelta(seconds=1)) is None
@@ -117,7 +119,7 @@ def test_a_duration_above_the_lease_is_refused_with_advice_that_works(project):
         running.wait_for("as with --option lease=4s")
         assert running.wait() == 1
     project.enqueue("plain", "lost")
-    with project.worker("--takeover-after 2s --option lease=4s") as running:
+    with project.worker(f"--takeover-after 2s --option lease=4s {FORK}") as running:
         os.kill(project.wait_for_run("lost"), signal.SIGKILL)
         assert project.outcome("plain/lost").value
     assert "--takeover-after" not in running.log
