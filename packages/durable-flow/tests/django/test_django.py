@@ -91,6 +91,7 @@ ON_POSTGRES = {
         "check_transactions.py::test_a_checkpoint_is_rolled_back_with_the_rows",
         "check_transactions.py::test_a_step_may_check_its_constraints",
         "check_transactions.py::test_a_commit_after_that_check_is_still_refused",
+        "check_transactions.py::test_a_request_manages_workflows",
         "check_transactions.py::test_a_step_manages_workflows_in_its_transaction",
         "check_transactions.py::test_a_step_deletes_a_workflow_with_a_parent_and_a_child",
         "check_transactions.py::test_a_parent_and_its_child_are_revived_in_one_transaction",
