@@ -351,6 +351,7 @@ async def test_an_each_that_loses_a_race_begins_no_further_item(narrow):
 CAPPED = """
 import asyncio, itertools, resource, sys, time
 from datetime import timedelta
+from pathlib import Path
 from durable_core import Finished, open
 from durable_flow.runtime import Worker, answer, result, start
 
@@ -375,15 +376,19 @@ async def body(run):
     await run.awaiting("go", bool)
     return total
 
+def peak_kilobytes():
+    # `ru_maxrss` would begin at the peak of the process that has started this one.
+    return int(Path("/proc/self/status").read_text().split("VmHWM:")[1].split()[0])
+
 async def main():
     async with open(sys.argv[1]) as store:
-        before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        before = peak_kilobytes()
         await start(store, "w/1", sys.argv[2])
         await Worker(store).settle({"w": body})
         if await result(store, "w/1") is None:
             await answer(store, "w/1", "go", True)
             await Worker(store).settle({"w": body})
-        grown = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before
+        grown = peak_kilobytes() - before
         print(runs, grown // 1000, await result(store, "w/1"))
 
 asyncio.run(main())
@@ -410,8 +415,7 @@ def test_the_default_limits_refuse_under_a_cap_on_memory_and_time(tmp_path, kind
 
 @on_linux
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 def test_twenty_thousand_items_stay_under_a_kilobyte_each(tmp_path):
     _, megabytes, outcome = capped(tmp_path, "20000", seconds=200)
     assert outcome.startswith("Finished(value=199990000)")
-    assert megabytes < 20
+    assert megabytes < 20 + 5  # ten items take five, too
