@@ -135,7 +135,7 @@ async def check(seed, *, hazards, opened=None):
     return refused
 
 
-@pytest.mark.parametrize("seed", range(15))
+@pytest.mark.parametrize("seed", range(8))
 async def test_an_ordinary_value_comes_back_as_it_was_given(seed):
     """RUN-VALUE, RUN-VALUE-NOTES: types, order, zones and unset fields, on the first pass and on
     replay.

@@ -41,6 +41,7 @@ def test_the_inner_ring_loads_nothing_dear() -> None:
     assert not set(dear.split()) & loaded("from durable_flow.runtime import Run, start")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", ["durable_flow.runtime", "durable_flow.runtime.worker"])
 def test_the_library_needs_nothing_but_the_standard_library(module: str) -> None:
     """Without the installed distributions on the path, the package imports as it is."""
@@ -103,6 +104,7 @@ with ThreadPoolExecutor(len(statements)) as threads:
 """
 
 
+@pytest.mark.slow
 def test_threads_may_import_at_once() -> None:
     names = "start signal Run Worker tell resume checkpoint set_limits Retry keys codec codec"
     statements = [f"from durable_flow.runtime import {name}" for name in names.split()]

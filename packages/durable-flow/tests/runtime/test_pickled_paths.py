@@ -61,6 +61,7 @@ def in_new_process(*arguments):
     return subprocess.run([sys.executable, "-c", *arguments], capture_output=True, text=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("imported", "package", "paths"),
     [

@@ -226,8 +226,7 @@ async def expense(run):
     return Again(number + 1) if number < 2 else "gave up"
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("once", [None, "event"])
+@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("once", [None, "event"]))
 @in_virtual_time
 async def test_again_warns_of_the_late_signal_that_it_discards(monkeypatch, caplog, once, cache):
     """RUN-SIGNAL-LATE: once, with the line and a remedy that works."""

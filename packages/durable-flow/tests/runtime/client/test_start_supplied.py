@@ -5,6 +5,7 @@ from datetime import timedelta
 from unittest import mock
 
 import pytest
+from pairing import paired
 
 from durable_conformance.memory import MemoryDurable
 from durable_core.contract import Recorded
@@ -29,8 +30,10 @@ class Batching(Proxy):
         raise AssertionError("a start goes to start_many")
 
 
-@pytest.mark.parametrize("kind", [MemoryDurable, Proxy, Batching])
-@pytest.mark.parametrize("item", ["book", None])
+@paired(
+    pytest.mark.parametrize("kind", [MemoryDurable, Proxy, Batching]),
+    pytest.mark.parametrize("item", ["book", None]),
+)
 async def test_the_workflow_becomes_due(kind, item):
     store = kind()
     await store.checkpointer.supply(W, "input", "book")

@@ -120,14 +120,14 @@ async def test_an_added_tell_of_a_plain_workflow_does_not_replace_a_newer_state(
     assert await shop.stream() == ["shipped"]
 
 
-@pytest.mark.parametrize("outages", [0, 1])
+@paired(pytest.mark.parametrize("outages", [0, 1]), POLICIES)
 async def test_an_added_tell_does_not_replace_what_a_later_step_has_published(shop, outages):
     await shop.run(shop.program("report ship", "await delivered"), ship=outages)
     await shop.deploy(shop.program("tell placed", "report ship", "await delivered"))
     assert await shop.stream() == ["ship"]
 
 
-@pytest.mark.parametrize("verb", ["step", "retry"])
+@paired(pytest.mark.parametrize("verb", ["step", "retry"]), POLICIES)
 async def test_an_added_step_that_fails_between_them_changes_nothing(shop, verb):
     await shop.run(shop.program(*OLD))
     new = shop.program("tell placed", f"{verb} audit", "tell paid", *OLD)
@@ -171,7 +171,7 @@ async def test_an_added_tell_that_is_the_newest_state_is_published(shop):
     assert await shop.stream() == ["placed", "paid", "packed"]
 
 
-@pytest.mark.parametrize("method", ["publish", "record"])
+@paired(pytest.mark.parametrize("method", ["publish", "record"]), POLICIES)
 async def test_a_tell_that_a_crash_has_interrupted_is_published(shop, method):
     order = shop.program("tell placed", *OLD)
     shop.crash_at(method, "state: shipped")
@@ -206,7 +206,9 @@ async def test_a_branch_publishes_a_tell_that_a_crash_has_interrupted(shop, late
     assert set(await shop.stream()) == {"a", "a2", "b", "b2"}
 
 
-@pytest.mark.parametrize("then", [[], ["await paid"], ["sleep trial", "tell done"]])
+@paired(
+    pytest.mark.parametrize("then", [[], ["await paid"], ["sleep trial", "tell done"]]), POLICIES
+)
 async def test_a_removed_tell_does_not_hide_the_later_ones(shop, then):
     """RUN-ADDED-TELL: the first pass has recorded nothing after it."""
     await shop.interrupt_shipping()
@@ -242,7 +244,7 @@ async def test_each_iteration_publishes_its_states(shop):
     assert await shop.stream() == ["due", "done"] * 2
 
 
-@pytest.mark.parametrize("is_cancelled", [True, False])
+@paired(pytest.mark.parametrize("is_cancelled", [True, False]), POLICIES)
 async def test_a_handler_that_leaves_the_history_publishes_its_state(shop, is_cancelled):
     async def order(run: Run) -> None:
         try:

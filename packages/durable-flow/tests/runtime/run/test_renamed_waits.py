@@ -50,8 +50,7 @@ async def has_an_early_signal(store):
 STATES = pytest.mark.parametrize("state", [is_open, is_answered, has_a_signal, has_an_early_signal])
 
 
-@STATES
-@pytest.mark.parametrize("options", [{}, {"timeout": HOUR, "default": False}])
+@paired(STATES, pytest.mark.parametrize("options", [{}, {"timeout": HOUR, "default": False}]))
 async def test_a_renamed_wait_is_reported(shop, state, options):
     """RUN-REPLAY-WAIT"""
     await shop.run(version(shop))

@@ -59,6 +59,7 @@ async def test_a_forked_process_has_the_default_handlers():
     assert await in_step(ask_child) == [[True, True, True], [False, False, True]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("owner", ["worker", "server"])
 async def test_sigterm_right_after_the_fork_ends_the_process(owner):
     """RUN-WORK-FORK: also if the worker runs in a web server that handles the signal."""

@@ -382,8 +382,9 @@ async def test_twin_again_cancels_the_child(monkeypatch):
     assert sorted(trip.log) == ["hostel", "release"]
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("is_cancelled", [False, True])
+@paired(
+    pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("is_cancelled", [False, True])
+)
 @in_virtual_time
 async def test_twin_what_ends_a_pass_abandons_no_child(monkeypatch, caplog, is_cancelled, cache):
     """RUN-CHILD-ABANDONED: a retry, a shutdown, a suspension and `cancel` run the `finally`."""

@@ -63,7 +63,7 @@ async def test_twin_a_change_that_leaves_no_call_ahead_is_not_refused(shop, kind
     assert shop.done == [undo]
 
 
-@KINDS
+@paired(KINDS, POLICIES)
 async def test_the_cleanup_runs_without_the_calls_once_one_is_given_up(shop, kind, caplog):
     """RUN-ADDED-UNSEEN"""
     new = kind(shop, "audit", "charge", "pack")
@@ -216,7 +216,7 @@ def sleeper(shop, *, sleeps=True, steps=()):
     return order
 
 
-@pytest.mark.parametrize("change", [{"steps": ["audit"]}, {"sleeps": False}])
+@paired(pytest.mark.parametrize("change", [{"steps": ["audit"]}, {"sleeps": False}]), POLICIES)
 async def test_a_recorded_sleep_is_missed_too(shop, change):
     """RUN-ADDED-REFUSED"""
     ended = await shop.cancel_after_deploy(sleeper(shop), sleeper(shop, **change))
@@ -276,7 +276,7 @@ async def test_an_added_step_that_keeps_failing_does_not_hide_the_charge(shop, r
     assert shop.done == ["charge", "undo charge"]
 
 
-@pytest.mark.parametrize("cleanup", ["release", "get_deposit"])
+@paired(pytest.mark.parametrize("cleanup", ["release", "get_deposit"]), POLICIES)
 async def test_an_added_step_of_a_cleanup_runs_only_by_force(shop, cleanup):
     """RUN-HISTORY"""
 
@@ -378,7 +378,7 @@ async def test_twin_a_step_inside_a_step_that_waits_for_its_retry_is_not_missed(
     assert (await shop.cancel_after_deploy(order, order), shop.done) == (CANCELLED, ["refund"])
 
 
-@pytest.mark.parametrize("returns", [None, str])
+@paired(pytest.mark.parametrize("returns", [None, str]), POLICIES)
 async def test_twin_a_step_that_has_timed_out_is_not_taken_for_an_added_one(shop, returns, caplog):
     """RUN-ADDED-REFUSED"""
 

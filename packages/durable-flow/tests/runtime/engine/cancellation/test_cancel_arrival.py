@@ -67,7 +67,10 @@ async def test_twin_a_cancellation_after_the_end_refunds_nothing(shop):
     assert (await shop.settle(shop.pay), shop.refunds) == (Finished(None), [])
 
 
-@pytest.mark.parametrize(("deadline", "refunds"), [(HOUR / 2, ["tea"]), (HOUR + SECOND, [])])
+@paired(
+    pytest.mark.parametrize(("deadline", "refunds"), [(HOUR / 2, ["tea"]), (HOUR + SECOND, [])]),
+    POLICIES,
+)
 async def test_a_deadline_counts_from_when_it_has_passed(shop, deadline, refunds):
     """RUN-CANCEL-ARRIVAL"""
     await shop.begin(shop.pay, deadline=deadline)
@@ -159,7 +162,7 @@ async def test_a_sleep_stays_open_while_a_child_cleans_up(shop):
     assert (await result(shop.store, ORDER), shop.refunds) == (CANCELLED, ["tea"])
 
 
-@pytest.mark.parametrize("where", ["cleanup", "shield"])
+@paired(pytest.mark.parametrize("where", ["cleanup", "shield"]), POLICIES)
 async def test_twin_a_sleep_that_has_ended_in_a_cleanup_or_a_shield_returns(shop, where):
     """RUN-CANCEL-ARRIVAL"""
 
@@ -333,7 +336,7 @@ async def test_a_child_waits_for_a_parent_without_a_worker_and_logs_that(family,
     assert (await family.work_from_below(), family.refunds) == (CANCELLED, ["tea"])
 
 
-@pytest.mark.parametrize("levels", [1, 2])
+@paired(pytest.mark.parametrize("levels", [1, 2]), POLICIES)
 async def test_a_child_goes_on_if_its_parent_has_spared_it_without_a_note(
     family, levels, monkeypatch
 ):

@@ -277,7 +277,7 @@ async def test_a_callback_that_logs_it_does_not_hide_it_from_the_function(shop, 
     assert await cancelled(shop, order) == CANCELLED
 
 
-@pytest.mark.parametrize("wrap", [asyncio.shield, asyncio.ensure_future])
+@paired(pytest.mark.parametrize("wrap", [asyncio.shield, asyncio.ensure_future]), POLICIES)
 async def test_a_task_that_awaits_the_branch_does_not_hide_the_cancellation(shop, wrap):
     """RUN-CANCEL-BRANCHES"""
 
@@ -369,7 +369,7 @@ class TaskSubclass(asyncio.Task):
     """asyncio wakes the awaiter of such a task through its `result`."""
 
 
-@pytest.mark.parametrize("kind", [asyncio.Task, TaskSubclass])
+@paired(pytest.mark.parametrize("kind", [asyncio.Task, TaskSubclass]), POLICIES)
 async def test_a_context_manager_may_catch_it_for_the_function(shop, kind):
     """RUN-CANCEL-BRANCHES"""
 
@@ -458,7 +458,7 @@ async def test_a_function_that_reads_such_a_task_has_heard_of_it(shop, log, read
     assert all(approval.result.__self__ is approval for approval in approvals)
 
 
-@pytest.mark.parametrize("steps", [0, 1], ids=["at once", "after a step"])
+@paired(pytest.mark.parametrize("steps", [0, 1], ids=["at once", "after a step"]), POLICIES)
 async def test_a_function_that_awaits_such_a_task_has_heard_of_it(shop, steps):
     """RUN-CANCEL-BRANCHES"""
 
@@ -608,7 +608,7 @@ async def test_a_race_that_one_branch_has_not_read_does_not_stop_the_cleanup_of_
     assert shop.done == ["release"]
 
 
-@pytest.mark.parametrize("around", [asyncio.ensure_future, asyncio.shield])
+@paired(pytest.mark.parametrize("around", [asyncio.ensure_future, asyncio.shield]), POLICIES)
 async def test_it_reaches_a_function_through_a_task_that_waits_at_an_event(shop, around):
     """RUN-CANCEL-BRANCHES, RUN-CANCEL-SHIELD-OUTSIDE"""
 

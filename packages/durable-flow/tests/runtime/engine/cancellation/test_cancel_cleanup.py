@@ -215,7 +215,7 @@ async def test_a_cleanup_step_that_failed_just_before_the_cancellation_can_be_re
     assert shop.done == ["unbook hotel"]
 
 
-@pytest.mark.parametrize("refusals", [1, 99])
+@paired(pytest.mark.parametrize("refusals", [1, 99]), POLICIES)
 async def test_a_parent_gets_it_after_the_cleanup_of_its_child_has_ended(shop, refusals):
     """RUN-CANCEL-CLEANUP: with the failure that the child compensates, or with its own."""
 
@@ -279,7 +279,12 @@ async def test_a_protected_step_that_keeps_failing_leaves_a_failed_workflow(
         assert shop.done.count("refund") == 1
 
 
-@pytest.mark.parametrize("options", [{}, {"retry": Retry(attempts=1)}, {"failures": (OSError,)}])
+@paired(
+    pytest.mark.parametrize(
+        "options", [{}, {"retry": Retry(attempts=1)}, {"failures": (OSError,)}]
+    ),
+    POLICIES,
+)
 async def test_it_lands_on_the_step_at_which_the_workflow_has_failed(shop, options, caplog):
     """RUN-CANCEL-CLEANUP, RUN-CANCEL-LANDED"""
 

@@ -117,7 +117,7 @@ async def test_a_branch_whose_timeout_fires_meanwhile_still_gets_it(shop):
     assert shop.done == []
 
 
-@pytest.mark.parametrize("options", [{}, {"retry": SLOWLY}])
+@paired(pytest.mark.parametrize("options", [{}, {"retry": SLOWLY}]), POLICIES)
 async def test_a_replay_keeps_the_other_branches_waiting(shop, options):
     """RUN-CANCEL-CLEANUP: also one whose call has not begun, and has no place in the order."""
 
@@ -267,7 +267,7 @@ async def test_a_race_inside_an_except_block_does_not_go_on(shop):
     assert "landed in a cleanup, at 'paid'" in (await warnings(shop))[0]
 
 
-@pytest.mark.parametrize("is_in_except", [False, True])
+@paired(pytest.mark.parametrize("is_in_except", [False, True]), POLICIES)
 async def test_a_race_inside_finally_goes_on(shop, is_in_except):
     """RUN-CANCEL-RACE, RUN-CANCEL-CLEANUP"""
 

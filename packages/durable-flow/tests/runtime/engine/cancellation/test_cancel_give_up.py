@@ -61,7 +61,7 @@ async def test_a_step_that_is_given_up_is_not_reported_as_an_accident(shop, capl
     assert "landed" not in caplog.text
 
 
-@OPTIONS
+@paired(OPTIONS, POLICIES)
 async def test_the_log_names_the_step_and_both_ways_on(shop, options, caplog):
     """RUN-CANCEL-WAITS: when it first waits, and when the workflow has failed."""
     order = refunding(shop, in_except, options)
@@ -203,7 +203,7 @@ async def test_a_step_can_be_given_up_after_cancelled_was_raised(shop, ship, has
     assert shop.tried["unlock"] == tried
 
 
-@pytest.mark.parametrize(("rounds", "tried"), [(3, 0), (10**9, 1)])
+@paired(pytest.mark.parametrize(("rounds", "tried"), [(3, 0), (10**9, 1)]), POLICIES)
 async def test_a_workflow_that_insists_on_the_step_does_not_spin(shop, rounds, tried):
     """RUN-CANCEL-GIVE-UP"""
 
@@ -235,7 +235,7 @@ async def test_a_wait_in_a_cleanup_can_be_given_up(shop):
     assert (await shop.work(order)).cancelled
 
 
-@pytest.mark.parametrize("is_delivered", [False, True])
+@paired(pytest.mark.parametrize("is_delivered", [False, True]), POLICIES)
 async def test_a_running_pass_learns_that_a_step_is_given_up(shop, is_delivered):
     """RUN-CANCEL-GIVE-UP"""
 
@@ -258,7 +258,10 @@ async def test_a_running_pass_learns_that_a_step_is_given_up(shop, is_delivered)
     assert shop.done == [0, 1, "refund"]
 
 
-@pytest.mark.parametrize("options", [{}, {"retry": Retry(attempts=1)}], ids=["worker", "retry"])
+@paired(
+    pytest.mark.parametrize("options", [{}, {"retry": Retry(attempts=1)}], ids=["worker", "retry"]),
+    POLICIES,
+)
 async def test_a_step_is_given_up_during_its_last_attempt(shop, options):
     """RUN-CANCEL-GIVE-UP: `cancel` finds nothing to revive at that moment."""
 
@@ -407,7 +410,7 @@ async def test_a_step_that_was_exhausted_after_cancel_is_retried_behind_a_finall
     assert shop.done == ["unlock", "other", "refund"]
 
 
-@pytest.mark.parametrize("saga", [refund_in_except, refund_by_flag])
+@paired(pytest.mark.parametrize("saga", [refund_in_except, refund_by_flag]), POLICIES)
 async def test_it_is_not_retried_once_it_was_compensated(shop, saga):
     """RUN-CANCEL-DEADLINE"""
 
@@ -470,7 +473,7 @@ def with_plan_b(shop, child):
     return order
 
 
-@pytest.mark.parametrize("cancelled", [ORDER, "order/2"])
+@paired(pytest.mark.parametrize("cancelled", [ORDER, "order/2"]), POLICIES)
 async def test_a_cancelled_parent_does_not_act_on_the_failure_of_its_child(shop, cancelled):
     """RUN-CANCEL-CHILD: one that is not cancelled does."""
     order = with_plan_b(shop, lambda run: in_except(shop, run, {"retry": SLOWLY}))

@@ -120,7 +120,7 @@ async def test_a_loop_of_any_calls_ends_within_three_seconds(names):
     assert ended_rounds <= {0, 1, 2, 3, 4}
 
 
-@pytest.mark.parametrize("read", READS)
+@paired(pytest.mark.parametrize("read", READS), POLICIES)
 async def test_no_step_follows_the_read_that_has_loaded_it(shop, read):
     """RUN-CANCEL-LOADED"""
 
@@ -216,7 +216,7 @@ async def test_twin_a_cleanup_runs_after_the_read_of_another_branch(shop, read):
     assert shop.done == ["undo 0", "undo 1", "undo 2", "refund"]
 
 
-@pytest.mark.parametrize("has_step", [True, False])
+@paired(pytest.mark.parametrize("has_step", [True, False]), POLICIES)
 async def test_a_loop_of_reads_in_a_cleanup_has_a_bound(shop, tune, has_step):
     """RUN-CANCEL-LOADED, RUN-CANCEL-CLEANUP"""
     tune(**{"cleanup_steps" if has_step else "cleanup_reads": 5})
@@ -319,7 +319,10 @@ async def test_twin_a_later_message_is_handled_once(shop, read, is_in_cleanup):
     assert shop.done == ["book 250"]
 
 
-@pytest.mark.parametrize(("way", "read"), [(directly, "backlog"), (asyncio.shield, "pending")])
+@paired(
+    pytest.mark.parametrize(("way", "read"), [(directly, "backlog"), (asyncio.shield, "pending")]),
+    POLICIES,
+)
 async def test_twin_a_cleanup_gets_the_message_on_which_it_depends(shop, way, read):
     """RUN-CANCEL-INBOX"""
 

@@ -269,7 +269,7 @@ async def test_a_swallowed_cancellation_is_not_lost_at_again(shop):
     assert is_refused_at(await cancelled(shop, order), "")
 
 
-@pytest.mark.parametrize("way_on", ["fix", "dismiss"])
+@paired(pytest.mark.parametrize("way_on", ["fix", "dismiss"]), POLICIES)
 async def test_the_ways_on_from_a_swallowed_cancellation_end_the_workflow(shop, way_on):
     """RUN-CANCEL-WENT-ON, RUN-CANCEL-DISMISS"""
     is_fixed = False

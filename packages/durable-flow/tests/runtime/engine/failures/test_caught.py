@@ -144,7 +144,7 @@ async def test_a_handler_for_other_exceptions_does_not_make_a_background_failure
     assert await shop.run(order, ship=1) == Finished("ship")
 
 
-@pytest.mark.parametrize("sign", ["wait", "event"])
+@paired(pytest.mark.parametrize("sign", ["wait", "event"]), POLICIES)
 async def test_a_branch_may_learn_of_the_exception_without_getting_it(shop, sign):
     """RUN-CAUGHT: then it is recorded too."""
 

@@ -2,6 +2,7 @@
 
 import pytest
 from orders import ORDER, Orders
+from pairing import POLICIES, paired
 
 from durable_core import Failed, Finished, GiveUp
 from durable_flow import workflow
@@ -65,7 +66,7 @@ async def test_cleanup_runs_in_the_first_attempt(shop, make_order):
     assert list(await shop.records()) == ["input", "reserve", *cleanup]
 
 
-@pytest.mark.parametrize("reports", [False, True], ids=["finally", "except"])
+@paired(pytest.mark.parametrize("reports", [False, True], ids=["finally", "except"]), POLICIES)
 async def test_the_workflow_goes_on_only_by_force_after_its_calls(shop, make_order, reports):
     order = make_order(shop, [ValueError("out of stock")], reports=reports)
     assert await shop.run(order) is None

@@ -146,7 +146,7 @@ async def test_background_tasks_at_one_semaphore_recover(shop):
     assert await shop.run(order, b=1) == Finished([*"abc"])
 
 
-@pytest.mark.parametrize(("outages", "done"), [(1, ["ship"]), (99, ["refund"])])
+@paired(pytest.mark.parametrize(("outages", "done"), [(1, ["ship"]), (99, ["refund"])]), POLICIES)
 async def test_nothing_follows_from_a_variable_that_the_task_has_set(shop, outages, done):
     """RUN-CAUGHT-UNREAD: until the exception is recorded."""
 
@@ -173,7 +173,7 @@ async def test_nothing_follows_from_a_variable_that_the_task_has_set(shop, outag
     assert shipments(shop) == done
 
 
-@pytest.mark.parametrize("kind", [set, list])
+@paired(pytest.mark.parametrize("kind", [set, list]), POLICIES)
 async def test_a_task_that_only_leaves_its_collection_holds_back_nothing(shop, kind):
     """RUN-CAUGHT-UNREAD: that is how asyncio's manual keeps a task that nobody awaits."""
 
@@ -215,7 +215,7 @@ async def test_a_failure_that_is_handled_after_a_wait_needs_no_retry(shop, is_pl
     assert shipments(shop) == ["refund"]
 
 
-@pytest.mark.parametrize("outages", [1, 99])
+@paired(pytest.mark.parametrize("outages", [1, 99]), POLICIES)
 async def test_what_follows_from_a_wait_that_has_returned_stays_true(shop, outages):
     """RUN-CAUGHT-UNREAD: although nobody reads the exception, no order is refunded and shipped."""
 

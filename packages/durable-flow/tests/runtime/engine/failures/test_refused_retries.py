@@ -119,7 +119,7 @@ async def test_a_retry_runs_a_call_that_no_step_has_followed(shop, failure):
     assert shop.done == ["ship"]
 
 
-@pytest.mark.parametrize("kind", ["child", "each"])
+@paired(pytest.mark.parametrize("kind", ["child", "each"]), POLICIES)
 async def test_a_child_or_an_each_counts_as_a_step_does(shop, kind):
     """RUN-RETRY-FOLLOWED"""
 
@@ -154,7 +154,7 @@ async def test_a_refund_in_a_def_workflow_counts_also_when_it_is_replayed(shop):
     assert shop.done == ["refund"]
 
 
-@pytest.mark.parametrize("value", ["false", "", None])
+@paired(pytest.mark.parametrize("value", ["false", "", None]), POLICIES)
 async def test_force_and_dismiss_take_only_a_bool(shop, value):
     order = handling(shop, exhausted)
     ended = await shop.run(order, ship=1)

@@ -124,7 +124,10 @@ async def test_a_replay_has_no_round_left_if_several_steps_have_used_them_up(sho
     assert "b" not in shop.done
 
 
-@pytest.mark.parametrize(("shape", "a", "b"), [(two_steps, ALWAYS, 0), (task_group, 2, 2)])
+@paired(
+    pytest.mark.parametrize(("shape", "a", "b"), [(two_steps, ALWAYS, 0), (task_group, 2, 2)]),
+    POLICIES,
+)
 async def test_eager_tasks_leave_the_loop_alike(shop, shape, a, b):
     """RUN-STEP-NAME"""
     shop.slow = "b"
@@ -133,7 +136,7 @@ async def test_eager_tasks_leave_the_loop_alike(shop, shape, a, b):
     assert await shop.run(shop.order(shape), a=a, b=b) == Finished(False)
 
 
-@pytest.mark.parametrize("shape", [two_steps, helpers])
+@paired(pytest.mark.parametrize("shape", [two_steps, helpers]), POLICIES)
 async def test_the_creator_of_the_tasks_may_repeat_their_calls(shop, shape):
     """RUN-STEP-NAME: the exception of "mail" has that of "a" recorded, which a replay raises."""
 
@@ -150,7 +153,7 @@ async def test_the_creator_of_the_tasks_may_repeat_their_calls(shop, shape):
     assert len(shop.done) == len(set(shop.done))
 
 
-@pytest.mark.parametrize("a", [2, ALWAYS])
+@paired(pytest.mark.parametrize("a", [2, ALWAYS]), POLICIES)
 async def test_a_loop_around_a_group_may_sleep_between_its_rounds(shop, a):
     """RUN-CAUGHT: in a replay, the group cancels "b" just after the timer has fired."""
 

@@ -79,7 +79,7 @@ async def test_fixed_code_does_not_go_on_after_the_cleanup(shop):
     assert "is held at 'give back van'" in await shop.held()
 
 
-@pytest.mark.parametrize("hours", [1, 12], ids=["waiting", "failed"])
+@paired(pytest.mark.parametrize("hours", [1, 12], ids=["waiting", "failed"]), POLICIES)
 async def test_twin_a_cancellation_cleans_up_once(shop, hours):
     """RUN-SIBLING-CLEANUP"""
     await start(shop.store, ORDER)
@@ -159,7 +159,7 @@ async def test_twin_a_shielded_loop_goes_on_and_does_not_hold_up_the_failure(sho
     assert sorted(shop.done) == ["give back van", "renew 0", "rent van"]
 
 
-@pytest.mark.parametrize("has_cleanup", [False, True])
+@paired(pytest.mark.parametrize("has_cleanup", [False, True]), POLICIES)
 async def test_twin_a_child_beside_the_failure_keeps_running(shop, has_cleanup):
     """RUN-SIBLING-CLEANUP"""
 

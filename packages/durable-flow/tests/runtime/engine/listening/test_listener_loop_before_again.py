@@ -4,6 +4,7 @@ import asyncio
 from itertools import count
 
 import pytest
+from pairing import paired
 from timed_world import CACHES, W, World, in_virtual_time, line_marked, seconds, take, until
 
 from durable_core import Finished
@@ -70,8 +71,10 @@ async def meter(monkeypatch, *, between=nothing, then=nothing, cache=None):
         assert await world.result() == Finished("next")
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("between", [nothing, read_clock, pause])
+@paired(
+    pytest.mark.parametrize("cache", CACHES),
+    pytest.mark.parametrize("between", [nothing, read_clock, pause]),
+)
 @in_virtual_time
 async def test_a_message_that_a_listener_loop_takes_during_the_last_step_is_logged(
     monkeypatch, caplog, between, cache

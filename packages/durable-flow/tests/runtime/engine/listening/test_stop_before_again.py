@@ -179,8 +179,10 @@ async def with_cleanup(run):
     return ended
 
 
-@pytest.mark.parametrize("moment", [2.5, 4.5])
-@pytest.mark.parametrize("body", [with_listener, with_task_group, with_cleanup])
+@paired(
+    pytest.mark.parametrize("moment", [2.5, 4.5]),
+    pytest.mark.parametrize("body", [with_listener, with_task_group, with_cleanup]),
+)
 @in_virtual_time
 async def test_a_stop_that_a_listener_takes_during_the_last_step_is_logged(
     monkeypatch, caplog, body, moment

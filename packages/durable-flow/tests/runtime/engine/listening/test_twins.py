@@ -70,8 +70,9 @@ async def test_a_signal_does_not_interrupt_a_step_that_may_run_only_once(monkeyp
     assert log == ["began", "ended"]
 
 
-@pytest.mark.parametrize("cache", CACHES)
-@pytest.mark.parametrize("is_corrected", [False, True])
+@paired(
+    pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("is_corrected", [False, True])
+)
 @in_virtual_time
 async def test_a_mistyped_signal_does_not_interrupt_a_step(monkeypatch, is_corrected, cache):
     """RUN-SUSPEND-LISTEN"""

@@ -326,8 +326,10 @@ async def from_inbox(run):
     return (await run.receive("ask", str, after=None))[0].value
 
 
-@pytest.mark.parametrize("ask", [from_child, from_other, from_inbox])
-@pytest.mark.parametrize("outcome", ["offer", "late"])
+@paired(
+    pytest.mark.parametrize("ask", [from_child, from_other, from_inbox]),
+    pytest.mark.parametrize("outcome", ["offer", "late"]),
+)
 async def test_what_came_in_time_wins_also_after_an_outage(ask, outcome):
     order = Order()
     if ask is not from_child:

@@ -262,7 +262,7 @@ async def test_a_retried_task_does_not_book_after_the_workflow_has_polled_it():
     assert bookings(shop) == ["book south"]
 
 
-@pytest.mark.parametrize("begins_again", [False, True])
+@paired(pytest.mark.parametrize("begins_again", [False, True]), POLICIES)
 async def test_a_retried_task_does_not_hide_a_booking_from_the_result(shop, begins_again):
     """RUN-ORDER-KEPT"""
     shipping = watched_shipment(shop, bookable=["south"])
@@ -324,7 +324,7 @@ async def test_a_retry_does_not_book_while_the_replay_waits_for_a_thread(shop):
     assert len(bookings(shop)) == 1
 
 
-@pytest.mark.parametrize("unreached", ["an early answer", "a removed step"])
+@paired(pytest.mark.parametrize("unreached", ["an early answer", "a removed step"]), POLICIES)
 async def test_a_record_that_has_not_followed_the_failure_keeps_no_position(shop, unreached):
     """RUN-ORDER-RETRIED"""
     shipping = watched_shipment(shop, without_a_look)
@@ -342,7 +342,7 @@ async def test_a_record_that_has_not_followed_the_failure_keeps_no_position(shop
     assert bookings(shop) == ["book south"]
 
 
-@pytest.mark.parametrize("pause", ["timer", "thread"])
+@paired(pytest.mark.parametrize("pause", ["timer", "thread"]), POLICIES)
 async def test_twin_a_retried_task_goes_on_if_nobody_has_looked_at_it(shop, pause):
     async def order(run: Run):
         async def ask():

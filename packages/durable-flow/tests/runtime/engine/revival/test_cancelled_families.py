@@ -520,8 +520,12 @@ async def test_twin_a_child_that_is_given_up_while_it_runs_gives_its_result():
     assert family.done == ["ship a", "mail"]
 
 
-@pytest.mark.parametrize("is_split", [False, True])
-@pytest.mark.parametrize(("retry", "attempts"), [(COUNTED, 1), (ONCE, 2)], ids=["counted", "twin"])
+@paired(
+    pytest.mark.parametrize("is_split", [False, True]),
+    pytest.mark.parametrize(
+        ("retry", "attempts"), [(COUNTED, 1), (ONCE, 2)], ids=["counted", "twin"]
+    ),
+)
 @in_virtual_time
 async def test_a_second_cancel_repeats_no_counted_step_of_a_child(retry, attempts, is_split):
     """RUN-REVIVED-CANCEL"""

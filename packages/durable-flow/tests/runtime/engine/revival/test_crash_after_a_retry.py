@@ -48,6 +48,7 @@ async def test_a_crash_before_the_first_record_does_not_use_up_a_retry(shop, sha
     assert (await result(shop.store, failed), shop.tried["ship"]) == (DONE, 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES)
 async def test_no_crash_loses_a_retry_or_makes_it_count_twice(shop, shape):
     """RUN-RETRY-CRASH"""

@@ -26,7 +26,9 @@ async def refuse():
     raise ConnectionError("the store is unavailable")
 
 
-@pytest.mark.parametrize(("end", "expected"), [("finish", Finished), ("fail", Failed)])
+@paired(
+    pytest.mark.parametrize(("end", "expected"), [("finish", Finished), ("fail", Failed)]), POLICIES
+)
 async def test_a_child_wakes_a_parent_that_has_looked_too_early(shop, end, expected):
     """RUN-REVIVED-WAKE"""
     await shop.fail()
@@ -105,7 +107,10 @@ async def test_the_interval_doubles_up_to_an_hour(shop):
         await shop.settle(seconds * SECOND)
 
 
-@pytest.mark.parametrize("revived", [[ORDER], [SHIPMENT, ORDER]], ids=["parent", "both"])
+@paired(
+    pytest.mark.parametrize("revived", [[ORDER], [SHIPMENT, ORDER]], ids=["parent", "both"]),
+    POLICIES,
+)
 async def test_twin_the_parent_of_a_busy_child_takes_few_passes(shop, revived):
     """RUN-REVIVED-LOOK"""
 

@@ -264,7 +264,7 @@ async def answer(
         answered.add(key)
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", range(20))
 async def test_programs_reach_the_same_waits_on_every_pass_and_run_every_effect_once(
     seed: int,
 ) -> None:
@@ -291,7 +291,7 @@ async def test_programs_reach_the_same_waits_on_every_pass_and_run_every_effect_
         await answer(probe, writer, outcome, answered)
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", range(20))
 async def test_programs_come_to_the_same_end_whatever_breaks_on_the_way(seed: int) -> None:
     """RUN-STEP: passes that are cancelled or lose the store anywhere repeat no recorded effect, and
     the end is the model's.

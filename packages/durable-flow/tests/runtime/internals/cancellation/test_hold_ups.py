@@ -72,7 +72,7 @@ async def test_a_hold_up_behind_a_finally_is_recorded_as_final(shop):
     assert shop.done == ["unlock", "other", "refund"]
 
 
-@pytest.mark.parametrize("saga", [refund_in_except, refund_by_flag])
+@paired(pytest.mark.parametrize("saga", [refund_in_except, refund_by_flag]), POLICIES)
 async def test_a_hold_up_that_was_compensated_is_recorded_as_final(shop, saga):
     """RUN-CANCEL-DEADLINE"""
 

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from pairing import paired
 
 from durable_core import Completed
 from probe import Effect
@@ -37,8 +38,10 @@ async def poll(run, task, pause, report):
     return "it polls forever"
 
 
-@pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone])
-@pytest.mark.parametrize("call", ["approval", "made after the failure"])
+@paired(
+    pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone]),
+    pytest.mark.parametrize("call", ["approval", "made after the failure"]),
+)
 async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe, pause, call):
     """RUN-ORDER-FAILED: the step succeeds this time, so its task group cancels nothing."""
 

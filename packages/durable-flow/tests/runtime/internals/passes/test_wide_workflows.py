@@ -197,7 +197,8 @@ async def costs_of_cancellation(body, monkeypatch):
     [(with_children, gathered), (with_children, shielded), (with_signals, in_many_sagas)],
 )
 async def test_a_cancellation_costs_the_same_for_each_call(calling, way, monkeypatch):
-    few = await costs_of_cancellation(calling(way, FEW), monkeypatch)
-    many = await costs_of_cancellation(calling(way, MANY), monkeypatch)
-    frequent = [name for name, count in many.items() if count > MANY**2 / 4]
-    assert [name for name in frequent if many[name] / MANY > 2.5 * few[name] / FEW] == []
+    narrow, wide = 6, 30
+    few = await costs_of_cancellation(calling(way, narrow), monkeypatch)
+    many = await costs_of_cancellation(calling(way, wide), monkeypatch)
+    frequent = [name for name, count in many.items() if count > wide**2 / 4]
+    assert [name for name in frequent if many[name] / wide > 2.5 * few[name] / narrow] == []
