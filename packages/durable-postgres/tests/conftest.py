@@ -72,8 +72,8 @@ def migrated(server: servers.PostgresServer) -> str:
 
 @pytest.fixture
 def url(request: pytest.FixtureRequest, server: servers.PostgresServer) -> Iterator[str]:
-    """An empty database. It has the store's schema if the test uses `durable`."""
-    if "durable" not in request.fixturenames:
+    """An empty database. It has the store's schema if the test uses `durable` or `migrated`."""
+    if {"durable", "migrated"}.isdisjoint(request.fixturenames):
         with servers.fresh_database(server) as given:
             yield given
         return

@@ -14,14 +14,18 @@ from durable_flow.runtime import start
 from durable_postgres._urls import for_libpq
 
 
-@pytest.mark.parametrize("parse", [str, PostgresDsn, make_url])
-@pytest.mark.parametrize("opener", [durable_core.open, durable_postgres.open])
+@pytest.mark.parametrize(
+    ("parse", "opener"),
+    [(str, durable_core.open), (PostgresDsn, durable_core.open), (make_url, durable_postgres.open)],
+)
+@pytest.mark.usefixtures("migrated")
 async def test_the_url_of_asyncpg_opens_the_store(url, parse, opener):
     given = url.replace("postgresql:", "postgresql+asyncpg:")
     async with opener(parse(f"{given}?ssl=disable&prepared_statement_cache_size=0")) as store:
         assert (await start(store, "w", 1)).first
 
 
+@pytest.mark.usefixtures("migrated")
 async def test_the_host_may_be_in_the_query_with_its_port(url):
     address = urlsplit(url)
     given = make_url(f"postgresql://{address.username}@{address.path}")

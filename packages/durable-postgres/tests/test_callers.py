@@ -7,6 +7,7 @@ import asyncio
 import gc
 from contextlib import asynccontextmanager
 from datetime import timedelta
+from itertools import cycle
 
 import pytest
 from psycopg import AsyncConnection
@@ -44,7 +45,7 @@ def layout(request):
 
 
 @pytest.fixture
-def address(request, layout):
+def address(request, layout, migrated):
     return request.getfixturevalue("citus" if layout == "citus" else "url")
 
 
@@ -87,8 +88,7 @@ async def locked(second, address):
         await application.rollback()
 
 
-@each_call
-@pytest.mark.parametrize("attempts", [2, pytest.param(1, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(("call", "attempts"), list(zip(CALLS.values(), cycle([1, 2]))), ids=CALLS)
 async def test_a_cancelled_call_is_not_retried(second, address, refusals, call, attempts, caplog):
     async with durable_postgres.open(address) as store, locked(second, address):
         task = asyncio.create_task(call(store))

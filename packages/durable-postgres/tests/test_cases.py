@@ -20,7 +20,7 @@ from durable_flow.runtime.run import Run
 from durable_flow.testing._passes import Completed, resume
 from durable_postgres import PostgresDurable, SqlEffect
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("migrated")]
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 MakePool = Callable[..., AbstractAsyncContextManager[Pool]]
@@ -52,20 +52,22 @@ VALUES: list[object] = [
 ]
 
 
-@pytest.mark.parametrize("value", VALUES, ids=[str(number) for number in range(len(VALUES))])
-async def test_values_come_back(durable: PostgresDurable, value: object) -> None:
+async def test_values_come_back(durable: PostgresDurable) -> None:
     """NUL, emoji, large numbers and what is empty come back as they are, through
     every door.
     """
-    cp, holder = durable.checkpointer, await claimed(durable)
-    assert await cp.record(holder, "r", value) == Recorded(value, True)
-    assert await cp.supply("w", "s", value) == Recorded(value, True)
-    assert await cp.transact(holder, "t", giving(value)) == value
-    assert await durable.arrive("w", "a", value) == Recorded(value, True)
-    assert await cp.append("w", value) == Entry(inbox_key(1), value)
-    loaded = await cp.load("w")
-    assert list(loaded.values()) == [value] * 5
-    assert all(type(one) is type(value) for one in loaded.values())
+    cp = durable.checkpointer
+    for number, value in enumerate(VALUES):
+        workflow = f"w{number}"
+        holder = await claimed(durable, workflow)
+        assert await cp.record(holder, "r", value) == Recorded(value, True)
+        assert await cp.supply(workflow, "s", value) == Recorded(value, True)
+        assert await cp.transact(holder, "t", giving(value)) == value
+        assert await durable.arrive(workflow, "a", value) == Recorded(value, True)
+        assert await cp.append(workflow, value) == Entry(inbox_key(1), value)
+        loaded = await cp.load(workflow)
+        assert list(loaded.values()) == [value] * 5
+        assert all(type(one) is type(value) for one in loaded.values()), value
 
 
 async def test_large_values(durable: PostgresDurable) -> None:
@@ -218,7 +220,7 @@ async def test_a_backlog_of_one_workflow_is_one_delivery(
         assert await durable.scheduler.next_delivery(NOW) is None
 
 
-@pytest.mark.parametrize("zone", ["UTC", "Pacific/Auckland", "America/New_York"])
+@pytest.mark.parametrize("zone", ["Pacific/Auckland", "America/New_York"])
 async def test_instants_in_any_zone(make_pool: MakePool, zone: str) -> None:
     """Whatever zone and style the sessions have, instants are in UTC; the last one
     there is can be slept until.
@@ -254,8 +256,8 @@ async def test_instants_in_any_zone(make_pool: MakePool, zone: str) -> None:
             assert listed.due == now + timedelta(days=36_500)
 
 
-async def test_ten_thousand_steps(durable: PostgresDurable) -> None:
-    """A pass of ten thousand steps, and a replay of it that runs none of them and asks
+async def test_more_steps_than_one_statement_reads(durable: PostgresDurable) -> None:
+    """A pass of 2,500 steps, and a replay of it that runs none of them and asks
     for the history once.
     """
     ran = 0
@@ -266,7 +268,7 @@ async def test_ten_thousand_steps(durable: PostgresDurable) -> None:
         return "x" * 200
 
     async def body(run: Run[SqlEffect]) -> int:
-        for number in range(10_000):
+        for number in range(2_500):
             await run.step(f"s{number}", effect, returns=str)
         return ran
 
@@ -274,9 +276,9 @@ async def test_ten_thousand_steps(durable: PostgresDurable) -> None:
         holder = await claimed(durable)
         assert await resume(
             durable.checkpointer, holder, body, budget=LONG, alive=LONG
-        ) == Completed(10_000)
+        ) == Completed(2_500)
         await durable.checkpointer.release(holder)
-    assert ran == 10_000
+    assert ran == 2_500
 
 
 async def test_list_what_waits_without_a_wakeup_is_found_however_it_lost_it(

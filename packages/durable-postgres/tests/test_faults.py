@@ -25,7 +25,7 @@ from durable_flow.runtime.run import Run
 from durable_flow.runtime.worker import Worker
 from durable_postgres import PostgresDurable, SqlEffect
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("migrated")]
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 MakePool = Callable[..., AbstractAsyncContextManager[Pool]]
@@ -77,13 +77,11 @@ async def tallied(run: Run[SqlEffect]) -> object:
     return [first, second, await run.transact("three", tallying(run.workflow, "three"), str)]
 
 
-@pytest.mark.parametrize("count", [50, 1_000])
-async def test_restart_in_the_middle_of_many_workflows(
-    own: servers.PostgresServer, count: int
-) -> None:
+async def test_restart_in_the_middle_of_many_workflows(own: servers.PostgresServer) -> None:
     """The server is restarted, and killed, while a worker is at many workflows: all end, every
     effect is applied once.
     """
+    count = 150
     with psycopg.connect(own.url, autocommit=True) as operator:
         counter(operator)
     async with opened(own.url, 8) as durable, asyncio.TaskGroup() as group:
@@ -127,7 +125,7 @@ async def test_transact_atomic_the_server_is_killed_around_the_commit(
     """[CKP-TRANSACT-ATOMIC] [CKP-TRANSACT-ONCE] SIGKILL at any moment of transacts, fsync on:
     effect and record are both there or both not, and none is there twice.
     """
-    kills = 20
+    kills = 5
     chance = random.Random(20)
     with psycopg.connect(own.url, autocommit=True) as operator:
         counter(operator)

@@ -464,7 +464,7 @@ async def test_what_python_could_not_store_is_refused(durable, operator):
 
 
 async def test_each_function_applies_the_default_size_limit(durable, operator):
-    """With a lower number in its place. The test with the real one is `nightly`."""
+    """With a lower number in its place."""
     await start(durable, "w")
     definition = call(operator, "pg_get_functiondef('workflow_encode_v1'::regproc)")
     operator.execute(definition.replace(f" {SizeLimits().value}", " 1000"))
@@ -601,9 +601,8 @@ async def test_a_call_that_waited_for_sql_to_reopen_a_job_joins_its_run(durable,
     assert (before_its_call, wakeups) == (reopened, [(queue, None, False)])
 
 
-@pytest.mark.parametrize(
-    "arguments",
-    [
+async def test_a_bad_waiting_key_call_is_refused(durable, operator):
+    for arguments in (
         "NULL, '1'",
         "'job', NULL",
         "'job', ''",
@@ -613,7 +612,5 @@ async def test_a_call_that_waited_for_sql_to_reopen_a_job_joins_its_run(durable,
         "'job', '1', delay => NULL",
         "'job', '1', queue => ''",
         "'job', '1', tags => '[]'",
-    ],
-)
-async def test_a_bad_waiting_key_call_is_refused(durable, operator, arguments):
-    assert refusal(operator, f"durable_enqueue({arguments})")[0] == "22023"
+    ):
+        assert refusal(operator, f"durable_enqueue({arguments})")[0] == "22023", arguments

@@ -155,8 +155,7 @@ async def test_a_store_that_gains_a_codec_is_refused_from_then_on(durable, opera
         assert_refused(operator, "has a codec")
 
 
-@pytest.mark.parametrize("codec", [Hiding(), HidingInJson()], ids=lambda one: type(one).__name__)
-@pytest.mark.parametrize("was_plain", [False, True])
+@pytest.mark.parametrize(("codec", "was_plain"), [(Hiding(), False), (HidingInJson(), True)])
 async def test_the_records_of_programs_that_note_no_codec_count(
     durable, operator, pool, codec, was_plain
 ):

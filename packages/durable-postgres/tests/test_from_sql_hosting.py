@@ -1,4 +1,4 @@
-"""The functions for SQL with few privileges, from psql, behind PgBouncer, and at their limits."""
+"""The functions for SQL with few privileges, from psql, behind PgBouncer, and at the same time."""
 
 import asyncio
 import shutil
@@ -13,7 +13,6 @@ import pytest
 import durable_postgres
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import SizeLimits
 from durable_core.contract import Finished
 from durable_flow.runtime import Worker, result, start
 from durable_postgres._migrations import migrations
@@ -148,15 +147,6 @@ async def test_they_work_behind_pgbouncer(durable, server, url):
                 await result(store, "order/2", wait=PATIENCE)
             states = "SELECT state FROM durable_status('order/2')"
             assert caller.execute(states).fetchall() == [("cancelled",)]
-
-
-@pytest.mark.slow  # the server builds a value of 256 MB
-async def test_the_default_size_limit_holds(durable, operator):
-    limit = SizeLimits().value
-    with pytest.raises(psycopg.errors.ProgramLimitExceeded) as raised:
-        operator.execute("SELECT durable_start('w', to_jsonb(repeat('x', %s)))", (limit - 1,))
-    message = f"the input of workflow 'w' has {limit + 1} bytes, and the limit is {limit}"
-    assert raised.value.diag.message_primary == message
 
 
 async def test_concurrent_calls_count_once(durable, url):

@@ -19,7 +19,7 @@ from durable_conformance.servers import PostgresServer
 from durable_core.contract import Recorded
 from durable_postgres import PostgresCheckpointer, PostgresDurable, _connection
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("migrated")]
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 Operator = psycopg.Connection[TupleRow]

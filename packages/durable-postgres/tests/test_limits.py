@@ -83,6 +83,7 @@ async def test_limits_a_frozen_server(own: servers.PostgresServer) -> None:
             assert (await durable.checkpointer.load("w"))["input"] == 1
 
 
+@pytest.mark.usefixtures("migrated")
 async def test_limits_connections_that_went_silent(
     server: servers.PostgresServer, url: str, make_pool: MakePool
 ) -> None:
@@ -128,6 +129,7 @@ async def test_limits_a_workflow_that_somebody_holds(
     assert await durable.checkpointer.load("w") == {"input": 1}
 
 
+@pytest.mark.usefixtures("migrated")
 async def test_limits_effects_that_hold_the_whole_pool(make_pool: MakePool) -> None:
     """[CKP-RENEW-LIVE] Signs of life, records and everything else go on while effects have every
     connection.

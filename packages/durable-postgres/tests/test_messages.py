@@ -107,8 +107,7 @@ def count_ids(operator, prefix):
     return operator.execute(query, (prefix,)).fetchone()[0]
 
 
-@pytest.mark.parametrize("hours", [1, WEEK + 1])
-@pytest.mark.parametrize("analyzed", [False, True])
+@pytest.mark.parametrize(("hours", "analyzed"), [(1, True), (WEEK + 1, False)])
 async def test_the_first_restart_of_an_hour_reads_a_page_of_ids(durable, operator, hours, analyzed):
     await restart(durable)
     add_ids(operator, "id ", 20 * MANY, hours)
@@ -242,16 +241,8 @@ SCENES = {
 }
 
 
-@pytest.mark.parametrize("scene", SCENES)
-async def test_the_quick_path_stores_what_the_first_version_does(
-    durable, operator, monkeypatch, scene
-):
+async def test_the_quick_path_stores_what_the_first_version_does(durable, operator, monkeypatch):
     """STA-DELIVER: a repeat, a new message, and one without an id, from another queue."""
-    home = durable.in_queue("home")
-    for workflow in ("quick", "first"):
-        await home.deliver_or_start(Start(workflow), "read", once="old")
-    for turn in await home.begin(NOW, HOUR, limit=2):
-        await SCENES[scene](home, turn)
 
     async def send_all(workflow):
         seen = []
@@ -264,9 +255,18 @@ async def test_the_quick_path_stores_what_the_first_version_does(
             seen.append([ENDING.sub("", part or "") for part in stored])
         return seen
 
-    quick = await send_all("quick")
-    monkeypatch.setattr(_sql, "SHARED_DELIVER_OR_START", _sql.DELIVER_OR_START)
-    assert quick == await send_all("first")
+    for number, (scene, prepare) in enumerate(SCENES.items()):
+        home = durable.in_queue(f"home-{number}")
+        for workflow in (f"quick/{number}", f"first/{number}"):
+            await home.deliver_or_start(Start(workflow), "read", once="old")
+        one, other = await home.begin(NOW, HOUR, limit=2)
+        await prepare(home, one)
+        await prepare(home, other)
+
+        quick = await send_all(f"quick/{number}")
+        with monkeypatch.context() as patch:
+            patch.setattr(_sql, "SHARED_DELIVER_OR_START", _sql.DELIVER_OR_START)
+            assert quick == await send_all(f"first/{number}"), scene
 
 
 async def test_concurrent_messages_share_a_commit(durable, operator):

@@ -109,6 +109,7 @@ async def test_hint_a_small_pool_is_left_to_the_application(
         )
 
 
+@pytest.mark.usefixtures("migrated")
 async def test_hint_behind_a_pooler_it_polls(
     server: servers.PostgresServer, url: str, make_pool: MakePool
 ) -> None:
@@ -138,6 +139,7 @@ async def test_hint_behind_a_pooler_it_polls(
     assert server.query(listening) == [["0"]]
 
 
+@pytest.mark.usefixtures("migrated")
 async def test_a_url_that_leads_to_a_pooler_needs_no_settings(
     server: servers.PostgresServer, url: str
 ) -> None:
@@ -153,6 +155,7 @@ async def test_a_url_that_leads_to_a_pooler_needs_no_settings(
                 assert await one.scheduler.now() <= await other.scheduler.now()
 
 
+@pytest.mark.usefixtures("migrated")
 async def test_hint_gives_its_connection_back(make_pool: MakePool) -> None:
     """Closing the store gives all connections back to the pool, and none of them listens any
     more.
@@ -228,6 +231,7 @@ class Losing(AsyncConnection[TupleRow]):
             raise
 
 
+@pytest.mark.usefixtures("migrated")
 async def test_hint_closing_does_not_wait_for_a_listener_that_missed_its_cancellation(
     url: str,
 ) -> None:

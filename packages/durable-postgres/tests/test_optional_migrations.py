@@ -83,13 +83,13 @@ async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
 
 
 @pytest.mark.parametrize("create", [False, True])
-@pytest.mark.parametrize("number", [14, 15, 17, 18, 19, 20, 22])
-async def test_the_diagnosis_says_if_it_is_missing(pool, create, number):
-    verdicts = [] if create else ["bad" if number == 15 else "warning"]
+async def test_the_diagnosis_says_if_it_is_missing(pool, create):
     async with PostgresDurable.on(pool, create=create) as store:
         findings = await store.diagnose()
-    missing = f"migration {number} is missing"
-    assert [verdict for verdict, text in findings if missing in text] == verdicts
+    for number in 14, 15, 17, 18, 19, 20, 22:
+        verdicts = [] if create else ["bad" if number == 15 else "warning"]
+        missing = f"migration {number} is missing"
+        assert [verdict for verdict, text in findings if missing in text] == verdicts, number
 
 
 async def test_without_it_messages_arrive_and_nothing_is_filed(pool):

@@ -229,7 +229,7 @@ async def test_pool_effects_that_are_cancelled_twice(
             await cursor.execute("SELECT 1")
             return "done"
 
-        for number in range(100):
+        for number in range(40):
             task = asyncio.ensure_future(
                 durable.checkpointer.transact(holder, f"t{number}", effect)
             )

@@ -66,6 +66,7 @@ async def effect(cursor: Cursor) -> object:
     return "done"
 
 
+@pytest.mark.usefixtures("migrated")
 async def test_round_trips_of_a_workflow(counted: PostgresDurable, proxy: Proxy) -> None:
     """One for each step, one to begin, one to finish, three for a transact with one statement, at
     any isolation.
@@ -94,6 +95,7 @@ async def test_round_trips_of_a_workflow(counted: PostgresDurable, proxy: Proxy)
     assert costs == {"arrive": 1, "begin": 1, "record": 1, "renew": 1, "transact": 3, "finish": 1}
 
 
+@pytest.mark.usefixtures("migrated")
 async def test_loads_that_come_together_share_a_round_trip(url: str) -> None:
     """[CKP-LOAD-ORDER] [CKP-LOAD-SKIP] Each gets its own records.
 

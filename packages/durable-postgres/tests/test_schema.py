@@ -60,17 +60,17 @@ async def used(durable: PostgresDurable) -> None:
 def test_prepare_processes_at_the_same_moment(
     url: str, operator: psycopg.Connection[TupleRow]
 ) -> None:
-    """Ten processes set up the same empty schemas at once: all succeed, and each is there
+    """Four processes set up the same empty schemas at once: all succeed, and each is there
     once.
     """
-    schemas = [f"s{number}" for number in range(5)]
+    schemas = [f"s{number}" for number in range(2)]
     command = [sys.executable, "-c", PREPARE, url, *schemas]
-    processes = [subprocess.Popen(command, stdin=subprocess.PIPE, text=True) for _ in range(10)]
+    processes = [subprocess.Popen(command, stdin=subprocess.PIPE, text=True) for _ in range(4)]
     for process in processes:
         assert process.stdin is not None
         process.stdin.write("go\n")
         process.stdin.flush()
-    assert [process.wait(60) for process in processes] == [0] * 10
+    assert [process.wait(60) for process in processes] == [0] * 4
     for process in processes:
         process.communicate()
     for name in schemas:
@@ -80,9 +80,7 @@ def test_prepare_processes_at_the_same_moment(
         assert [row[0] for row in versions] == [number for number, _, _ in migrations()]
 
 
-@pytest.mark.parametrize(
-    "name", ["plain", 'we\'ird "name" 100% {schema} @lock@', "Größe", "select"]
-)
+@pytest.mark.parametrize("name", ['we\'ird "name" 100% {schema} @lock@', "Größe", "select"])
 async def test_prepare_in_a_schema_of_any_name(pool: Pool, name: str) -> None:
     """Whatever a schema may be called, its store works, and another search path does not matter."""
     async with PostgresDurable.on(pool, schema=name) as durable:

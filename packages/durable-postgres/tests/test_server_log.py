@@ -9,7 +9,7 @@ import pytest
 import durable_postgres
 from durable_postgres._libpq import Answers
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("migrated")]
 
 LONG = timedelta(hours=1)
 

@@ -10,7 +10,7 @@ import durable_postgres
 from durable_conformance.proxy import Proxy
 from durable_postgres import PostgresDurable, _notifications
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("migrated")]
 
 LONG = timedelta(hours=1)
 POLL = 0.05

@@ -8,7 +8,7 @@ import pytest
 import durable_postgres
 from durable_postgres import _sql
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("migrated")]
 
 LONG = timedelta(hours=1)
 

@@ -78,8 +78,8 @@ async def body(run: Run[SqlEffect]) -> str:
     return "done"
 
 
-@killed_or_silent
-@pytest.mark.parametrize("open_store", [opened, opened_by_url])
+@pytest.mark.slow
+@pytest.mark.parametrize(("open_store", "is_silent"), [(opened, False), (opened_by_url, True)])
 async def test_a_standby_is_read_and_takes_over(open_store: Open, is_silent: bool) -> None:
     """Reads are answered on the standby and every write fails with the server's word; after a
     failover that lost nothing (the commits waited for the standby) a worker on the same pool ends

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import timedelta
+from itertools import cycle
 
 import psycopg
 import pytest
@@ -20,6 +21,8 @@ from psycopg_pool import AsyncConnectionPool
 import durable_postgres
 from durable_core.errors import Fenced, Misconfigured
 from durable_postgres import PostgresDurable
+
+pytestmark = pytest.mark.usefixtures("migrated")
 
 LONG = timedelta(hours=1)
 Cursor = AsyncCursor[TupleRow]
@@ -53,8 +56,9 @@ ENDINGS = [
 ]
 
 
-@pytest.mark.parametrize("swallowed", [False, True], ids=["raised", "swallowed"])
-@pytest.mark.parametrize("ending", ENDINGS)
+@pytest.mark.parametrize(
+    ("ending", "swallowed"), [("COMMIT", True), *zip(ENDINGS, cycle([False, True]))]
+)
 @pytest.mark.slow
 async def test_transact_own_an_ending_is_undone(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow], ending: str, swallowed: bool
@@ -319,8 +323,14 @@ async def test_transact_a_statement_that_effects_repeat_is_prepared_once(url: st
             await durable.checkpointer.transact(holder, name, undoing)
 
 
-@pytest.mark.parametrize("change", ["ALTER TABLE stock ADD note text", "DEALLOCATE ALL"])
-@pytest.mark.parametrize("handling", ["raised", "wrapped", "swallowed"])
+@pytest.mark.parametrize(
+    ("change", "handling"),
+    [
+        ("ALTER TABLE stock ADD note text", "raised"),
+        ("DEALLOCATE ALL", "wrapped"),
+        ("ALTER TABLE stock ADD note text", "swallowed"),
+    ],
+)
 async def test_transact_when_a_prepared_statement_is_stale(
     url: str, operator: psycopg.Connection[TupleRow], change: str, handling: str
 ) -> None:

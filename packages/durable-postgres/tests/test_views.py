@@ -186,9 +186,9 @@ async def test_a_text_is_found_behind_many_ids_that_lack_it(durable, operator):
         assert [one.workflow for one in listed] == ids[:limit], (state, part)
 
 
-@pytest.mark.parametrize(
-    ("statement", "params"),
-    [
+def test_a_backlog_costs_far_less_than_a_page_a_workflow(durable, operator):
+    add_backlog(operator)
+    for statement, params in (
         (_sql.QUEUES, ()),
         (_sql.COUNTS, ()),
         (_sql.DUE, (LATER, 10)),
@@ -196,24 +196,12 @@ async def test_a_text_is_found_behind_many_ids_that_lack_it(durable, operator):
         (_sql.ESTIMATED_COUNTS, (0,)),
         (_sql.NAMES, (0,)),
         (_sql.NAMES, (10**6,)),
-    ],
-    ids=[
-        "queues",
-        "counts",
-        "due",
-        "estimated queues",
-        "estimated counts",
-        "estimated names",
-        "names",
-    ],
-)
-def test_a_backlog_costs_far_less_than_a_page_a_workflow(durable, operator, statement, params):
-    add_backlog(operator)
-    explain = "EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + statement.replace("{schema}", "")
-    for _ in range(2):  # the first time the server also reads its own catalog
-        (([explained],),) = operator.execute(explain, params)
-    plan = explained["Plan"]
-    assert plan["Shared Hit Blocks"] + plan["Shared Read Blocks"] < 1_000
+    ):
+        explain = "EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + statement.replace("{schema}", "")
+        for _ in range(2):  # the first time the server also reads its own catalog
+            (([explained],),) = operator.execute(explain, params)
+        plan = explained["Plan"]
+        assert plan["Shared Hit Blocks"] + plan["Shared Read Blocks"] < 1_000, (statement, params)
 
 
 async def test_only_a_large_store_is_estimated(durable, operator, monkeypatch):

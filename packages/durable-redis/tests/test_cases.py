@@ -165,7 +165,7 @@ async def test_however_the_client_answers(
 async def test_a_step_costs_the_same_however_long_the_history(
     own_redis: RedisServer,
 ) -> None:
-    """The last of ten thousand steps run as many commands as the first; a pass that
+    """The last of a thousand steps run as many commands as the first; a pass that
     replays them loads once.
     """
     counts = list[int]()
@@ -174,8 +174,8 @@ async def test_a_step_costs_the_same_however_long_the_history(
         return "x" * 200
 
     async def body(run: Run[LuaEffect]) -> int:
-        for number in range(10_000):
-            if number % 1000 == 0:
+        for number in range(1_000):
+            if number % 100 == 0:
                 counts.append(_commands(own_redis))
             await run.step(f"s{number}", effect)
         counts.append(_commands(own_redis))

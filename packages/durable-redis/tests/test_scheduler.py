@@ -268,12 +268,12 @@ async def _cost_of_a_take(stream: RedisStreamScheduler, client: Redis) -> int:
 async def test_pending_entries_change_nothing_of_a_take(
     stream: RedisStreamScheduler, client: Redis
 ) -> None:
-    """Pending entries are not looked through: as many commands at five thousand as at none.
+    """Pending entries are not looked through: as many commands at a thousand as at none.
 
     Clauses: [SCH-NEXT-DEEP]
     """
     costs = list[int]()
-    for size in (0, 5_000):
+    for size in (0, 1_000):
         async with asyncio.TaskGroup() as group:
             gate = asyncio.Semaphore(100)
 

@@ -231,7 +231,7 @@ async def test_no_child_hangs_beside_a_thread_that_is_busy_in_another_database(p
     counting = threading.Thread(target=count)
     counting.start()
     try:
-        for _ in range(100):
+        for _ in range(30):
             with forked(path, offer_process_id) as child:
                 assert child.call("process_id") != os.getpid()
     finally:

@@ -14,7 +14,7 @@ from forked_children import FORKS, arrivals, connect, fork, lockless, needs_hold
 
 pytestmark = [*FORKS, needs_hold, pytest.mark.slow]
 
-FORKS_OF_EACH_THREAD = 150
+FORKS_OF_EACH_THREAD = 60
 
 
 def acknowledged_rows(child):

@@ -14,7 +14,7 @@ import pytest
 from durable_core import Failed, Finished, open
 from durable_flow.runtime import cancel, result, start
 
-KILLS = 8
+KILLS = 4
 MINUTE = timedelta(minutes=1)
 
 

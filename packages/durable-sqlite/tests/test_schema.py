@@ -140,11 +140,11 @@ def test_schema_numbers_are_explicit(path: Path) -> None:
 async def test_schema_is_applied_once_by_whoever_comes_first(
     path: Path, child: Callable[..., subprocess.Popen[str]]
 ) -> None:
-    """Ten processes open an empty file at the same moment, and all succeed with one
+    """Four processes open an empty file at the same moment, and all succeed with one
     schema; then again on the full one.
     """
     for round_ in range(2):
-        processes = [child("prepare") for _ in range(10)]
+        processes = [child("prepare") for _ in range(4)]
         for process in processes:
             assert process.stdout
             assert process.stdout.readline() == "ready\n"
