@@ -1,4 +1,4 @@
-"""The README's first program runs in an empty environment, however durable was installed."""
+"""The README's first program runs in an empty environment, into which pip has put durable."""
 
 import os
 import re
@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("core", "sqlite", "flow", "console")
 
 pytestmark = pytest.mark.slow
 
@@ -38,17 +37,8 @@ def check_quick_start(programs: Path, folder: Path) -> None:
     assert "order/42" in subprocess.check_output(listing, cwd=folder, text=True)
 
 
-def test_it_runs_from_wheels(programs: Path, tmp_path: Path) -> None:
-    for name in PACKAGES:
-        build = ["uv", "build", "--quiet", "--wheel", "--package", f"durable-{name}"]
-        subprocess.run([*build, "--out-dir", tmp_path / "dist"], cwd=ROOT, check=True)
-    wheels = (tmp_path / "dist").glob("*.whl")
-    subprocess.run([programs / "pip", "install", "--quiet", *wheels], check=True)
-    check_quick_start(programs, tmp_path)
-
-
 def test_it_runs_from_a_git_url(programs: Path, tmp_path: Path) -> None:
-    """With the command of the guide's first chapter, which installs the last commit."""
+    """With the command of the guide's first chapter, which builds wheels of the last commit."""
     command = first_block("docs/guide/01-install.md", "sh", containing="pip install")
     environment = os.environ | {
         "DURABLE_REPO": f"file://localhost{ROOT}",

@@ -76,17 +76,35 @@ OPENING = "return document.querySelector('.doc-object').innerText"
 HEADINGS = "return [...document.querySelectorAll('.doc-heading')].map(heading => heading.id)"
 
 
+def is_site_current():
+    """Returns whether `.ci/docs` has run since the last change of a file, as it has in CI."""
+    written_last = ROOT / "site" / "llms-full.txt"
+    if not written_last.exists():
+        return False
+    names = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
+    files = [ROOT / name for name in names if name]
+    built_at = written_last.stat().st_mtime
+    return all(file.exists() and file.stat().st_mtime < built_at for file in files)
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     built = tmp_path_factory.mktemp("site")
+    build = "true" if is_site_current() else ".ci/docs"
     # Every process of the test run builds in the same folder.
-    command = ["flock", ".ci", "sh", "-c", '.ci/docs && cp -R site/. "$0"', built]
+    command = ["flock", ".ci", "sh", "-c", f'{build} && cp -R site/. "$0"', built]
     subprocess.run(command, cwd=ROOT, check=True)
     handler = partial(SimpleHTTPRequestHandler, directory=built)
     with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
         threading.Thread(target=server.serve_forever).start()
         yield f"http://127.0.0.1:{server.server_port}/"
         server.shutdown()
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as given:
+        yield given
 
 
 def first_page(browser, term):
@@ -103,77 +121,70 @@ def first_page(browser, term):
     return browser.run(FIRST_PAGE)
 
 
-def test_the_usual_terms_find_their_pages_first(site):
-    with chromium() as browser:
-        browser.look(1300, 900, "light")
-        browser.open(site)
-        browser.wait(
-            lambda: browser.run(f"return !!{DIALOG}?.querySelector('input')"), lambda: "the dialog"
-        )
-        browser.click(".md-search__button")
-        browser.wait(lambda: browser.run(HAS_FOCUS), lambda: "the focus in the search field")
-        found = {term: first_page(browser, term) for term in FIRST_PAGES}
+def test_the_usual_terms_find_their_pages_first(site, browser):
+    browser.look(1300, 900, "light")
+    browser.open(site)
+    browser.wait(
+        lambda: browser.run(f"return !!{DIALOG}?.querySelector('input')"), lambda: "the dialog"
+    )
+    browser.click(".md-search__button")
+    browser.wait(lambda: browser.run(HAS_FOCUS), lambda: "the focus in the search field")
+    found = {term: first_page(browser, term) for term in FIRST_PAGES}
     assert found == FIRST_PAGES
 
 
-def test_no_block_of_code_is_cut_off_at_1400_pixels(site):
+def test_no_block_of_code_is_cut_off_at_1400_pixels(site, browser):
     cut_off = []
-    with chromium() as browser:
-        browser.look(1400, 900, "light")
-        browser.open(f"{site}how-to/jobs/")  # a page with both sidebars
-        for page in sorted((ROOT / "docs").rglob("*.md")):
-            if not re.search("```|:::", page.read_text("utf-8")):
-                continue
-            path = page.relative_to(ROOT / "docs").with_suffix("").as_posix()
-            browser.run(SHOW, site if path == "index" else f"{site}{path}/")
-            cut_off += [(path, code) for code in browser.run(CUT_OFF)]
+    browser.look(1400, 900, "light")
+    browser.open(f"{site}how-to/jobs/")  # a page with both sidebars
+    for page in sorted((ROOT / "docs").rglob("*.md")):
+        if not re.search("```|:::", page.read_text("utf-8")):
+            continue
+        path = page.relative_to(ROOT / "docs").with_suffix("").as_posix()
+        browser.run(SHOW, site if path == "index" else f"{site}{path}/")
+        cut_off += [(path, code) for code in browser.run(CUT_OFF)]
     assert cut_off == []
 
 
-def test_the_menu_shows_only_the_pages_of_its_tab(site):
-    with chromium() as browser:
-        browser.look(1400, 900, "light")
-        browser.open(site)
-        assert browser.run(TABS) == ["Guide", "In depth", "Operate", "Reference", "Implementers"]
-        assert browser.run(IS_IN_MENU, "12. Changing code")
-        assert not browser.run(IS_IN_MENU, "Rate limits")
+def test_the_menu_shows_only_the_pages_of_its_tab(site, browser):
+    browser.look(1400, 900, "light")
+    browser.open(site)
+    assert browser.run(TABS) == ["Guide", "In depth", "Operate", "Reference", "Implementers"]
+    assert browser.run(IS_IN_MENU, "12. Changing code")
+    assert not browser.run(IS_IN_MENU, "Rate limits")
 
 
-def test_the_internals_are_only_in_the_menu_for_implementers(site):
-    with chromium() as browser:
-        browser.look(1400, 900, "light")
-        browser.open(f"{site}reference/api/")
-        assert browser.run(IS_IN_MENU, "Benchmarks")
-        assert not browser.run(IS_IN_MENU, "Store contract")
-        browser.open(f"{site}implementers/hooks/")
-        assert browser.run(IS_IN_MENU, "Store contract")
+def test_the_internals_are_only_in_the_menu_for_implementers(site, browser):
+    browser.look(1400, 900, "light")
+    browser.open(f"{site}reference/api/")
+    assert browser.run(IS_IN_MENU, "Benchmarks")
+    assert not browser.run(IS_IN_MENU, "Store contract")
+    browser.open(f"{site}implementers/hooks/")
+    assert browser.run(IS_IN_MENU, "Store contract")
 
 
-def test_simulate_comes_first_on_its_page(site):
-    with chromium() as browser:
-        browser.open(f"{site}reference/tools/")
-        module, first, *_ = browser.run(HEADINGS)
+def test_simulate_comes_first_on_its_page(site, browser):
+    browser.open(f"{site}reference/tools/")
+    module, first, *_ = browser.run(HEADINGS)
     assert first == f"{module}.simulate"
 
 
-def test_the_menu_leads_from_a_task_to_its_reference(site):
-    with chromium() as browser:
-        browser.look(1400, 900, "light")
-        browser.open(f"{site}reference/api/")
-        for kind, entry in ("job", "Jobs and schedules"), ("workflow", "Workflows and steps"):
-            browser.open(browser.run(MENU, entry))
-            assert re.match(rf"@{kind}\W+Declares a {kind}", browser.run(OPENING))
-            assert not re.search(r"Returns:\s+Type\s+Description\s+object", browser.run(OPENING))
-        assert "durable_flow.saga.Saga" in browser.run(HEADINGS)
-        assert "durable_core.Retry" in browser.run(HEADINGS)
+def test_the_menu_leads_from_a_task_to_its_reference(site, browser):
+    browser.look(1400, 900, "light")
+    browser.open(f"{site}reference/api/")
+    for kind, entry in ("job", "Jobs and schedules"), ("workflow", "Workflows and steps"):
+        browser.open(browser.run(MENU, entry))
+        assert re.match(rf"@{kind}\W+Declares a {kind}", browser.run(OPENING))
+        assert not re.search(r"Returns:\s+Type\s+Description\s+object", browser.run(OPENING))
+    assert "durable_flow.saga.Saga" in browser.run(HEADINGS)
+    assert "durable_core.Retry" in browser.run(HEADINGS)
 
 
-def test_the_entity_decorator_has_one_heading_and_no_private_names(site):
-    with chromium() as browser:
-        browser.look(1400, 900, "light")
-        browser.open(f"{site}reference/entity-api/")
-        decorator, following, *_ = browser.run(HEADINGS)
-        text = browser.text("article")
+def test_the_entity_decorator_has_one_heading_and_no_private_names(site, browser):
+    browser.look(1400, 900, "light")
+    browser.open(f"{site}reference/entity-api/")
+    decorator, following, *_ = browser.run(HEADINGS)
+    text = browser.text("article")
     assert decorator == "durable_flow.entities.EntityDecorator.__call__"
     assert following == "durable_flow.entities.Entity"
     assert re.findall(r"\b_[A-Z]\w+|TimersOf", text) == []

@@ -43,20 +43,24 @@ def build(name: str, folder: Path) -> Path:
     return next(folder.glob(f"{name.replace('-', '_')}-*.whl"))
 
 
+def install(folder: Path, *requirements: str | Path) -> Path:
+    """Make an environment in a folder, and return its Python."""
+    python = folder / "env" / "bin" / "python"
+    for command in (
+        ["venv", "--python", sys.executable, folder / "env"],
+        ["pip", "install", "--python", python, *requirements],
+    ):
+        subprocess.run(["uv", "--quiet", *command], cwd=folder, check=True)
+    return python
+
+
 @pytest.fixture(scope="module")
 def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Give the Python of an environment into which pip put the wheels of core, durable-split and
-    the kit.
-    """
+    """Give the Python of an environment with the wheels of core, durable-split and the kit."""
     room = tmp_path_factory.mktemp("wheels")
     for name in ("durable-core", "durable-split", "durable-conformance"):
         build(name, room / "dist")
-    subprocess.run([sys.executable, "-m", "venv", room / "env"], check=True)
-    made = room / "env" / "bin" / "python"
-    subprocess.run(
-        [made, "-m", "pip", "install", "--quiet", *(room / "dist").glob("*.whl")], check=True
-    )
-    return made
+    return install(room, *(room / "dist").glob("*.whl"))
 
 
 def counts(text: str) -> Counter[str]:
@@ -145,11 +149,6 @@ def test_core_and_one_store_run_a_workflow_without_flow(
 ) -> None:
     """The program fails if it finds flow."""
     requirement, url = store
-    core, python = build("durable-core", tmp_path / "dist"), tmp_path / "env" / "bin" / "python"
-    for command in (
-        ["venv", "--python", sys.executable, tmp_path / "env"],
-        ["pip", "install", "--python", python, core, requirement],
-    ):
-        subprocess.run(["uv", "--quiet", *command], cwd=tmp_path, check=True)
+    python = install(tmp_path, build("durable-core", tmp_path / "dist"), requirement)
     done = ran(python, "-P", ROOT / "conformance/packaging/core_alone.py", url, within=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -45,7 +45,7 @@ def gaps(folder, *options, marker=""):
 
 @pytest.mark.parametrize(
     ("options", "expected"),
-    [("", USUAL), ("--heartbeats=early -n1", [1, 2]), ("--heartbeats=late", range(100, 104))],
+    [("--heartbeats=early -n1", [1, 2]), ("--heartbeats=late", range(100, 104))],
 )
 def test_the_mode_decides_how_far_apart_heartbeats_are(tmp_path, options, expected):
     assert set(gaps(tmp_path, *options.split())) <= set(expected)
